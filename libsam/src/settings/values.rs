@@ -144,7 +144,7 @@ fn multiple(decimal: &str, unit: u64) -> Option<u64> {
     number(whole)?.checked_mul(unit)?.checked_add(part)
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(loom)))]
 mod tests {
     use super::*;
     use proptest::prelude::*;
