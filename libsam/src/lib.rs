@@ -29,7 +29,7 @@ pub mod engine {
     pub use crate::error::{Error, Result};
     pub use crate::instance::panics::log_panics;
     pub use crate::instance::session;
-    pub use crate::log::{Log, Priority, Step};
+    pub use crate::log::{Log, LogId, Priority};
     pub use crate::policy::{Policy, Recovery};
     pub use crate::settings::{Settings, values, variables};
     pub use crate::shared::control_page::{Phase, View};

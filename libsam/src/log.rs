@@ -6,8 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+mod id;
 mod stderr_writer;
-mod step;
 
 use std::any::Any;
 use std::ffi::{CStr, OsStr};
@@ -22,8 +22,8 @@ use nix::errno::Errno;
 use nix::poll::PollTimeout;
 use nix::unistd::Pid;
 
+pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
-pub use self::step::Step;
 use crate::settings::Route;
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
@@ -51,7 +51,7 @@ pub enum Priority {
 #[derive(Debug)]
 pub struct Entry {
     pub priority: Priority,
-    pub step: Step,
+    pub id: LogId,
     /// The text of the line, without the prefix `sam: `.
     pub text: String,
     /// Further facts for the journal: the names of its fields without the prefix `SAM_`, and their values.
@@ -87,10 +87,10 @@ impl Log {
     /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
     pub fn of_program(route: Route) -> Log {
         let socket = match route {
-            Route::Found | Route::Syslog | Route::Journal => datagram_socket().ok(),
+            Route::Auto | Route::Syslog | Route::Journal => datagram_socket().ok(),
             Route::Stderr | Route::Off => None,
         };
-        let stderr_is_journal = matches!(route, Route::Found | Route::Journal)
+        let stderr_is_journal = matches!(route, Route::Auto | Route::Journal)
             && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(parse_stream(&stream)));
         Log {
             route,
@@ -134,16 +134,16 @@ impl Log {
 
     /// Writes a line for a process that may end at once. If the journal reads standard error, the line goes there:
     /// journald cannot find the systemd unit of a sender that has ended, but it knows the unit of standard error.
-    pub fn say(&mut self, priority: Priority, step: Step, text: &dyn Display) {
-        let entry = Entry { priority, step, text: text.to_string(), fields: vec![] };
+    pub fn say(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
+        let entry = Entry { priority, id, text: text.to_string(), fields: vec![] };
         if !(self.stderr_is_journal && self.write_to_journal_stream(&entry).is_ok()) {
             self.write(&entry);
         }
     }
 
     /// Writes a line as [`Log::say`] does, and also to standard error if no log takes it.
-    pub fn insist(&mut self, priority: Priority, step: Step, text: &dyn Display) {
-        self.say(priority, step, text);
+    pub fn insist(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
+        self.say(priority, id, text);
         let is_unread = self.route == Route::Off || self.lost > 0;
         if is_unread && stderr::is_as_at_start() {
             let _ = self.write_to_stderr(&text.to_string());
@@ -162,8 +162,8 @@ impl Log {
                 "{} {lines_were} lost before this line: the log took no lines, supervision went on",
                 self.lost
             );
-            let (priority, step) = (Priority::Warning, Step::LinesLost);
-            if self.send(&Entry { priority, step, text, fields: vec![] }).is_ok() {
+            let (priority, id) = (Priority::Warning, LogId::LinesLost);
+            if self.send(&Entry { priority, id, text, fields: vec![] }).is_ok() {
                 self.lost = 0;
             }
         }
@@ -178,17 +178,17 @@ impl Log {
             Route::Stderr => self.write_to_stderr(&entry.text),
             Route::Syslog => self.write_to_syslog(entry),
             // A sandbox may hide the socket of the journal, but it leaves standard error.
-            Route::Journal | Route::Found if self.stderr_is_journal => {
+            Route::Journal | Route::Auto if self.stderr_is_journal => {
                 self.write_to_journal(entry).or_else(unless_full(|| self.write_to_journal_stream(entry)))
             }
             Route::Journal => self.write_to_journal(entry),
             // In a container, standard error often is the only log. It belongs to the program, which may print something
             // there that others read. So it gets only what went wrong and whether that is over, and nothing if the program
             // has opened a file of its own in its place.
-            Route::Found => self.write_to_syslog(entry).or_else(unless_full(|| {
+            Route::Auto => self.write_to_syslog(entry).or_else(unless_full(|| {
                 if !stderr::is_as_at_start() {
                     Err(io::ErrorKind::NotFound.into())
-                } else if entry.priority <= Priority::Warning || entry.step.ends_trouble() {
+                } else if entry.priority <= Priority::Warning || entry.id.ends_trouble() {
                     self.write_to_stderr(&entry.text)
                 } else {
                     Ok(())
@@ -292,13 +292,13 @@ fn parse_stream(stream: &[u8]) -> Option<(u64, u64)> {
 /// Returns a log entry as a datagram in the native protocol of systemd-journald(8). No value has a line break, which
 /// would need another form.
 fn journal_entry(program: &str, entry: &Entry) -> String {
-    let (priority, step) = (entry.priority as u8, entry.step);
+    let (priority, id) = (entry.priority as u8, entry.id);
     let mut text = format!(
         "MESSAGE=sam: {}\nPRIORITY={priority}\nSYSLOG_FACILITY={DAEMON}\nSYSLOG_IDENTIFIER={program}\n\
          MESSAGE_ID={}\nSAM_STEP={}\n",
         entry.text,
-        step.message_id(),
-        step.name()
+        id.message_id(),
+        id.name()
     );
     for (name, value) in &entry.fields {
         let _ = writeln!(text, "SAM_{name}={value}");
@@ -314,7 +314,7 @@ mod tests {
     fn journal_entry_has_one_field_per_line() {
         let entry = Entry {
             priority: Priority::Warning,
-            step: Step::Warned,
+            id: LogId::Warned,
             text: "instance 4 (pid 456) silent".to_owned(),
             fields: vec![("INSTANCE", "4".to_owned()), ("REASON", "silent".to_owned())],
         };
@@ -337,22 +337,26 @@ mod tests {
     #[test]
     fn documentation_lists_every_step_with_its_message_id() {
         let text = include_str!("../../docs/log.md");
-        for step in Step::ALL {
-            let row = format!("| `{}` | {} |", step.name(), step.message_id());
+        for id in LogId::ALL {
+            let row = format!("| `{}` | {} |", id.name(), id.message_id());
             assert!(text.contains(&row), "docs/log.md has no row {row}");
         }
     }
 
     #[test]
     fn steps_have_distinct_names_and_message_ids() {
-        for (number, step) in Step::ALL.iter().enumerate() {
-            let id = step.message_id();
+        for (number, id) in LogId::ALL.iter().enumerate() {
+            let message_id = id.message_id();
             assert!(
-                id.len() == 32 && id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')),
-                "{id}"
+                message_id.len() == 32
+                    && message_id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')),
+                "{message_id}"
             );
-            for other in &Step::ALL[..number] {
-                assert!(step.name() != other.name() && id != other.message_id(), "{step:?} and {other:?}");
+            for other in &LogId::ALL[..number] {
+                assert!(
+                    id.name() != other.name() && message_id != other.message_id(),
+                    "{id:?} and {other:?}"
+                );
             }
         }
     }

@@ -17,7 +17,7 @@ use self::values::Parsed;
 pub enum Route {
     /// The first that is there: the journal if standard error goes to it, the syslog daemon, standard error.
     #[default]
-    Found,
+    Auto,
     Syslog,
     Journal,
     Stderr,
@@ -260,7 +260,7 @@ impl Settings {
 
 fn route(text: &str) -> Parsed<Route> {
     values::parse(text, "expected auto, syslog, journal, stderr or off", |text| match text {
-        "auto" => Some(Route::Found),
+        "auto" => Some(Route::Auto),
         "syslog" => Some(Route::Syslog),
         "journal" => Some(Route::Journal),
         "stderr" => Some(Route::Stderr),
@@ -294,7 +294,7 @@ mod tests {
     fn without_variables_the_log_goes_where_it_is_read_and_there_are_no_limits() {
         let settings = read(&[]).unwrap();
         let expected = Settings {
-            log: Route::Found,
+            log: Route::Auto,
             restart_limit: None,
             restart_delay: RestartDelay::default(),
             hang_signal: None,
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn sam_log_has_five_routes() {
         for (value, route) in [
-            ("auto", Route::Found),
+            ("auto", Route::Auto),
             ("syslog", Route::Syslog),
             ("journal", Route::Journal),
             ("stderr", Route::Stderr),
@@ -460,6 +460,6 @@ mod tests {
     fn complaint_goes_to_the_route_of_the_log() {
         let error = read(&[("SAM_LOG", b"stderr"), ("SAM_RESTART_DELAY", b"")]).unwrap_err();
         assert_eq!(error.log, Route::Stderr);
-        assert_eq!(read_one("SAM_LOG", "stdout").unwrap_err().log, Route::Found);
+        assert_eq!(read_one("SAM_LOG", "stdout").unwrap_err().log, Route::Auto);
     }
 }

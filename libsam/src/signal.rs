@@ -38,7 +38,7 @@ impl Signal {
 
     /// The signals by which users and service managers end a program. No restart follows them, see
     /// [`Received::ends_program`].
-    pub const END: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+    pub const TERMINATION: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
     /// The signals by which a terminal stops a program, such as SIGTSTP after Ctrl-Z.
     pub const JOB_CONTROL: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
@@ -101,14 +101,14 @@ pub struct Received {
     pub by_kernel: bool,
     /// The process that sent the signal. `None` if the kernel sent it, or a process in another PID namespace.
     pub sender: Option<Pid>,
-    /// `true` if no restart follows the signal. This is so for [`Signal::END`], except for a signal that the program
+    /// `true` if no restart follows the signal. This is so for [`Signal::TERMINATION`], except for a signal that the program
     /// ignored when it called `sam_register`, as a background job of a script ignores SIGINT.
     pub ends_program: bool,
 }
 
 impl Received {
     pub fn by_supervisor(signal: Signal) -> Received {
-        let ends_program = Signal::END.contains(&signal);
+        let ends_program = Signal::TERMINATION.contains(&signal);
         Received { signal, value: None, by_kernel: false, sender: None, ends_program }
     }
 }

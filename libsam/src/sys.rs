@@ -11,7 +11,6 @@ pub mod fork;
 pub mod futex;
 pub mod heap;
 pub mod large_file;
-pub mod lifeline;
 pub mod listeners;
 pub mod lock;
 #[cfg(not(loom))]
@@ -20,6 +19,7 @@ pub mod priority;
 pub mod proc;
 pub mod process;
 pub mod program;
+pub mod robust_futex;
 #[cfg(not(loom))]
 pub mod shared_page;
 pub mod signals;

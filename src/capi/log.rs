@@ -1,12 +1,12 @@
 //! The log lines of the C functions, for what an error code does not say.
 
-use libsam::engine::{Error, Log, Priority, Result, Settings, Step, variable};
+use libsam::engine::{Error, Log, LogId, Priority, Result, Settings, variable};
 
 /// Reads the settings of the library from the environment. Logs which variable is invalid.
 pub(super) fn settings() -> Result<Settings> {
     Settings::read(variable).map_err(|malformed| {
         let line = format_args!("sam_initialize failed (CS_ERR_INVALID_PARAM): {malformed}");
-        Log::of_program(malformed.log).insist(Priority::Error, Step::Setting, &line);
+        Log::of_program(malformed.log).insist(Priority::Error, LogId::Setting, &line);
         Error::InvalidArgument
     })
 }
@@ -14,10 +14,10 @@ pub(super) fn settings() -> Result<Settings> {
 /// Logs the failure of `function` if its error code does not say enough: corosync cannot be used, or a namespace prevents
 /// supervision.
 pub(super) fn explain(mut log: Log, function: &str, error: Error) {
-    let step = match error {
-        Error::NotInstalled(_) | Error::Unreachable | Error::Corosync(_) => Step::Corosync,
-        Error::NewNamespace(_) => Step::Namespace,
+    let id = match error {
+        Error::NotInstalled(_) | Error::Unreachable | Error::Corosync(_) => LogId::Corosync,
+        Error::NewNamespace(_) => LogId::Namespace,
         _ => return,
     };
-    log.say(Priority::Error, step, &format_args!("{function} failed: {error}"));
+    log.say(Priority::Error, id, &format_args!("{function} failed: {error}"));
 }

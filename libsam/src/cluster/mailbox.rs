@@ -45,7 +45,7 @@ pub struct Mailbox(SharedPage);
 
 /// The mailbox as the supervisor uses it, to store what cmap is to show and to look for signs of life of the helper.
 #[derive(Debug, Clone, Copy)]
-pub struct SupervisorEnd<'a>(&'a Mailbox);
+pub struct SupervisorSide<'a>(&'a Mailbox);
 
 /// The mailbox as the cluster helper uses it, to report the state of quorum and what cmap shows.
 #[derive(Debug, Clone, Copy)]
@@ -66,8 +66,8 @@ impl Mailbox {
         SharedPage::new().map(Mailbox)
     }
 
-    pub fn supervisor_end(&self) -> SupervisorEnd<'_> {
-        SupervisorEnd(self)
+    pub fn supervisor_end(&self) -> SupervisorSide<'_> {
+        SupervisorSide(self)
     }
 
     pub fn helper_end(&self) -> HelperEnd<'_> {
@@ -106,7 +106,7 @@ impl Mailbox {
     }
 }
 
-impl SupervisorEnd<'_> {
+impl SupervisorSide<'_> {
     pub fn request(self, record: CmapRecord) {
         self.0.word(Word::Requested).store(record.to_word(), SeqCst);
     }

@@ -4,7 +4,7 @@ use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::session;
-use crate::log::{Priority, Step, text_of_panic};
+use crate::log::{LogId, Priority, text_of_panic};
 
 /// Sets a panic hook that logs the first panic, and no later ones. std's own hook would write to the standard error of the
 /// application. The hook belongs to one copy of std: panics of an application in Rust do not reach that of libsam.so.4.
@@ -24,7 +24,7 @@ pub fn log_panics() {
         let text = text_of_panic(info.payload());
         let line = format_args!("internal error{place}: {text} (a bug of this library, please report it)");
         let mut log = session::open_log();
-        log.say(Priority::Error, Step::Internal, &line);
+        log.say(Priority::Error, LogId::Internal, &line);
         log.finish();
     }));
 }

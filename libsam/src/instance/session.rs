@@ -14,10 +14,10 @@ use crate::cluster::Doorbell;
 use crate::cluster::record::ACK_TIMEOUT;
 use crate::error::{Error, Result};
 use crate::instance::take_over::take_over;
-use crate::log::{Log, Priority, Step};
+use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
 use crate::settings::{HEARTBEATS_PER_INTERVAL, Route, Rules, Settings, Unknown};
-use crate::shared::control_page::{InstanceEnd, Phase};
+use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
 use crate::supervisor::event_loop::{self, Role};
@@ -55,7 +55,7 @@ pub struct Session {
     callbacks: Callbacks,
     call_state: AtomicU8,
     /// The memory that this instance shares with its supervisor. Empty until `sam_register` returns.
-    control_page: OnceBox<InstanceEnd>,
+    control_page: OnceBox<InstanceSide>,
     /// The counter by which this instance wakes the cluster helper. Empty before `sam_register`, and with a policy
     /// that does not use corosync.
     doorbell: OnceBox<Doorbell>,
@@ -127,7 +127,7 @@ pub fn open_log() -> Log {
 
 /// Clears the parent-death signal of the calling thread, and returns `true` if there was one. The callback thread gets
 /// one instead. With two, the application would receive SIGTERM twice when the supervisor ends.
-fn hand_over_lifeline() -> bool {
+fn hand_over_parent_death_signal() -> bool {
     let had_one = process::signal_on_death_of_parent_now() == Some(Signal::TERM);
     if had_one {
         process::signal_on_death_of_parent(None);
@@ -139,7 +139,7 @@ impl Session {
     fn new(interval_ms: i32, policy: Policy, settings: Settings) -> Result<Session> {
         for unknown in program::variables().filter_map(|name| Unknown::of(&name)) {
             let priority = if unknown.is_near { Priority::Warning } else { Priority::Notice };
-            Log::of_program(settings.log).say(priority, Step::Setting, &unknown);
+            Log::of_program(settings.log).say(priority, LogId::Setting, &unknown);
         }
         if policy.quorum {
             helper_handle::probe()?;
@@ -194,7 +194,7 @@ impl Session {
     /// # Errors
     /// `WrongState` in other states, `SupervisorLost` if the supervisor has ended.
     #[inline]
-    fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceEnd> {
+    fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceSide> {
         if !call_state.contains(&self.call_state()) {
             return Err(Error::WrongState);
         }
@@ -207,7 +207,7 @@ impl Session {
     ///
     /// # Errors
     /// `WrongState` once the session is over, `SupervisorLost` if the supervisor has ended.
-    fn control_page_if_any(&self) -> Result<Option<&InstanceEnd>> {
+    fn control_page_if_any(&self) -> Result<Option<&InstanceSide>> {
         match self.call_state() {
             CallState::Initialized => Ok(None),
             _ => self
@@ -285,13 +285,13 @@ impl Session {
 
     /// Gives the supervisor a higher real-time priority than this program has by now. The supervisor cannot do that itself when
     /// it gets no processor any more.
-    fn raise_supervisor(&self, control_page: &InstanceEnd) {
+    fn raise_supervisor(&self, control_page: &InstanceSide) {
         let Some(priority) = priority::risen() else { return };
         // In another PID namespace, the id of the thread is that of another one.
         let supervisor = control_page.supervisor_thread().filter(|_| process::parent().is_some());
         if let Some(refused) = supervisor.and_then(|thread| priority::raise_above(priority, thread).err()) {
             let entry = log_event::below_program(priority, refused as i32);
-            Log::of_program(self.settings.log).say(entry.priority, entry.step, &entry.text);
+            Log::of_program(self.settings.log).say(entry.priority, entry.id, &entry.text);
         }
     }
 
@@ -300,7 +300,7 @@ impl Session {
     ///
     /// # Errors
     /// `WrongState` if health checking cannot be started now, `SupervisorLost` if the supervisor has ended.
-    fn startable(&self) -> Result<&InstanceEnd> {
+    fn startable(&self) -> Result<&InstanceSide> {
         let control_page = self.control_page_in(&[CallState::Registered, CallState::Stopped])?;
         /// The longest wait of a process that daemon(3) has forked for the exit of its parent.
         const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -314,7 +314,7 @@ impl Session {
             self.claim(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
-            self.arm_lifeline();
+            self.arm_parent_death_signal();
         }
         if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
     }
@@ -325,7 +325,7 @@ impl Session {
 
     /// Has the kernel send SIGTERM to this process when its parent, the supervisor, ends. Does nothing if there is a
     /// callback thread, which does the same.
-    fn arm_lifeline(&self) {
+    fn arm_parent_death_signal(&self) {
         if !self.has_thread() {
             process::signal_on_death_of_parent(Some(Signal::TERM));
         }
@@ -333,12 +333,12 @@ impl Session {
 
     /// Offers this process, which the instance has forked, to the supervisor as the successor of the instance. If the
     /// supervisor has already accepted, this process becomes the instance.
-    fn claim(&self, control_page: &InstanceEnd) {
+    fn claim(&self, control_page: &InstanceSide) {
         let own = process::own_pid();
         let is_adopted = control_page.is_adopted(own.as_raw());
         if is_adopted || fork::is_orphan() {
             // While the parent is the process that forked this one, its end is not that of the supervisor.
-            self.arm_lifeline();
+            self.arm_parent_death_signal();
         }
         if is_adopted {
             fork::become_instance();
@@ -365,7 +365,7 @@ impl Session {
     }
 
     /// Stores a new phase on the control page, and wakes the cluster helper and the callback thread.
-    fn enter(&self, control_page: &InstanceEnd, phase: Phase, now: MonotonicTime) {
+    fn enter(&self, control_page: &InstanceSide, phase: Phase, now: MonotonicTime) {
         control_page.enter(phase, now);
         if let Some(doorbell) = self.doorbell.get() {
             doorbell.rings().notify();
@@ -475,7 +475,7 @@ impl Session {
         if self.callbacks != Callbacks::Called || self.has_thread() {
             return Ok(());
         }
-        let is_handed_over = hand_over_lifeline();
+        let is_handed_over = hand_over_parent_death_signal();
         thread::spawn_detached(callback_thread::run).map_err(|errno| {
             if is_handed_over {
                 process::signal_on_death_of_parent(Some(Signal::TERM));

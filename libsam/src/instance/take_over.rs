@@ -27,7 +27,7 @@ pub fn take_over(forked: &Forked) -> u32 {
     });
     process::signal_on_death_of_parent(Some(Signal::TERM));
     // The supervisor may have ended before the line above, and then there was no signal. In another PID namespace
-    // the lifeline tells: at the end of a process the kernel marks it before it sends parent-death signals, so this
+    // the robust futex tells: at the end of a process the kernel marks it before it sends parent-death signals, so this
     // check or the signal notices the end.
     let is_gone = match process::parent() {
         Some(parent) => parent != *supervisor,

@@ -5,7 +5,7 @@
 //! a page of its own, so a process that an earlier instance left running cannot speak for a later one.
 //!
 //! The supervisor makes a [`ControlPage`] before it forks. After the fork the new process turns it into an
-//! [`InstanceEnd`], and the supervisor turns it into a [`SupervisorEnd`].
+//! [`InstanceSide`], and the supervisor turns it into a [`SupervisorSide`].
 
 #![forbid(unsafe_code)]
 
@@ -46,12 +46,12 @@ pub struct ControlPage(SharedPage);
 /// The control page as it is used by an instance and by the processes that the instance forks. They store heartbeats
 /// and requests, and read the answers of the supervisor.
 #[derive(Debug)]
-pub struct InstanceEnd(SharedPage);
+pub struct InstanceSide(SharedPage);
 
 /// The control page as the supervisor uses it. The supervisor reads the heartbeats and requests of the instance, and
 /// stores the answers.
 #[derive(Debug)]
-pub struct SupervisorEnd(SharedPage);
+pub struct SupervisorSide(SharedPage);
 
 #[inline]
 fn word(page: &SharedPage, word: Word) -> &AtomicU64 {
@@ -74,7 +74,7 @@ impl ControlPage {
     /// Makes a control page of an empty `page`. The calling thread has to be the supervisor: the instance checks
     /// whether this thread still lives.
     pub fn on(page: SharedPage) -> ControlPage {
-        page.lifeline().take();
+        page.robust_futex().take();
         ControlPage(page)
     }
 
@@ -85,45 +85,45 @@ impl ControlPage {
 
     /// Has the kernel mark the page when the calling thread ends, so that the instance notices the end of its
     /// supervisor. The kernel marks only one page: the page of the last call.
-    pub fn hold_lifeline(&self) {
-        self.0.lifeline().hold();
+    pub fn hold_robust_futex(&self) {
+        self.0.robust_futex().hold();
     }
 
     /// Converts the page in the new process, after the fork. Closes its descriptor, which only the supervisor needs.
-    pub fn into_instance_end(mut self) -> InstanceEnd {
+    pub fn into_instance_side(mut self) -> InstanceSide {
         self.0.close_file();
-        InstanceEnd(self.0)
+        InstanceSide(self.0)
     }
 
     /// Converts the page in the supervisor, after the fork. Later children of the supervisor do not inherit the page,
     /// so no other instance can write to it.
-    pub fn into_supervisor_end(mut self) -> SupervisorEnd {
+    pub fn into_supervisor_side(mut self) -> SupervisorSide {
         // Where the kernel refuses, later children have a page that they never read.
         let _ = self.0.keep_to_this_process();
-        SupervisorEnd(self.0)
+        SupervisorSide(self.0)
     }
 
     /// Returns both ends of one page, so that a test can act for two processes.
     #[cfg(test)]
-    pub fn both_ends() -> (InstanceEnd, SupervisorEnd) {
+    pub fn both_ends() -> (InstanceSide, SupervisorSide) {
         let (instance, supervisor) = SharedPage::mapped_twice();
-        supervisor.lifeline().take();
-        (InstanceEnd(instance), SupervisorEnd(supervisor))
+        supervisor.robust_futex().take();
+        (InstanceSide(instance), SupervisorSide(supervisor))
     }
 }
 
-impl InstanceEnd {
+impl InstanceSide {
     /// Returns `true` if no supervisor watches this process any more: the supervisor has ended, or the instance that
     /// forked this process has ended.
     #[inline]
     pub fn supervisor_is_gone(&self) -> bool {
-        self.0.lifeline().is_marked()
+        self.0.robust_futex().is_marked()
     }
 
     /// Returns the thread that supervises, by its id in the PID namespace of the supervisor.
     #[cfg(not(loom))]
     pub fn supervisor_thread(&self) -> Option<Pid> {
-        self.0.lifeline().holder()
+        self.0.robust_futex().holder()
     }
 
     /// Stores a heartbeat with the time `now`. The supervisor reads the heartbeat when it wakes up next.
@@ -213,7 +213,7 @@ impl InstanceEnd {
     }
 }
 
-impl SupervisorEnd {
+impl SupervisorSide {
     /// Returns the descriptor number and the inode number of the page, by which sam-status opens it. `None` if the
     /// page is anonymous memory and no file.
     pub fn file(&self) -> Option<(RawFd, u64)> {
@@ -233,9 +233,9 @@ impl SupervisorEnd {
         View::of(|word| self.0.words()[word].load(Ordering::Acquire))
     }
 
-    /// Has the kernel mark the page when the calling thread ends, see [`ControlPage::hold_lifeline`].
-    pub fn hold_lifeline(&self) {
-        self.0.lifeline().hold();
+    /// Has the kernel mark the page when the calling thread ends, see [`ControlPage::hold_robust_futex`].
+    pub fn hold_robust_futex(&self) {
+        self.0.robust_futex().hold();
     }
 
     /// Makes the waiting spare the instance `id`. `warn_signal` is the number of its warning signal, 0 for none.
@@ -273,7 +273,7 @@ impl SupervisorEnd {
         EventCount(&self.0.futexes()[ANSWERS]).notify();
     }
 
-    /// Returns the pid of the process that offers itself as the successor of the instance, see [`InstanceEnd::claim`].
+    /// Returns the pid of the process that offers itself as the successor of the instance, see [`InstanceSide::claim`].
     /// A hostile instance may name any process.
     pub fn claimant(&self) -> Option<i32> {
         let pid = word(&self.0, Word::Claimant).load(Ordering::Acquire);
@@ -290,7 +290,7 @@ impl SupervisorEnd {
     /// Marks the page of an instance that has ended. By this mark, processes that the instance left behind notice that
     /// nobody supervises them.
     pub fn close(&self) {
-        self.0.lifeline().mark();
+        self.0.robust_futex().mark();
     }
 }
 
@@ -332,8 +332,8 @@ mod tests {
         let (instance, supervisor) = ControlPage::both_ends();
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                supervisor.0.lifeline().take();
-                supervisor.hold_lifeline();
+                supervisor.0.robust_futex().take();
+                supervisor.hold_robust_futex();
                 assert!(!instance.supervisor_is_gone());
             });
         });
@@ -366,15 +366,15 @@ mod tests {
     fn instance_starts_with_the_warning_signal_that_was_set_before_the_fork() {
         let page = ControlPage::new().unwrap();
         page.set_warn_signal(15);
-        assert_eq!(page.into_instance_end().warn_signal(), 15);
+        assert_eq!(page.into_instance_side().warn_signal(), 15);
     }
 
     #[test]
     fn page_that_is_held_before_the_fork_is_marked_when_the_thread_ends() {
         let page = std::thread::spawn(|| {
             let page = ControlPage::new().unwrap();
-            page.hold_lifeline();
-            page.into_instance_end()
+            page.hold_robust_futex();
+            page.into_instance_side()
         });
         let instance = page.join().unwrap();
         while !instance.supervisor_is_gone() {
@@ -480,7 +480,7 @@ mod tests {
     #[test]
     fn closed_page_tells_processes_left_behind_that_no_supervisor_is_there() {
         let (instance, supervisor) = ControlPage::both_ends();
-        supervisor.hold_lifeline();
+        supervisor.hold_robust_futex();
         assert!(!instance.supervisor_is_gone());
         supervisor.close();
         assert!(instance.supervisor_is_gone());

@@ -16,7 +16,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use super::helper_handle::HelperHandle;
 use super::left_behind::{self, Exited};
 use super::log_event::{self, Kind, LogEvent};
-use super::machine::{self, Effect, Event, Heir, Machine, Step};
+use super::machine::{self, Context, Effect, Event, Heir, Machine};
 use super::service_manager::{News, Progress, ServiceManager};
 use super::status_writer::StatusWriter;
 use super::summary::Summary;
@@ -25,11 +25,11 @@ use crate::cluster::Doorbell;
 use crate::error::{Error, Result};
 use crate::log::{self, Log, Priority};
 use crate::settings::Rules;
-use crate::shared::control_page::{ControlPage, InstanceEnd, Phase, SupervisorEnd, View};
+use crate::shared::control_page::{ControlPage, InstanceSide, Phase, SupervisorSide, View};
 use crate::shared::status_page::{Activity, Status};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::sys::lifeline::RobustList;
 use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, Subreaper};
+use crate::sys::robust_futex::RobustList;
 use crate::sys::signals::{self, Arrivals};
 use crate::sys::{clock, heap, listeners, priority, proc, program};
 use crate::time::{self, MonotonicTime};
@@ -77,7 +77,7 @@ pub enum Role {
 pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &dyn Fn()) -> Result<Role> {
     let mut supervisor = Supervisor::new(rules, warn_signal)?;
     upgrade::end_needless_supervisor();
-    let lifeline = RobustList::current();
+    let robust_futex = RobustList::current();
     // A thread may end as soon as the instance runs.
     let threads = proc::threads().len();
     // Before the fork: with the same priority, the instance could keep the supervisor from ever running again.
@@ -87,7 +87,7 @@ pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &
         Ok(Side::Child(child)) => return Ok(Role::Child(child)),
         Ok(Side::Parent(pid)) => pid,
         Err(errno) => {
-            lifeline.restore();
+            robust_futex.restore();
             priority::restore();
             supervisor.oom_score.restore();
             if let Some(helper) = supervisor.helper.take() {
@@ -109,7 +109,7 @@ pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &
         // No error may reach the caller in the supervisor: the application must not go on in this process.
         let _ = supervisor.child.as_ref().map(|child| child.send(Signal::KILL));
         let text = format_args!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
-        supervisor.log.say(Priority::Error, log::Step::Internal, &text);
+        supervisor.log.say(Priority::Error, log::LogId::Internal, &text);
         supervisor.log.finish();
         Ok(Role::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
     })
@@ -121,7 +121,7 @@ pub struct Forked {
     pub supervisor: Pid,
     /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
     pub id: Option<u32>,
-    pub control_page: InstanceEnd,
+    pub control_page: InstanceSide,
     pub doorbell: Option<Doorbell>,
 }
 
@@ -134,7 +134,7 @@ enum Side {
 /// A child of the supervisor that runs the program: the instance, or the spare that may become the next one.
 struct Child {
     pid: Pid,
-    control_page: SupervisorEnd,
+    control_page: SupervisorSide,
     /// A descriptor that is readable once the process has ended. `None` if there is none: see [`NO_PIDFD_PAUSE`].
     pidfd: Option<OwnedFd>,
     /// The start of the instance, as the time since boot. The clock is read shortly before the start.
@@ -144,7 +144,7 @@ struct Child {
 }
 
 impl Child {
-    fn new(pid: Pid, control_page: SupervisorEnd, born: Duration) -> Child {
+    fn new(pid: Pid, control_page: SupervisorSide, born: Duration) -> Child {
         Child { pid, control_page, pidfd: process::pidfd(pid).ok(), born, exited: None }
     }
 
@@ -243,8 +243,8 @@ impl Supervisor {
         loop {
             while let Some(event) = events.pop_front() {
                 let view = self.child.as_ref().map_or(View::NO_INSTANCE, |child| child.control_page.view());
-                // The clock after the page, see SupervisorEnd::view.
-                self.machine.handle(event, Step { now: clock::now(), view: &view, effects: &mut effects });
+                // The clock after the page, see SupervisorSide::view.
+                self.machine.handle(event, Context { now: clock::now(), view: &view, effects: &mut effects });
                 for effect in effects.drain(..) {
                     if let Some(role) = self.apply(effect, &mut events) {
                         return role;
@@ -347,7 +347,7 @@ impl Supervisor {
             self.child.as_ref().is_some_and(|last| last.control_page.is_of_process_1());
         if let Some(spare) = self.spare.take().filter(|spare| process::is_alive(spare.pid)) {
             let born = clock::since_boot();
-            spare.control_page.hold_lifeline();
+            spare.control_page.hold_robust_futex();
             spare.control_page.release(id, warn_number);
             if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
                 let pid = spare.pid;
@@ -360,7 +360,7 @@ impl Supervisor {
             self.next_control_page.take().map_or_else(|| self.status_writer.control_page(), Ok)?;
         control_page.set_warn_signal(warn_number);
         // Before the fork, so that the instance notices a supervisor that is killed right after it.
-        control_page.hold_lifeline();
+        control_page.hold_robust_futex();
         self.fork(Some(id), control_page)
     }
 
@@ -375,7 +375,7 @@ impl Supervisor {
         let forked = unsafe { process::fork() };
         let Some(pid) = forked.inspect_err(|_| self.oom_score.lower())? else {
             let doorbell = self.helper.take().map(HelperHandle::into_doorbell);
-            let control_page = control_page.into_instance_end();
+            let control_page = control_page.into_instance_side();
             return Ok(Side::Child(Forked { supervisor, id, control_page, doorbell }));
         };
         let took = clock::now().saturating_since(began);
@@ -385,7 +385,7 @@ impl Supervisor {
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
         let place = if id.is_some() { &mut self.child } else { &mut self.spare };
-        *place = Some(Child::new(pid, control_page.into_supervisor_end(), born));
+        *place = Some(Child::new(pid, control_page.into_supervisor_side(), born));
         Ok(Side::Parent(pid))
     }
 

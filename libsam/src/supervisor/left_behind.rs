@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::machine::Heir;
-use crate::shared::control_page::SupervisorEnd;
+use crate::shared::control_page::SupervisorSide;
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
 use crate::sys::{clock, heap, process, signals};
@@ -40,7 +40,7 @@ pub struct Exited {
 
 /// Looks for the process that continues in the place of an instance that exited with 0, as after daemon(3). `others`
 /// are the children of the supervisor that no instance has left behind.
-pub fn find_heir(exited: &Exited, control_page: &SupervisorEnd, others: &[Pid]) -> Heir {
+pub fn find_heir(exited: &Exited, control_page: &SupervisorSide, others: &[Pid]) -> Heir {
     let children = proc::children();
     if exited.was_apart || children.is_empty() && process::has_children() {
         // In the second case /proc cannot be read.

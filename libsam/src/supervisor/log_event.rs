@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::restarts::can_exceed;
 use crate::error::describe;
 use crate::log::Priority::{self, Error, Info, Notice, Warning};
-use crate::log::{Entry, Step};
+use crate::log::{Entry, LogId};
 use crate::policy::Recovery;
 use crate::settings::{RestartLimit, Rules};
 use crate::shared::control_page::Phase;
@@ -90,12 +90,12 @@ pub enum Kind {
 }
 
 /// A log line: its priority and its step, the journal fields SAM_REASON and SAM_SIGNAL, and the text.
-pub struct Line(pub Priority, pub Step, pub Option<&'static str>, Option<Signal>, String);
+pub struct Line(pub Priority, pub LogId, pub Option<&'static str>, Option<Signal>, String);
 
 /// Makes a `Line` from a row of the table below. It is a macro so that rustfmt leaves the layout of the table alone.
 macro_rules! line {
-    ($priority:ident $step:ident $reason:expr, $signal:expr, $($text:tt)+) => {
-        Line($priority, Step::$step, $reason, $signal, format!($($text)+))
+    ($priority:ident $id:ident $reason:expr, $signal:expr, $($text:tt)+) => {
+        Line($priority, LogId::$id, $reason, $signal, format!($($text)+))
     };
 }
 
@@ -163,11 +163,11 @@ impl LogEvent {
             Kind::PassedOn { signal, sender } => line! { Notice PassedOn Some("signal"), Some(signal),
             "{signal}{} passed on to {it}", from(sender) },
             Kind::Lost { status, phase, reason, planned, restarts } => {
-                let (priority, step, stopped) =
-                    if planned { (Info, Step::Stopped, "stopped: ") } else { (Error, Step::Lost, "") };
+                let (priority, id, stopped) =
+                    if planned { (Info, LogId::Stopped, "stopped: ") } else { (Error, LogId::Lost, "") };
                 let next = if restarts { " and is restarted" } else { ", the supervisor ends" };
                 let text = format!("{stopped}{it} {status}{}{next}", circumstance(phase, reason, planned));
-                Line(priority, step, Some(cause(status, reason)), signal_of(status), text)
+                Line(priority, id, Some(cause(status, reason)), signal_of(status), text)
             }
             Kind::Left { limit } => line! { Notice Left None, None,
             "{it} exited 0 and may have gone into the background, waiting {}for the process that goes on",
@@ -211,7 +211,7 @@ impl LogEvent {
     }
 
     pub fn entry(&self) -> Entry {
-        let Line(priority, step, reason, signal, text) = self.line();
+        let Line(priority, id, reason, signal, text) = self.line();
         let mut fields = vec![];
         fields.extend(self.id.map(|id| ("INSTANCE", id.to_string())));
         fields.extend(self.pid.map(|pid| ("PID", pid.to_string())));
@@ -229,7 +229,7 @@ impl LogEvent {
             }
             _ => {}
         }
-        Entry { priority, step, text, fields }
+        Entry { priority, id, text, fields }
     }
 }
 
@@ -351,7 +351,7 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
         ("INTERVAL_MS", interval.unwrap_or_default().as_millis().to_string()),
         ("VERSION", VERSION.to_owned()),
     ];
-    Entry { priority: Info, step: Step::Started, text, fields }
+    Entry { priority: Info, id: LogId::Started, text, fields }
 }
 
 /// Returns the log line about threads that were started before `sam_register`. They stay in the supervisor.
@@ -361,7 +361,7 @@ pub fn threads_left(threads: usize) -> Entry {
         "{threads} {were} started before sam_register and {do_not} exist in the instances: the program should start \
          threads after sam_register"
     );
-    Entry { priority: Notice, step: Step::Threads, text, fields: vec![("THREADS", threads.to_string())] }
+    Entry { priority: Notice, id: LogId::Threads, text, fields: vec![("THREADS", threads.to_string())] }
 }
 
 /// Returns the log line about a program whose real-time priority the supervisor cannot exceed.
@@ -371,7 +371,7 @@ pub fn below_program(priority: i32, errno: i32) -> Entry {
         "the program has the real-time priority {priority}, and the supervisor cannot have a higher one ({reason}): it may not \
          notice a hang"
     );
-    Entry { priority: Warning, step: Step::Priority, text, fields: vec![] }
+    Entry { priority: Warning, id: LogId::Priority, text, fields: vec![] }
 }
 
 #[cfg(test)]
@@ -463,13 +463,13 @@ mod tests {
         let misspelt = |name| Unknown::of(name).expect("a name that is not ours").to_string();
         let refused = Settings::read(|name| (name == "SAM_LOG").then(|| b"stdout".to_vec())).unwrap_err();
         let others = [
-            (Error, Step::Setting, format!("sam_initialize failed (CS_ERR_INVALID_PARAM): {refused}")),
-            (Warning, Step::Setting, misspelt("SAM_RESTART_LIMT")),
-            (Notice, Step::Setting, misspelt("SAM_HOME")),
-            (Error, Step::Corosync, format!("sam_initialize failed: {}", error::Error::Corosync(2))),
-            (Error, Step::Namespace, format!("sam_register failed: {}", error::Error::NewNamespace("time"))),
+            (Error, LogId::Setting, format!("sam_initialize failed (CS_ERR_INVALID_PARAM): {refused}")),
+            (Warning, LogId::Setting, misspelt("SAM_RESTART_LIMT")),
+            (Notice, LogId::Setting, misspelt("SAM_HOME")),
+            (Error, LogId::Corosync, format!("sam_initialize failed: {}", error::Error::Corosync(2))),
+            (Error, LogId::Namespace, format!("sam_register failed: {}", error::Error::NewNamespace("time"))),
         ];
-        let others = others.map(|(priority, step, text)| Entry { priority, step, text, fields: vec![] });
+        let others = others.map(|(priority, id, text)| Entry { priority, id, text, fields: vec![] });
         let of_events = examples().into_iter().map(|event| event.entry());
         of_events
             .chain(others)
@@ -484,7 +484,7 @@ mod tests {
             let priority = format!("{:?}", entry.priority).to_lowercase();
             // Between releases, the version ends with -dev.
             let text = entry.text.replace("-dev", "");
-            format!("| `{}` | {priority} | {text} |", entry.step.name())
+            format!("| `{}` | {priority} | {text} |", entry.id.name())
         };
         let written: BTreeSet<String> = entries().into_iter().map(row).collect();
         let (_, table) =

@@ -129,14 +129,14 @@ pub enum Effect {
 }
 
 /// The context of one event: the time, the state of the instance, and the list to which the effects are added.
-pub struct Step<'a> {
+pub struct Context<'a> {
     pub now: MonotonicTime,
     /// The values on the control page of the instance, read before `now`. A later time among them is forged.
     pub view: &'a View,
     pub effects: &'a mut Vec<Effect>,
 }
 
-impl Step<'_> {
+impl Context<'_> {
     fn ask_for(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
@@ -281,58 +281,56 @@ impl Machine {
     }
 
     /// Handles an event: changes the state, and adds the effects to `step`.
-    pub fn handle(&mut self, event: Event, mut step: Step<'_>) {
-        self.supervise(event, &mut step);
+    pub fn handle(&mut self, event: Event, mut cx: Context<'_>) {
+        self.supervise(event, &mut cx);
         if let State::Watching(watch) = self.state {
-            self.answer_instance(watch, &mut step);
+            self.answer_instance(watch, &mut cx);
         }
-        self.maintain_spare(event, &mut step);
+        self.maintain_spare(event, &mut cx);
     }
 
-    fn supervise(&mut self, event: Event, step: &mut Step<'_>) {
+    fn supervise(&mut self, event: Event, cx: &mut Context<'_>) {
         match (self.state, event) {
             (State::Finished, _) => {}
-            (State::Closing { status, until }, Event::Tick) if step.now >= until => self.finish(status, step),
-            (_, Event::Corosync(report)) => self.take_report(report, step),
+            (State::Closing { status, until }, Event::Tick) if cx.now >= until => self.finish(status, cx),
+            (_, Event::Corosync(report)) => self.take_report(report, cx),
 
-            (State::Launching, Event::Launched(pid)) => self.launched(pid, step),
-            (State::Launching, Event::LaunchFailed(errno)) => self.retry_launch(errno, step),
-            (State::Launching, Event::LaunchImpossible) => self.give_up_launching(step),
-            (State::Pausing, Event::Tick) if self.is_due(step.now) => self.launch(step),
+            (State::Launching, Event::Launched(pid)) => self.launched(pid, cx),
+            (State::Launching, Event::LaunchFailed(errno)) => self.retry_launch(errno, cx),
+            (State::Launching, Event::LaunchImpossible) => self.give_up_launching(cx),
+            (State::Pausing, Event::Tick) if self.is_due(cx.now) => self.launch(cx),
 
-            (State::Watching(watch), Event::Tick) if self.must_inspect(&watch, step) => {
-                step.ask_for(Effect::Inspect);
+            (State::Watching(watch), Event::Tick) if self.must_inspect(&watch, cx) => {
+                cx.ask_for(Effect::Inspect);
             }
-            (State::Watching(watch), Event::Tick) => self.evaluate(watch, step),
+            (State::Watching(watch), Event::Tick) => self.evaluate(watch, cx),
             (State::Watching(watch), Event::Inspected { traced, dying }) => {
-                self.inspected(watch, traced, dying, step);
+                self.inspected(watch, traced, dying, cx);
             }
-            (State::Watching(watch), Event::Refused(signal, errno)) => {
-                self.refused(watch, signal, errno, step)
+            (State::Watching(watch), Event::Refused(signal, errno)) => self.refused(watch, signal, errno, cx),
+            (State::Watching(_), Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
+                cx.ask_for(Effect::Suspend);
             }
-            (State::Watching(_), Event::Stopped(signal)) if self.follows_stop(step.now, signal) => {
-                step.ask_for(Effect::Suspend);
-            }
-            (State::Watching(watch), Event::Died(ExitStatus::Exited(0))) => self.begin_search(watch, step),
-            (State::Watching(watch), Event::Died(status)) => self.died(watch, status, step),
+            (State::Watching(watch), Event::Died(ExitStatus::Exited(0))) => self.begin_search(watch, cx),
+            (State::Watching(watch), Event::Died(status)) => self.died(watch, status, cx),
 
             (State::Watching(watch), Event::Replaced(pid)) => {
                 self.state = State::Watching(Watch { pid, ..watch })
             }
 
-            (State::Searching { .. }, Event::Tick) => step.ask_for(Effect::FindHeir),
+            (State::Searching { .. }, Event::Tick) => cx.ask_for(Effect::FindHeir),
             (State::Searching { watch, since, backoff }, Event::Searched(heir)) => {
-                self.searched(watch, since, backoff, heir, step);
+                self.searched(watch, since, backoff, heir, cx);
             }
 
-            (State::Watching(watch), Event::Aborted) => self.aborted(watch, step),
+            (State::Watching(watch), Event::Aborted) => self.aborted(watch, cx),
             // Nothing lives that could end in its own way, as after SIGTERM.
             (State::Pausing, Event::Aborted) => {
                 let abort = Received { ends_program: true, ..Received::by_supervisor(Signal::ABRT) };
-                self.signal(abort, false, step);
+                self.signal(abort, false, cx);
             }
-            (_, Event::Aborted) => self.signal(Received::by_supervisor(Signal::TERM), false, step),
-            (_, Event::Signal { received, shared }) => self.signal(received, shared, step),
+            (_, Event::Aborted) => self.signal(Received::by_supervisor(Signal::TERM), false, cx),
+            (_, Event::Signal { received, shared }) => self.signal(received, shared, cx),
             // The event is about an instance that has ended, or comes early.
             _ => {}
         }
@@ -344,59 +342,59 @@ impl Machine {
 
     /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
     /// listening socket and finishes its work wants new clients to be refused.
-    fn let_go(&mut self, step: &mut Step<'_>) {
+    fn let_go(&mut self, cx: &mut Context<'_>) {
         if !std::mem::replace(&mut self.has_let_go, true) {
             self.spare = Spare::Ready;
-            step.ask_for(Effect::LetGo);
+            cx.ask_for(Effect::LetGo);
         }
     }
 
     /// Requests a log line about the instance. `pid` is `None` if there is no instance.
-    fn log(&self, pid: Option<Pid>, kind: Kind, step: &mut Step<'_>) {
-        step.ask_for(Effect::Log(LogEvent { id: Some(self.id), pid, kind }));
+    fn log(&self, pid: Option<Pid>, kind: Kind, cx: &mut Context<'_>) {
+        cx.ask_for(Effect::Log(LogEvent { id: Some(self.id), pid, kind }));
     }
 
-    fn launch(&mut self, step: &mut Step<'_>) {
+    fn launch(&mut self, cx: &mut Context<'_>) {
         self.state = State::Launching;
         self.wake = None;
-        step.ask_for(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
+        cx.ask_for(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
     }
 
-    fn launched(&mut self, pid: Pid, step: &mut Step<'_>) {
-        let now = step.now;
+    fn launched(&mut self, pid: Pid, cx: &mut Context<'_>) {
+        let now = cx.now;
         if let Some(lost_at) = self.lost_at {
             self.restarted += 1;
-            self.log(Some(pid), Kind::Restarted { took: now.saturating_since(lost_at) }, step);
+            self.log(Some(pid), Kind::Restarted { took: now.saturating_since(lost_at) }, cx);
         }
         self.launch_retry.reset();
         self.stop_received = None;
         if self.rules.policy.recovery == Recovery::Quit {
-            self.let_go(step);
+            self.let_go(cx);
         }
         self.state = State::Watching(Watch::new(pid, now, self.lost_at.is_some()));
         self.wake = self.next_tick(now);
     }
 
-    fn retry_launch(&mut self, errno: i32, step: &mut Step<'_>) {
+    fn retry_launch(&mut self, errno: i32, cx: &mut Context<'_>) {
         let pause = self.launch_retry.advance();
-        self.pause(pause, Kind::LaunchFailed { errno, pause }, step);
+        self.pause(pause, Kind::LaunchFailed { errno, pause }, cx);
     }
 
-    fn pause(&mut self, pause: Duration, kind: Kind, step: &mut Step<'_>) {
+    fn pause(&mut self, pause: Duration, kind: Kind, cx: &mut Context<'_>) {
         self.state = State::Pausing;
-        self.wake = Some(step.now + pause);
-        self.log(None, kind, step);
+        self.wake = Some(cx.now + pause);
+        self.log(None, kind, cx);
     }
 
-    fn give_up_launching(&mut self, step: &mut Step<'_>) {
-        self.log(None, Kind::NoMoreProcesses, step);
+    fn give_up_launching(&mut self, cx: &mut Context<'_>) {
+        self.log(None, Kind::NoMoreProcesses, cx);
         let state = if self.end_is_final() { CmapState::Gone } else { CmapState::Failed };
-        self.close(self.last_status, state, step);
+        self.close(self.last_status, state, cx);
     }
 
     /// Decides what follows after the end of the instance: a restart, a pause before it, or the end of the supervisor.
-    fn died(&mut self, mut watch: Watch, status: ExitStatus, step: &mut Step<'_>) {
-        let (now, view) = (step.now, step.view);
+    fn died(&mut self, mut watch: Watch, status: ExitStatus, cx: &mut Context<'_>) {
+        let (now, view) = (cx.now, cx.view);
         self.update_warn_signal(view);
         let status = match (status, watch.dying) {
             // SIGKILL after a crash hides its signal.
@@ -405,9 +403,9 @@ impl Machine {
         };
         self.last_status = status;
         // The log tells of the end alone, and not of what the instance did since the last look.
-        let logged = step.effects.len();
-        self.catch_up(&mut watch, step);
-        step.effects.truncate(logged);
+        let logged = cx.effects.len();
+        self.catch_up(&mut watch, cx);
+        cx.effects.truncate(logged);
 
         let phase = watch.phase(view);
         // A restart would not help a program whose first instance ends early, for example because of its configuration.
@@ -429,24 +427,24 @@ impl Machine {
         let has_failed = status != ExitStatus::Exited(0) || watch.reason.is_some();
         let restart = (!is_final).then(|| self.restarts.next(now, ran, has_failed));
         let (reason, restarts) = (watch.reason, matches!(restart, Some(Ok(_))));
-        self.log(Some(watch.pid), Kind::Lost { status, phase, reason, planned, restarts }, step);
-        step.ask_for(Effect::CleanUp(self.id));
+        self.log(Some(watch.pid), Kind::Lost { status, phase, reason, planned, restarts }, cx);
+        cx.ask_for(Effect::CleanUp(self.id));
         match restart {
             Some(Ok(delay)) => {
-                self.publish(CmapState::Stopped, None, step);
+                self.publish(CmapState::Stopped, None, cx);
                 self.lost_at = Some(now);
                 self.told_to_end = None;
                 // An id is an int in C.
                 self.id = if self.id >= i32::MAX as u32 { 0 } else { self.id + 1 };
                 if delay.is_zero() {
-                    self.launch(step)
+                    self.launch(cx)
                 } else {
-                    self.pause(delay, Kind::Delayed { pause: delay }, step)
+                    self.pause(delay, Kind::Delayed { pause: delay }, cx)
                 }
             }
             Some(Err(limit)) => {
-                self.log(None, Kind::LimitReached { limit }, step);
-                self.close(status, CmapState::Failed, step);
+                self.log(None, Kind::LimitReached { limit }, cx);
+                self.close(status, CmapState::Failed, cx);
             }
             None => {
                 // An instance that ends after a termination signal has not failed.
@@ -456,27 +454,27 @@ impl Machine {
                 let state = if failed || view.marked_failed { CmapState::Failed } else { CmapState::Gone };
                 // A clean end of the instance must not look like a success of the program.
                 let is_aborted = watch.reason == Some(Reason::Aborted);
-                self.close(if is_aborted { ABORTED } else { status }, state, step);
+                self.close(if is_aborted { ABORTED } else { status }, state, cx);
             }
         }
     }
 
     /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
-    fn close(&mut self, status: ExitStatus, state: CmapState, step: &mut Step<'_>) {
-        if self.publish(state, Some(step.now), step) {
-            let until = step.now + ACK_TIMEOUT;
+    fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut Context<'_>) {
+        if self.publish(state, Some(cx.now), cx) {
+            let until = cx.now + ACK_TIMEOUT;
             self.state = State::Closing { status, until };
             self.wake = Some(until);
         } else {
-            self.finish(status, step);
+            self.finish(status, cx);
         }
     }
 
-    fn finish(&mut self, status: ExitStatus, step: &mut Step<'_>) {
+    fn finish(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
         self.state = State::Finished;
         self.wake = None;
         self.spare = Spare::Ready;
-        step.ask_for(Effect::Finish(status));
+        cx.ask_for(Effect::Finish(status));
     }
 
     /// Takes over the warning signal that the instance has chosen. Later instances begin with the same one.
@@ -493,7 +491,7 @@ impl Machine {
 fn is_planned(has_obeyed: bool, phase: Phase, watch: &Watch, status: ExitStatus, view: &View) -> bool {
     let obeyed = match status {
         ExitStatus::Exited(_) | ExitStatus::Unknown => true,
-        ExitStatus::Killed { signal, .. } => Signal::END.contains(&signal),
+        ExitStatus::Killed { signal, .. } => Signal::TERMINATION.contains(&signal),
     };
     let said = phase != Phase::Started && status == ExitStatus::Exited(0);
     watch.reason.is_none() && !view.marked_failed && (has_obeyed && obeyed || said)

@@ -27,7 +27,7 @@ pub mod shared_page {
 
     use loom::sync::atomic::{AtomicU32, AtomicU64};
 
-    use crate::sys::lifeline::Lifeline;
+    use crate::sys::robust_futex::RobustFutex;
 
     /// A page of memory. A clone shares it, as a forked process does.
     #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ pub mod shared_page {
     struct Layout {
         words: [AtomicU64; SharedPage::WORDS],
         futexes: [AtomicU32; SharedPage::FUTEXES],
-        lifeline: Lifeline,
+        robust_futex: RobustFutex,
     }
 
     impl SharedPage {
@@ -49,7 +49,7 @@ pub mod shared_page {
             Ok(SharedPage(Arc::new(Layout {
                 words: array::from_fn(|_| AtomicU64::new(0)),
                 futexes: array::from_fn(|_| AtomicU32::new(0)),
-                lifeline: Lifeline::default(),
+                robust_futex: RobustFutex::default(),
             })))
         }
 
@@ -76,8 +76,8 @@ pub mod shared_page {
             &self.0.futexes
         }
 
-        pub fn lifeline(&self) -> &Lifeline {
-            &self.0.lifeline
+        pub fn robust_futex(&self) -> &RobustFutex {
+            &self.0.robust_futex
         }
     }
 }

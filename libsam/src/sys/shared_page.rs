@@ -25,7 +25,7 @@ use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap, mmap_anonym
 struct Layout {
     words: [AtomicU64; SharedPage::WORDS],
     futexes: [AtomicU32; SharedPage::FUTEXES],
-    lifeline: super::lifeline::Lifeline,
+    robust_futex: super::robust_futex::RobustFutex,
 }
 
 /// A page of memory that forked processes share, at the same address. It is full of zeros at first.
@@ -137,8 +137,8 @@ impl SharedPage {
     }
 
     #[inline]
-    pub fn lifeline(&self) -> &super::lifeline::Lifeline {
-        &self.layout().lifeline
+    pub fn robust_futex(&self) -> &super::robust_futex::RobustFutex {
+        &self.layout().robust_futex
     }
 }
 
@@ -147,9 +147,9 @@ impl Drop for SharedPage {
         if self.sole_owner.is_some_and(|sole_owner| sole_owner != fork::generation()) {
             return;
         }
-        self.lifeline().release();
+        self.robust_futex().release();
         // SAFETY: the constructors made the mapping with this address and length, and no reference into it outlives
-        // `self`. The kernel does not read it any more, because the lifeline was removed from its list. If the call
+        // `self`. The kernel does not read it any more, because the robust futex was removed from its list. If the call
         // fails, the page only stays mapped.
         let _ = unsafe { munmap(self.layout.cast(), size_of::<Layout>()) };
     }

@@ -101,8 +101,8 @@ const URGENT: [signal::Signal; 9] = {
 pub struct Arrivals {
     urgent: OwnedFd,
     others: OwnedFd,
-    /// The signals of [`Signal::END`] that the program ignored when it called `sam_register`.
-    ignored: [Option<Signal>; Signal::END.len()],
+    /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
+    ignored: [Option<Signal>; Signal::TERMINATION.len()],
 }
 
 impl Arrivals {
@@ -116,7 +116,7 @@ impl Arrivals {
         Ok(Arrivals {
             urgent: open(&URGENT.into_iter().collect())?,
             others: open(&others)?,
-            ignored: Signal::END.map(|signal| is_ignored(signal).then_some(signal)),
+            ignored: Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal)),
         })
     }
 
@@ -146,7 +146,7 @@ impl Arrivals {
                 value: (info.ssi_code == libc::SI_QUEUE).then_some(info.ssi_ptr),
                 by_kernel: info.ssi_code == libc::SI_KERNEL,
                 sender: sender(info.ssi_code, info.ssi_pid),
-                ends_program: Signal::END.contains(&signal) && !self.ignored.contains(&Some(signal)),
+                ends_program: Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)),
             })
         })
     }

@@ -496,7 +496,7 @@ impl Agent {
     /// program again.
     fn end_without_guard(&self) -> ! {
         process::end_children();
-        if self.setup.lifeline.as_ref().is_some_and(process::has_ended) {
+        if self.setup.supervisor_pidfd.as_ref().is_some_and(process::has_ended) {
             files::remove();
         }
         process::exit_now(program::FAILED)

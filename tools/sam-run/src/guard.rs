@@ -122,15 +122,17 @@ impl Guard {
 
     /// Sleeps until something happens.
     fn wait(&mut self) {
-        let lifeline = self.setup.lifeline.as_ref().filter(|_| self.deadline.is_none());
+        let supervisor_pidfd = self.setup.supervisor_pidfd.as_ref().filter(|_| self.deadline.is_none());
         let mut fds = vec![
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.channel.as_fd(), PollFlags::POLLIN),
         ];
-        fds.extend(lifeline.map(|lifeline| PollFd::new(lifeline.as_fd(), PollFlags::POLLIN)));
+        fds.extend(
+            supervisor_pidfd.map(|supervisor_pidfd| PollFd::new(supervisor_pidfd.as_fd(), PollFlags::POLLIN)),
+        );
         let timeout = if self.deadline.is_some() { PollTimeout::from(10_u8) } else { PollTimeout::NONE };
         let _ = poll(&mut fds, timeout);
-        if lifeline.is_some_and(process::has_ended) {
+        if supervisor_pidfd.is_some_and(process::has_ended) {
             self.deadline = Some(Instant::now() + LOST_GRACE);
             self.setup.log().say("supervisor was killed, so the program is told to end");
             self.pass_on(libc::SIGTERM);

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use libsam::engine::{self, Priority, Step, session};
+use libsam::engine::{self, LogId, Priority, session};
 use nix::unistd::Pid;
 
 /// The log.
@@ -19,6 +19,6 @@ impl Log {
 
     /// Writes a line. A line that cannot be written at once is lost, because the agent must not be late with a heartbeat.
     pub fn say(&mut self, text: impl Display) {
-        self.0.say(Priority::Warning, Step::Program, &text);
+        self.0.say(Priority::Warning, LogId::Program, &text);
     }
 }

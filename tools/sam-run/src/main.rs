@@ -105,7 +105,7 @@ fn run(mut options: Options) -> Result<Infallible, String> {
         notify,
         terminal: Terminal::open(),
         supervisor,
-        lifeline: process::pidfd(supervisor).ok(),
+        supervisor_pidfd: process::pidfd(supervisor).ok(),
     };
     // Every instance needs it until its end.
     let setup: &'static Setup = Box::leak(Box::new(setup));

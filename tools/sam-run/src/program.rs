@@ -53,7 +53,7 @@ pub struct Setup {
     /// The pid of the supervisor in its own PID namespace.
     pub supervisor: Pid,
     /// The pidfd of the supervisor. `None` if the kernel has none.
-    pub lifeline: Option<OwnedFd>,
+    pub supervisor_pidfd: Option<OwnedFd>,
 }
 
 impl Setup {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::{CallState, Session, current};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
-use crate::shared::control_page::InstanceEnd;
+use crate::shared::control_page::InstanceSide;
 use crate::signal::Signal;
 use crate::sys::ffi_buf::HealthCheck;
 use crate::sys::signals::Mask;
@@ -97,7 +97,7 @@ impl Session {
     /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
     /// supervisor has put it in the place of the instance.
     fn is_instance(&self) -> bool {
-        let is_adopted = |page: &InstanceEnd| page.is_adopted(process::own_pid().as_raw());
+        let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
         !fork::is_forked() || self.control_page.get().is_some_and(is_adopted)
     }
 }
@@ -123,7 +123,7 @@ impl ParentDeathSignal {
             return;
         }
         let parent = process::parent();
-        let supervisor_is_gone = || session.control_page.get().is_some_and(InstanceEnd::supervisor_is_gone);
+        let supervisor_is_gone = || session.control_page.get().is_some_and(InstanceSide::supervisor_is_gone);
         let mut is_lost = supervisor_is_gone();
         if !is_lost {
             process::signal_on_death_of_parent(Some(Signal::TERM));

@@ -1,6 +1,6 @@
 //! The decisions that depend on corosync: on quorum, and on the state that cmap shows.
 
-use super::{Effect, Machine, State, Step, Watch};
+use super::{Context, Effect, Machine, State, Watch};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::Phase;
@@ -15,11 +15,11 @@ impl Machine {
 
     /// Handles a report of the cluster helper about quorum and cmap. Ends a supervisor that has only waited until cmap
     /// shows the end of the program.
-    pub(super) fn take_report(&mut self, report: ClusterReport, step: &mut Step<'_>) {
+    pub(super) fn take_report(&mut self, report: ClusterReport, cx: &mut Context<'_>) {
         self.cmap.published = report.published;
         if let State::Closing { status, .. } = self.state {
             if self.cmap.is_done() {
-                self.finish(status, step);
+                self.finish(status, cx);
             }
             return;
         }
@@ -29,9 +29,9 @@ impl Machine {
             return;
         }
         let kind = if lacked { Kind::QuorumBack } else { Kind::QuorumLost };
-        step.ask_for(Effect::Log(LogEvent::of_no_instance(kind)));
+        cx.ask_for(Effect::Log(LogEvent::of_no_instance(kind)));
         if let State::Watching(watch) = self.state {
-            self.evaluate(watch, step);
+            self.evaluate(watch, cx);
         }
     }
 
@@ -41,17 +41,17 @@ impl Machine {
         &mut self,
         state: CmapState,
         last_activity: Option<MonotonicTime>,
-        step: &mut Step<'_>,
+        cx: &mut Context<'_>,
     ) -> bool {
         let record =
-            self.rules.policy.cmap.then(|| self.cmap.publish(step.now, state, last_activity)).flatten();
-        step.effects.extend(record.map(Effect::Publish));
+            self.rules.policy.cmap.then(|| self.cmap.publish(cx.now, state, last_activity)).flatten();
+        cx.effects.extend(record.map(Effect::Publish));
         record.is_some()
     }
 
     /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
-    pub(super) fn answer_instance(&mut self, mut watch: Watch, step: &mut Step<'_>) {
-        let view = step.view;
+    pub(super) fn answer_instance(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+        let view = cx.view;
         let (state, last_activity) = match watch.phase(view) {
             // While a debugger holds the instance, or the kernel writes its core file, the watchdog is not to look at the
             // age of its heartbeat.
@@ -63,28 +63,28 @@ impl Machine {
             // A warning is published as if it were a heartbeat, once per silence. corosync's watchdog service takes one and a
             // half intervals of silence for a failure, and an instance may recover later than that.
             Phase::Started => {
-                (CmapState::Running, Some(watch.last_activity_in(step.now, view)).max(watch.warned_at()))
+                (CmapState::Running, Some(watch.last_activity_in(cx.now, view)).max(watch.warned_at()))
             }
             Phase::Waiting => (CmapState::Waiting, None),
             Phase::Registered | Phase::Stopped | Phase::Finalized => (CmapState::Stopped, None),
         };
-        self.publish(state, last_activity, step);
+        self.publish(state, last_activity, cx);
         let is_over = watch.phase(view) == Phase::Finalized;
         if is_over {
-            self.let_go(step);
+            self.let_go(cx);
         }
         let is_done = if self.rules.policy.cmap { self.cmap.is_done() } else { is_over };
         if is_done && self.acknowledged != view.since {
             self.acknowledged = view.since;
-            step.ask_for(Effect::AckPublished(view.since));
+            cx.ask_for(Effect::AckPublished(view.since));
         }
         let may_start = state == CmapState::Waiting && self.quorum == QuorumState::Yes;
         if may_start && self.granted != view.since {
             self.granted = view.since;
             // This ends a warning for the loss of quorum. At the next look the instance may have started again.
-            self.catch_up(&mut watch, step);
+            self.catch_up(&mut watch, cx);
             self.state = State::Watching(watch);
-            step.ask_for(Effect::GrantStart(view.since));
+            cx.ask_for(Effect::GrantStart(view.since));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Effect, Machine, State, Step};
+use super::{Context, Effect, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
@@ -153,19 +153,19 @@ impl Machine {
 
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
-    pub(super) fn must_inspect(&self, watch: &Watch, step: &Step<'_>) -> bool {
-        self.looks_for_debuggers() || self.is_overdue(watch, step)
+    pub(super) fn must_inspect(&self, watch: &Watch, cx: &Context<'_>) -> bool {
+        self.looks_for_debuggers() || self.is_overdue(watch, cx)
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
-    fn is_overdue(&self, watch: &Watch, step: &Step<'_>) -> bool {
+    fn is_overdue(&self, watch: &Watch, cx: &Context<'_>) -> bool {
         let acts_at = match watch.health {
-            Health::Healthy if step.view.phase != Phase::Started => None,
-            Health::Healthy => self.next_tick(watch.last_activity_in(step.now, step.view)),
+            Health::Healthy if cx.view.phase != Phase::Started => None,
+            Health::Healthy => self.next_tick(watch.last_activity_in(cx.now, cx.view)),
             Health::Warned { .. } | Health::HangSignalSent { .. } => self.deadline(watch, None),
             _ => None,
         };
-        acts_at.is_some_and(|at| step.now >= at)
+        acts_at.is_some_and(|at| cx.now >= at)
     }
 
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
@@ -202,33 +202,33 @@ impl Machine {
         mut watch: Watch,
         traced: bool,
         dying: Option<ExitStatus>,
-        step: &mut Step<'_>,
+        cx: &mut Context<'_>,
     ) {
         let traced = traced && self.rules.settings.debug_hold;
         if traced != watch.traced {
-            self.log(Some(watch.pid), Kind::Traced { traced }, step);
+            self.log(Some(watch.pid), Kind::Traced { traced }, cx);
         }
         watch.traced = traced;
         if traced {
             // The silence begins when the debugger detaches.
-            watch.note_activity(step.now);
+            watch.note_activity(cx.now);
         }
-        self.catch_up(&mut watch, step);
-        if let Some(end) = dying.filter(|_| self.is_overdue(&watch, step)) {
+        self.catch_up(&mut watch, cx);
+        if let Some(end) = dying.filter(|_| self.is_overdue(&watch, cx)) {
             let grace = self.rules.settings.core_grace.unwrap_or(CORE_GRACE);
-            self.log(Some(watch.pid), Kind::Dying { end, grace }, step);
-            (watch.dying, watch.health) = (dying, Health::Dying { until: step.now + grace });
+            self.log(Some(watch.pid), Kind::Dying { end, grace }, cx);
+            (watch.dying, watch.health) = (dying, Health::Dying { until: cx.now + grace });
         }
-        self.evaluate(watch, step);
+        self.evaluate(watch, cx);
     }
 
     /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
-    pub(super) fn refused(&mut self, mut watch: Watch, signal: Signal, errno: i32, step: &mut Step<'_>) {
+    pub(super) fn refused(&mut self, mut watch: Watch, signal: Signal, errno: i32, cx: &mut Context<'_>) {
         if !std::mem::replace(&mut watch.is_refusing, true) {
-            self.log(Some(watch.pid), Kind::SignalRefused { signal, errno }, step);
+            self.log(Some(watch.pid), Kind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {
-            let retry_at = Some(step.now + KILL_RETRY);
+            let retry_at = Some(cx.now + KILL_RETRY);
             (watch.health, self.wake) = (Health::Killed { retry_at }, retry_at);
         }
         self.state = State::Watching(watch);
@@ -236,14 +236,14 @@ impl Machine {
 
     /// Ends the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
     /// be healthy, and SIGABRT would make it dump core.
-    pub(super) fn aborted(&mut self, mut watch: Watch, step: &mut Step<'_>) {
+    pub(super) fn aborted(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
         let received = super::Received::by_supervisor(Signal::TERM);
         self.told_to_end = Some(received);
-        self.let_go(step);
+        self.let_go(cx);
         if !matches!(watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
-            self.log(Some(watch.pid), Kind::Aborted, step);
-            step.ask_for(Effect::Send(Signal::TERM));
-            let until = step.now + ABORT_GRACE;
+            self.log(Some(watch.pid), Kind::Aborted, cx);
+            cx.ask_for(Effect::Send(Signal::TERM));
+            let until = cx.now + ABORT_GRACE;
             (watch.health, watch.reason) = (Health::Aborted { until }, Some(Reason::Aborted));
             self.wake = self.deadline(&watch, None);
         }
@@ -251,20 +251,20 @@ impl Machine {
     }
 
     /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
-    pub(super) fn evaluate(&mut self, mut watch: Watch, step: &mut Step<'_>) {
-        let now = step.now;
+    pub(super) fn evaluate(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+        let now = cx.now;
         let lateness = self.wake.map_or(Duration::ZERO, |wake| now.saturating_since(wake));
-        self.catch_up(&mut watch, step);
+        self.catch_up(&mut watch, cx);
         match watch.health {
-            Health::Healthy | Health::Warned { .. } if step.view.phase != Phase::Started => {}
+            Health::Healthy | Health::Warned { .. } if cx.view.phase != Phase::Started => {}
             Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => {
-                self.warn_for_quorum(&mut watch, step)
+                self.warn_for_quorum(&mut watch, cx)
             }
-            Health::Healthy | Health::Warned { .. } => self.check_silence(&mut watch, lateness, step),
-            _ => self.press_end(&mut watch, step),
+            Health::Healthy | Health::Warned { .. } => self.check_silence(&mut watch, lateness, cx),
+            _ => self.press_end(&mut watch, cx),
         }
         // The control page is read every interval also while health checking is not started.
-        let begin = if step.view.phase == Phase::Started { watch.last_activity } else { now };
+        let begin = if cx.view.phase == Phase::Started { watch.last_activity } else { now };
         self.wake = self.deadline(&watch, self.next_tick(begin));
         if self.looks_for_debuggers() {
             let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
@@ -275,8 +275,8 @@ impl Machine {
     }
 
     /// Updates `watch` with what the instance has done since the last check, such as a heartbeat or a new phase.
-    pub(super) fn catch_up(&self, watch: &mut Watch, step: &mut Step<'_>) {
-        let (now, view, pid) = (step.now, step.view, Some(watch.pid));
+    pub(super) fn catch_up(&self, watch: &mut Watch, cx: &mut Context<'_>) {
+        let (now, view, pid) = (cx.now, cx.view, Some(watch.pid));
         let has_to_end =
             matches!(watch.health, Health::Dying { .. } | Health::Aborted { .. } | Health::Killed { .. });
         if watch.end_decided_at.is_some() || has_to_end {
@@ -293,35 +293,35 @@ impl Machine {
             Health::Warned { .. } if watch.traced => watch.recover(),
             Health::Warned { at, last_activity: before } if last_activity > before => {
                 let silent = last_activity.saturating_since(before);
-                self.log(pid, Kind::Recovered { silent, at }, step);
+                self.log(pid, Kind::Recovered { silent, at }, cx);
                 watch.recover();
             }
             _ => {}
         }
         let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else { return };
         if at < last_activity && Some(at) > watch.last_unhealthy {
-            self.log(pid, Kind::BrieflyUnhealthy, step);
+            self.log(pid, Kind::BrieflyUnhealthy, cx);
         } else if at >= last_activity && watch.health == Health::Healthy && !self.end_is_final() {
             // The instance has warned itself, at that time.
             (watch.health, watch.reason) = (Health::Warned { at, last_activity }, Some(Reason::Unhealthy));
             let until = self.next_tick(at).unwrap_or(now);
             let (after, then) = (until.saturating_since(now), self.kill_signal());
-            self.log(pid, Kind::Unhealthy { after, then }, step);
+            self.log(pid, Kind::Unhealthy { after, then }, cx);
         }
         watch.last_unhealthy = watch.last_unhealthy.max(Some(at));
     }
 
-    fn warn_for_quorum(&mut self, watch: &mut Watch, step: &mut Step<'_>) {
-        self.update_warn_signal(step.view);
-        (watch.health, watch.reason) = (Health::QuorumLost { at: step.now }, Some(Reason::NoQuorum));
+    fn warn_for_quorum(&mut self, watch: &mut Watch, cx: &mut Context<'_>) {
+        self.update_warn_signal(cx.view);
+        (watch.health, watch.reason) = (Health::QuorumLost { at: cx.now }, Some(Reason::NoQuorum));
         let (signal, after) = (self.warn_signal, self.quorum_grace());
-        self.log(Some(watch.pid), Kind::QuorumWarning { signal, after }, step);
-        step.effects.extend(signal.map(Effect::Send));
+        self.log(Some(watch.pid), Kind::QuorumWarning { signal, after }, cx);
+        cx.effects.extend(signal.map(Effect::Send));
     }
 
     /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
-    fn check_silence(&mut self, watch: &mut Watch, lateness: Duration, step: &mut Step<'_>) {
-        let (now, pid) = (step.now, Some(watch.pid));
+    fn check_silence(&mut self, watch: &mut Watch, lateness: Duration, cx: &mut Context<'_>) {
+        let (now, pid) = (cx.now, Some(watch.pid));
         let Some(interval) = self.rules.interval.filter(|_| !watch.traced) else { return };
         let last_activity = watch.last_activity;
         if self.deadline(watch, Some(last_activity + interval)).is_none_or(|deadline| now < deadline) {
@@ -337,27 +337,27 @@ impl Machine {
         watch.extension_used = false;
         let (silent, then) = (now.saturating_since(last_activity), self.kill_signal());
         if watch.health == Health::Healthy {
-            self.update_warn_signal(step.view);
+            self.update_warn_signal(cx.view);
             (watch.health, watch.reason) = (Health::Warned { at: now, last_activity }, Some(Reason::Silent));
             let signal = self.warn_signal;
-            self.log(pid, Kind::Warned { silent, limit: interval, signal, then }, step);
-            step.effects.extend(signal.map(Effect::Send));
+            self.log(pid, Kind::Warned { silent, limit: interval, signal, then }, cx);
+            cx.effects.extend(signal.map(Effect::Send));
         } else {
             watch.end_decided_at = Some(now);
             let grace = self.rules.settings.hang_signal.map(|hang| hang.timeout);
-            self.log(pid, Kind::Killed { silent, signal: then, grace }, step);
-            step.ask_for(Effect::Send(then));
+            self.log(pid, Kind::Killed { silent, signal: then, grace }, cx);
+            cx.ask_for(Effect::Send(then));
             if then != Signal::KILL {
                 // A stopped instance would not notice it.
-                step.ask_for(Effect::Send(Signal::CONT));
+                cx.ask_for(Effect::Send(Signal::CONT));
             }
             watch.health = grace.map_or(Health::Killed { retry_at: None }, |_| self.hang_signal_sent(now));
         }
     }
 
     /// Sends SIGKILL to an instance that has to end, once the time that it has for this is over.
-    fn press_end(&mut self, watch: &mut Watch, step: &mut Step<'_>) {
-        let now = step.now;
+    fn press_end(&mut self, watch: &mut Watch, cx: &mut Context<'_>) {
+        let now = cx.now;
         // Only a loss of quorum gives the instance less time, and only a debugger more.
         match &mut watch.health {
             Health::HangSignalSent { until } | Health::Dying { until } if self.lacks_quorum() => {
@@ -383,9 +383,9 @@ impl Machine {
             _ => None,
         };
         if let Some(kind) = kind {
-            self.log(Some(watch.pid), kind, step);
+            self.log(Some(watch.pid), kind, cx);
         }
-        step.ask_for(Effect::Send(Signal::KILL));
+        cx.ask_for(Effect::Send(Signal::KILL));
         watch.health = Health::Killed { retry_at: None };
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::health::{Health, QUORUM_GRACE, Watch, past};
 use super::signals::NEW_INSTANCE_AGE;
-use super::{Effect, Heir, Machine, State, Step};
+use super::{Context, Effect, Heir, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
@@ -26,18 +26,18 @@ const SEARCH_LIMIT: Duration = QUORUM_GRACE;
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
     /// instance was warned before or had stopped health checking.
-    pub(super) fn begin_search(&mut self, mut watch: Watch, step: &mut Step<'_>) {
-        let phase = watch.phase(step.view);
-        let logged = step.effects.len();
-        self.catch_up(&mut watch, step);
-        step.effects.truncate(logged);
-        let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || step.view.marked_failed;
+    pub(super) fn begin_search(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+        let phase = watch.phase(cx.view);
+        let logged = cx.effects.len();
+        self.catch_up(&mut watch, cx);
+        cx.effects.truncate(logged);
+        let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
         if has_finished || watch.reason.is_some() || watch.health != Health::Healthy {
-            return self.died(watch, ExitStatus::Exited(0), step);
+            return self.died(watch, ExitStatus::Exited(0), cx);
         }
-        self.state = State::Searching { watch, since: step.now, backoff: SEARCH_BACKOFF };
+        self.state = State::Searching { watch, since: cx.now, backoff: SEARCH_BACKOFF };
         self.wake = None;
-        step.ask_for(Effect::FindHeir);
+        cx.ask_for(Effect::FindHeir);
     }
 
     /// Handles the result of a look for the heir, the process that continues in the place of the instance.
@@ -50,14 +50,14 @@ impl Machine {
         since: MonotonicTime,
         mut backoff: Backoff,
         heir: Heir,
-        step: &mut Step<'_>,
+        cx: &mut Context<'_>,
     ) {
-        watch.note_activity(watch.last_activity_in(step.now, step.view));
-        let due_interval = self.rules.interval.filter(|_| step.view.phase == Phase::Started);
+        watch.note_activity(watch.last_activity_in(cx.now, cx.view));
+        let due_interval = self.rules.interval.filter(|_| cx.view.phase == Phase::Started);
         let limit = match (heir, due_interval) {
-            (Heir::Caller(pid), _) => return self.adopt(watch, pid, step),
-            (Heir::Silent(Some(pid)), None) if step.now >= since + SETTLE_TIME => {
-                return self.adopt(watch, pid, step);
+            (Heir::Caller(pid), _) => return self.adopt(watch, pid, cx),
+            (Heir::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
+                return self.adopt(watch, pid, cx);
             }
             (Heir::None, _) => Some(Duration::ZERO),
             (_, Some(interval)) => Some(interval),
@@ -66,39 +66,39 @@ impl Machine {
         };
         let limit = limit.into_iter().chain(self.told_to_end.map(|_| SEARCH_LIMIT)).min();
         let until = limit.map(|limit| since + limit);
-        if until.is_none_or(|until| step.now < until) {
+        if until.is_none_or(|until| cx.now < until) {
             if self.wake.is_none() {
-                self.log(Some(watch.pid), Kind::Left { limit }, step);
+                self.log(Some(watch.pid), Kind::Left { limit }, cx);
             }
-            self.wake = until.into_iter().chain([step.now + backoff.advance()]).min();
+            self.wake = until.into_iter().chain([cx.now + backoff.advance()]).min();
             self.state = State::Searching { watch, since, backoff };
-        } else if heir == Heir::OutOfReach && lives_on(due_interval, since, step.now, step.view) {
+        } else if heir == Heir::OutOfReach && lives_on(due_interval, since, cx.now, cx.view) {
             // A restart would run the program twice.
-            self.log(None, Kind::OutOfReach, step);
-            step.ask_for(Effect::CleanUp(self.id));
-            self.close(ExitStatus::Exited(0), CmapState::Gone, step);
+            self.log(None, Kind::OutOfReach, cx);
+            cx.ask_for(Effect::CleanUp(self.id));
+            self.close(ExitStatus::Exited(0), CmapState::Gone, cx);
         } else {
-            self.died(watch, ExitStatus::Exited(0), step);
+            self.died(watch, ExitStatus::Exited(0), cx);
         }
     }
 
-    fn adopt(&mut self, mut watch: Watch, pid: Pid, step: &mut Step<'_>) {
-        step.ask_for(Effect::Adopt(pid));
-        self.log(Some(pid), Kind::Adopted { before: watch.pid }, step);
-        let now = step.now;
+    fn adopt(&mut self, mut watch: Watch, pid: Pid, cx: &mut Context<'_>) {
+        cx.ask_for(Effect::Adopt(pid));
+        self.log(Some(pid), Kind::Adopted { before: watch.pid }, cx);
+        let now = cx.now;
         // A termination signal may have come too late for the process that exited.
         let told =
             self.told_to_end.filter(|&told| self.delivery(told, now, watch.born) == Delivery::Forwarded);
         if let Some(received) = told {
-            step.ask_for(Effect::Forward(received));
+            cx.ask_for(Effect::Forward(received));
             let (signal, sender, delivery) = (received.signal, received.sender, Delivery::Forwarded);
-            self.log(Some(pid), Kind::ToldToEnd { signal, sender, delivery }, step);
+            self.log(Some(pid), Kind::ToldToEnd { signal, sender, delivery }, cx);
         }
         if watch.traced {
             watch.note_activity(now);
         }
         let ready_at = now + NEW_INSTANCE_AGE;
-        self.evaluate(Watch { pid, ready_at, traced: false, ..watch }, step);
+        self.evaluate(Watch { pid, ready_at, traced: false, ..watch }, cx);
     }
 }
 

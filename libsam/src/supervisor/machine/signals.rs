@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Effect, Machine, State, Step};
+use super::{Context, Effect, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
@@ -33,15 +33,15 @@ impl Machine {
 
     /// Handles a signal for the program: passes it on to the instance, and remembers a termination signal. `shared` is
     /// `true` if a terminal has sent the signal to the instance, too.
-    pub(super) fn signal(&mut self, received: Received, shared: bool, step: &mut Step<'_>) {
-        let (now, signal, sender) = (step.now, received.signal, received.sender);
+    pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut Context<'_>) {
+        let (now, signal, sender) = (cx.now, received.signal, received.sender);
         let had_one = self.told_to_end.is_some_and(|told| told.signal == signal);
         let is_first_end_signal = received.ends_program && !self.end_is_final() && !had_one;
         if received.ends_program && (signal != Signal::QUIT || !self.end_is_final()) {
             self.told_to_end = Some(received);
         }
         if self.end_is_final() {
-            self.let_go(step);
+            self.let_go(cx);
         }
         // Job control: a shell waits for the supervisor, so the supervisor stops when the instance has stopped.
         if Signal::JOB_CONTROL.contains(&signal) {
@@ -54,7 +54,7 @@ impl Machine {
                 if signal == Signal::CONT && watch.end_decided_at.is_none() {
                     // The supervisor may have been stopped, and the instance with it. It may as well be a lie, because
                     // every process of the session may send this signal, the instance too.
-                    watch.note_activity(watch.last_activity_in(now, step.view));
+                    watch.note_activity(watch.last_activity_in(now, cx.view));
                     if !std::mem::replace(&mut watch.extension_used, true) {
                         watch.not_before = self.next_tick(now);
                     }
@@ -63,21 +63,21 @@ impl Machine {
                 let delivery =
                     if shared { Delivery::ByTerminal } else { self.delivery(received, now, watch.born) };
                 if delivery == Delivery::Forwarded {
-                    step.ask_for(Effect::Forward(received));
+                    cx.ask_for(Effect::Forward(received));
                     if signal == Signal::ABRT {
                         // It usually ends the instance, and nothing else tells who wanted that.
-                        self.log(Some(watch.pid), Kind::PassedOn { signal, sender }, step);
+                        self.log(Some(watch.pid), Kind::PassedOn { signal, sender }, cx);
                     }
                 }
                 if is_first_end_signal {
-                    self.log(Some(watch.pid), Kind::ToldToEnd { signal, sender, delivery }, step);
+                    self.log(Some(watch.pid), Kind::ToldToEnd { signal, sender, delivery }, cx);
                 }
             }
             State::Pausing if received.ends_program => {
-                self.log(None, Kind::ToldToEnd { signal, sender, delivery: Delivery::NoInstance }, step);
-                self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, step);
+                self.log(None, Kind::ToldToEnd { signal, sender, delivery: Delivery::NoInstance }, cx);
+                self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, cx);
             }
-            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => step.ask_for(Effect::Suspend),
+            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.ask_for(Effect::Suspend),
             // The search for an heir passes the signal on, or ends the program.
             _ => {}
         }

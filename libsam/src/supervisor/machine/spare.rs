@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::health::QUORUM_GRACE;
-use super::{Effect, Event, Machine, State, Step};
+use super::{Context, Effect, Event, Machine, State};
 use crate::shared::status_page::Activity;
 use crate::time::MonotonicTime;
 
@@ -42,27 +42,27 @@ impl Machine {
     }
 
     /// Requests a spare if one is due, and drops it if the instance has recovered. To be called after each event.
-    pub(super) fn maintain_spare(&mut self, event: Event, step: &mut Step<'_>) {
+    pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut Context<'_>) {
         let may_replace = self.keeps_spare() || self.replaces_warned() || self.spare == Spare::Ready;
         if !may_replace || self.has_let_go {
             return;
         }
         match event {
             Event::SpareMade => self.spare_retry.reset(),
-            Event::SpareLost => self.spare = Spare::Due(Some(step.now + self.spare_retry.advance())),
-            Event::Launched(_) => self.spare = Spare::Due(Some(step.now + HEAD_START)),
+            Event::SpareLost => self.spare = Spare::Due(Some(cx.now + self.spare_retry.advance())),
+            Event::Launched(_) => self.spare = Spare::Due(Some(cx.now + HEAD_START)),
             _ => {}
         }
         if !matches!(self.state, State::Watching(_)) {
             return;
         }
-        if self.spare_due().is_some_and(|at| step.now >= at) {
+        if self.spare_due().is_some_and(|at| cx.now >= at) {
             self.spare = Spare::Ready;
-            step.ask_for(Effect::MakeSpare);
+            cx.ask_for(Effect::MakeSpare);
         } else if !self.keeps_spare() && self.spare == Spare::Ready && self.activity().0 == Activity::Watched
         {
-            self.spare = Spare::Due(Some(step.now));
-            step.ask_for(Effect::DropSpare);
+            self.spare = Spare::Due(Some(cx.now));
+            cx.ask_for(Effect::DropSpare);
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{Delivery, Kind, LogEvent, Reason};
-use crate::supervisor::machine::{Effect, Event, Heir, Machine, Step};
+use crate::supervisor::machine::{Context, Effect, Event, Heir, Machine};
 use crate::time::MonotonicTime;
 
 pub const INTERVAL: Duration = ms(100);
@@ -73,7 +73,7 @@ pub fn machine() -> Machine {
 impl Machine {
     pub fn step(&mut self, now: u64, event: Event, view: &View) -> Vec<Effect> {
         let mut effects = vec![];
-        self.handle(event, Step { now: at(now), view, effects: &mut effects });
+        self.handle(event, Context { now: at(now), view, effects: &mut effects });
         // It has a test of its own.
         effects.retain(|effect| *effect != Effect::LetGo);
         effects
@@ -208,7 +208,7 @@ fn supervisor_lets_go_of_listening_sockets_once_and_when_no_restart_can_follow()
         let events = [(Event::Launched(PID), &View::NO_INSTANCE), (event, &page), (TERM, &page)];
         let lets_go = events.map(|(event, view)| {
             let mut effects = vec![];
-            machine.handle(event, Step { now: at(1050), view, effects: &mut effects });
+            machine.handle(event, Context { now: at(1050), view, effects: &mut effects });
             // New clients are refused before the instance closes its own socket.
             let passed_on = effects.iter().position(|effect| matches!(effect, Effect::Forward(_)));
             let let_go = effects.iter().position(|effect| *effect == Effect::LetGo);

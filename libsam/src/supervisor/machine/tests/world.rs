@@ -12,7 +12,7 @@ use crate::settings::Rules;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::log_event::{Kind, LogEvent};
-use crate::supervisor::machine::{Effect, Event, Heir, MAX_EFFECTS, Machine, Step};
+use crate::supervisor::machine::{Context, Effect, Event, Heir, MAX_EFFECTS, Machine};
 use crate::time::MonotonicTime;
 
 /// What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
@@ -212,7 +212,7 @@ impl World {
         while let Some(event) = events.pop_front() {
             self.note(event);
             let mut effects = vec![];
-            self.machine.handle(event, Step { now: self.now, view: &self.page, effects: &mut effects });
+            self.machine.handle(event, Context { now: self.now, view: &self.page, effects: &mut effects });
             assert!(effects.len() <= MAX_EFFECTS);
             for effect in effects {
                 self.carry_out(effect, &mut events);

@@ -2,38 +2,38 @@
 
 #![forbid(unsafe_code)]
 
-/// Defines the type `Step` from a table of steps. Each row has the name, which is the value of the journal field
+/// Defines the type `LogId` from a table of steps. Each row has the name, which is the value of the journal field
 /// SAM_STEP, and the MESSAGE_ID.
-macro_rules! steps {
-    ($($(#[$doc:meta])* $step:ident = $name:literal, $message_id:literal;)*) => {
+macro_rules! log_ids {
+    ($($(#[$doc:meta])* $id:ident = $name:literal, $message_id:literal;)*) => {
         /// The kind of a log line, such as `started` or `restarted`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Step {
-            $($(#[$doc])* $step,)*
+        pub enum LogId {
+            $($(#[$doc])* $id,)*
         }
 
-        impl Step {
+        impl LogId {
             #[cfg(test)]
-            pub const ALL: &[Step] = &[$(Step::$step),*];
+            pub const ALL: &[LogId] = &[$(LogId::$id),*];
 
             /// Returns the value of the journal field SAM_STEP.
             pub fn name(self) -> &'static str {
                 match self {
-                    $(Step::$step => $name,)*
+                    $(LogId::$id => $name,)*
                 }
             }
 
             /// Returns the value of the journal field MESSAGE_ID (systemd.journal-fields(7)).
             pub fn message_id(self) -> &'static str {
                 match self {
-                    $(Step::$step => $message_id,)*
+                    $(LogId::$id => $message_id,)*
                 }
             }
         }
     };
 }
 
-steps! {
+log_ids! {
     Started = "started", "44e6ea234ee74afb586a448def0708d4";
     /// A program with a real-time priority may keep the supervisor off its processor.
     Priority = "priority", "e0f985ef1b294d85bf4dd189b976529c";
@@ -79,9 +79,9 @@ steps! {
     Internal = "internal", "e470e28b79b97cfc989f81ef22593034";
 }
 
-impl Step {
+impl LogId {
     /// Returns `true` if the line reports the end of a trouble, such as quorum that is regained.
     pub fn ends_trouble(self) -> bool {
-        matches!(self, Step::Recovered | Step::QuorumBack | Step::CorosyncBack)
+        matches!(self, LogId::Recovered | LogId::QuorumBack | LogId::CorosyncBack)
     }
 }

@@ -13,28 +13,28 @@ use crate::signal::Pid;
 /// id is 0.
 #[derive(Debug, Default)]
 #[repr(C)]
-pub struct Lifeline {
-    next: AtomicPtr<Lifeline>,
+pub struct RobustFutex {
+    next: AtomicPtr<RobustFutex>,
     holder: AtomicU32,
 }
 
 /// The head of a thread's list of robust futexes, the kernel's `struct robust_list_head` (set_robust_list(2)).
 #[repr(C)]
 struct Head {
-    next: AtomicPtr<Lifeline>,
+    next: AtomicPtr<RobustFutex>,
     futex_offset: libc::c_long,
-    pending: AtomicPtr<Lifeline>,
+    pending: AtomicPtr<RobustFutex>,
 }
 
-/// The list of robust futexes that the kernel marks at the end of the supervisor. It contains the [`Lifeline`] of the
+/// The list of robust futexes that the kernel marks at the end of the supervisor. It contains the [`RobustFutex`] of the
 /// present instance, or nothing.
 static HELD: Head = Head {
     next: AtomicPtr::new(ptr::null_mut()),
-    futex_offset: std::mem::offset_of!(Lifeline, holder) as libc::c_long,
+    futex_offset: std::mem::offset_of!(RobustFutex, holder) as libc::c_long,
     pending: AtomicPtr::new(ptr::null_mut()),
 };
 
-impl Lifeline {
+impl RobustFutex {
     /// Stores the calling thread as the holder of the futex. Called before the fork, because a futex without a holder
     /// tells the instance that its supervisor has ended.
     pub fn take(&self) {
@@ -82,7 +82,7 @@ impl Lifeline {
     }
 }
 
-/// The list of robust mutexes that the C library has registered for a thread. [`Lifeline::hold`] replaces it, and a
+/// The list of robust mutexes that the C library has registered for a thread. [`RobustFutex::hold`] replaces it, and a
 /// `sam_register` that fails restores it.
 #[derive(Debug)]
 pub struct RobustList {
@@ -106,6 +106,6 @@ impl RobustList {
 }
 
 /// Returns the last link of the list, which points to the head because the list is circular.
-fn end_of_list() -> *mut Lifeline {
+fn end_of_list() -> *mut RobustFutex {
     (&raw const HELD).cast_mut().cast()
 }
