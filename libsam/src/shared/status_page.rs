@@ -76,6 +76,8 @@ status! {
     instance: u32,
     /// The pid of the current instance in the PID namespace of the supervisor. `None` if no instance lives.
     pid: i32,
+    /// The pid of the spare in the PID namespace of the supervisor. `None` if there is no spare.
+    spare_pid: i32,
     /// The time of CLOCK_BOOTTIME at which the current instance began.
     born_ns: u64,
     /// The number of the descriptor by which the supervisor has the control page open. sam-status opens the page by
@@ -252,6 +254,7 @@ activity warned
 until_ns 77
 instance 4
 pid 456
+spare_pid 457
 born_ns 99
 control_page_fd 5
 control_page_inode 1234
