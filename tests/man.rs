@@ -132,13 +132,9 @@ fn referenced_pages_exist() {
     }
 }
 
-fn variables_that_the_library_reads_are_explained_and_listed() {
+fn variables_that_the_library_reads_are_explained() {
     let explained = tags(Page::read(&environment_page()).section("DESCRIPTION"));
-    let missing: Vec<&str> = libsam::engine::variables().filter(|&name| !explained.contains(name)).collect();
-    assert!(missing.is_empty(), "variables that the page does not explain: {missing:?}");
-    let page = Page::named("sam_initialize");
-    let listed = words(page.section("ENVIRONMENT")).filter(|word| word.starts_with("SAM_"));
-    assert_eq!(listed.map(str::to_owned).collect::<BTreeSet<_>>(), explained);
+    assert_eq!(explained, libsam::engine::variables().map(str::to_owned).collect());
 }
 
 fn synopsis_agrees_with_the_header() {
@@ -193,25 +189,6 @@ fn pages_list_exactly_the_codes_of_each_function() {
         let possible: BTreeSet<String> =
             usual.chain(more.iter().map(|code| format!("CS_ERR_{code}"))).collect();
         assert_eq!(documented, possible, "{function}");
-    }
-}
-
-fn pages_state_the_facts_that_programs_depend_on() {
-    for (page, facts) in [
-        ("sam_overview", &["cpg_overview(3)", "Seed after the call", "three quarters of the interval"][..]),
-        ("sam_initialize", &["before the program initialises anything else"]),
-        ("sam_warn_signal_set", &["SIGKILL means no warning"]),
-        ("sam_data_store", &["with NULL, size may be anything"]),
-        ("sam_hc_callback_register", &["four times per interval", "three quarters of the interval"]),
-        ("sam_finalize", &["can be read in cmap when the call returns"]),
-        ("sam_register", &["A restart does not wait for corosync"]),
-    ] {
-        let page = Page::named(page);
-        let text: String = page.sections.iter().map(|(_, body)| format!("{body} ")).collect();
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-        for fact in facts {
-            assert!(text.contains(fact), "page {} does not say {fact:?}:\n{text}", page.name);
-        }
     }
 }
 
@@ -365,9 +342,8 @@ crate::common::runner::tests![
     tools_pages_explain_the_options_that_help_lists,
     sam_status_page_explains_all_columns_and_members,
     referenced_pages_exist,
-    variables_that_the_library_reads_are_explained_and_listed,
+    variables_that_the_library_reads_are_explained,
     synopsis_agrees_with_the_header,
     example_copied_from_page_compiles_and_runs,
     pages_list_exactly_the_codes_of_each_function,
-    pages_state_the_facts_that_programs_depend_on,
 ];

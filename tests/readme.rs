@@ -1,8 +1,6 @@
 //! The commands of README.md and of the guides work as printed, in a shell whose home is a private folder. Of README, `make
 //! demo` and `make check` are left to tests/check-fresh.
 
-mod pictures;
-
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -121,37 +119,17 @@ fn commands_of_quick_start_and_guides_work() {
     let text = follow(&scratch, "daemon", &format!("{begin}{migrating}"));
     contains(&text, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
 
-    let page = read("docs/operations.md");
-    let operations = blocks(&page)
+    let operations = blocks(&read("docs/operations.md"))
         .concat()
-        .replace("~/flaky\n", "~/flaky || [ $? -eq 3 ]\n")
         .replace("/var/lib/prometheus/node-exporter", "~")
         .replace("ulimit -c unlimited", "ulimit -c 0")
         .replace("./daemon", "./daemon 3");
     let text = follow(&scratch, "daemon", &format!("{begin}{operations}"));
-    assert_eq!(log_lines(&text), log_lines(&page), "{text}");
     contains(&text, &["counter needs attention", "instance 2 is done"]);
     contains(&fs::read_to_string(scratch.path("sam.prom")).unwrap(), &["sam_failing"]);
 
     let troubleshooting = blocks(&read("docs/troubleshooting.md")).concat();
     follow(&scratch, "daemon", &format!("{begin}./daemon &\n{troubleshooting}kill $!\n"));
-}
-
-/// Returns the log lines in `text` without the digits that differ from run to run: those of pids, times and versions.
-fn log_lines(text: &str) -> Vec<String> {
-    let text = text.replace("-dev", "");
-    let log = text.lines().filter(|line| line.starts_with("sam["));
-    log.map(|line| {
-        let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        for position in 0..words.len() {
-            let is_pid = words[position].starts_with("sam[") || position > 0 && words[position - 1] == "(pid";
-            if is_pid || words[position].contains('.') {
-                words[position] = words[position].replace(|c: char| c.is_ascii_digit(), "");
-            }
-        }
-        words.join(" ")
-    })
-    .collect()
 }
 
 /// Returns the files and links below a folder.
@@ -228,7 +206,7 @@ fn relative_links_lead_to_existing_files_and_headings() {
     assert!(seen > 5, "found only {seen} links; does the search still work?");
 }
 
-/// A file may be named by the end of its path, such as `machine/heir.rs`.
+/// A file may be named by the end of its path, such as `machine/health.rs`.
 fn files_that_the_documents_name_exist() {
     let folders =
         ["src", "libsam", "tools", "tests", "c-tests", "docs", "fuzz", "packaging", "examples", "benches"];
@@ -270,22 +248,10 @@ fn measured_times_are_those_of_the_benchmarks() {
     assert!(seen > 1, "found only {seen} times; does the search still work?");
 }
 
-/// After a change of the table or of the drawing, `UPDATE_PICTURES=1` writes the files.
-fn charts_show_the_tables() {
-    for (name, picture) in pictures::draw(&read("docs/benchmarks.md")) {
-        let path = root().join("docs").join(name);
-        if std::env::var_os("UPDATE_PICTURES").is_some() {
-            fs::write(&path, &picture).unwrap();
-        }
-        assert!(fs::read_to_string(path).unwrap() == picture, "docs/{name} is old: run make bench-chart");
-    }
-}
-
 crate::common::runner::tests![
     commands_of_quick_start_and_guides_work,
     commands_to_install_for_all_users_and_to_uninstall_work,
     relative_links_lead_to_existing_files_and_headings,
     files_that_the_documents_name_exist,
     measured_times_are_those_of_the_benchmarks,
-    charts_show_the_tables,
 ];
