@@ -12,17 +12,20 @@ concurrency:
 jobs:
   debian-13:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 40
     container:
       image: debian:trixie
-      # The cluster tests make network namespaces, and the package tests mount file systems.
+      # The cluster tests make network namespaces, and the checks mount file systems.
       options: --privileged
     steps:
-      - name: Install the tools that build the library
+      - name: Install what the checkout needs
         run: |
           apt-get -q update
-          apt-get -q install -y --no-install-recommends ca-certificates cargo gcc git libc6-dev make rust-clippy rustc rustfmt
+          apt-get -q install -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v4
+        with:
+          # make check-upgrade builds the last release.
+          fetch-depth: 0
       # The files belong to the user of the runner, and git refuses them to root otherwise.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
@@ -30,10 +33,7 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: logs
-          path: |
-            target/check.log
-            target/fresh/*.log
-            target/packages/*.log
+          path: target/fresh-trixie-root-logs
   dependencies:
     runs-on: ubuntu-latest
     steps:
