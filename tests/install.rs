@@ -243,6 +243,22 @@ fn make_uninstall_removes_its_empty_folders_but_no_other_file() {
     assert!(root.join("opt").exists(), "the folder around the prefix is not ours");
 }
 
+fn default_prefix_has_completions_where_zsh_and_fish_look() {
+    let scratch = Scratch::new("completions");
+    let fish = scratch.path("root/etc/fish/completions");
+    fs::create_dir_all(&fish).unwrap();
+    let theirs = fish.join("sam-status.fish");
+    fs::write(&theirs, "theirs").unwrap();
+    let root = install(&scratch, "install", &[]);
+    assert!(root.join("usr/local/share/zsh/site-functions/_sam-run").is_file());
+    let linked = fs::read_link(fish.join("sam-run.fish")).unwrap();
+    assert!(root.join(linked.strip_prefix("/").unwrap()).is_file(), "{linked:?}");
+
+    install(&scratch, "uninstall", &[]);
+    assert_eq!(fs::read_to_string(&theirs).unwrap(), "theirs");
+    assert_eq!(files(&root), [theirs]);
+}
+
 /// Makes a program `name` that stands for a package manager: it prints `said` for `file`, and fails for every other
 /// file. Returns its folder.
 fn package_manager(scratch: &Scratch, name: &str, said: &str, file: &str) -> PathBuf {
@@ -295,8 +311,8 @@ fn files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced() {
 
 fn dpkg_names_the_owner_of_an_installed_file() {
     // Run the script alone. If `make uninstall` were run and the script were wrong, it would delete this file.
-    let mut refuse = Command::new("packaging/refuse-owned");
-    refuse.args(["/nonexistent/libsam.so.4", "/usr/include/corosync/sam.h"]);
+    let mut refuse = Command::new("packaging/guard");
+    refuse.args(["refuse_owned", "/nonexistent/libsam.so.4", "/usr/include/corosync/sam.h"]);
     refuse.current_dir(env!("CARGO_MANIFEST_DIR"));
     let (status, said) = run(refuse);
     assert_eq!(status.code(), Some(1), "{said}");
@@ -311,6 +327,7 @@ crate::common::runner::tests![
     addr2line_finds_source_of_stripped_library_in_debug_file,
     make_install_says_how_programs_find_library_unless_loader_does,
     make_uninstall_removes_its_empty_folders_but_no_other_file,
+    default_prefix_has_completions_where_zsh_and_fish_look,
     files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced,
     dpkg_names_the_owner_of_an_installed_file,
 ];

@@ -152,7 +152,7 @@ packaging/licences > LICENSE.dependencies
 %cargo_environment
 # rpm takes the symbols out.
 %make_install install-static prefix=%{_prefix} libdir=%{folder} includedir=%{_includedir}/libsam mandir=%{_datadir}/libsam/man \
-    zsh_dir=%{_datadir}/zsh/site-functions STRIP=no LDFLAGS="%{?build_ldflags}"
+    STRIP=no LDFLAGS="%{?build_ldflags}"
 mkdir -p %{buildroot}%{_sysconfdir}/ld.so.conf.d %{buildroot}%{_usrsrc}/libsam/libsam
 cp -R src %{buildroot}%{_usrsrc}/libsam
 cp -R libsam/src %{buildroot}%{_usrsrc}/libsam/libsam
