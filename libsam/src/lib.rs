@@ -6,6 +6,8 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 #[cfg(not(loom))]
+mod api;
+#[cfg(not(loom))]
 mod cluster;
 mod error;
 #[cfg(all(any(test, fuzzing), not(loom)))]
@@ -22,6 +24,9 @@ mod supervisor;
 mod sys;
 mod time;
 
+#[cfg(not(loom))]
+pub use api::*;
+
 /// What the C library and the tools use of this one. It may change with every version.
 #[cfg(not(loom))]
 #[doc(hidden)]
@@ -31,13 +36,13 @@ pub mod engine {
     pub use crate::instance::session;
     pub use crate::log::{Log, LogId, Priority};
     pub use crate::policy::{Policy, Recovery};
-    pub use crate::settings::{Settings, values, variables};
+    pub use crate::settings::{Settings, Wrapper, values, variables};
     pub use crate::shared::control_page::{Phase, View};
     pub use crate::shared::status_page;
     pub use crate::signal::{ExitStatus, Pid, Signal};
     pub use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
     pub use crate::sys::heap::Heap;
-    pub use crate::sys::proc::{children, field, inspect, read, shows_our_pids, values};
+    pub use crate::sys::proc::{children, field, inspect, parent_of, read, shows_our_pids, values};
     pub use crate::sys::process::{
         ChildChange, die_of, exit_now, has_children, is_alive, next_change, pidfd,
     };

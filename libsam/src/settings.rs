@@ -18,9 +18,13 @@ pub enum Route {
     /// The first that is there: the journal if standard error goes to it, the syslog daemon, standard error.
     #[default]
     Auto,
+    /// The syslog daemon.
     Syslog,
+    /// The journal of systemd, with a field for each fact.
     Journal,
+    /// Standard error.
     Stderr,
+    /// No log.
     Off,
 }
 
@@ -81,6 +85,7 @@ impl HangSignal {
 /// The messages that the supervisor sends to systemd, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Notify {
+    /// No messages.
     #[default]
     Nothing,
     /// The state of the program, for `systemctl status`, and signs of life for the watchdog of systemd.
@@ -109,6 +114,14 @@ pub struct Settings {
     pub notify: Notify,
     /// `true` if the supervisor passes on only signals that the instance would miss (SAM_FORWARD_SIGNALS=0).
     pub withhold_signals: bool,
+    pub wrapper: Option<Wrapper>,
+}
+
+/// An instance that runs the program as a descendant, as that of sam-run does. No variable sets it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Wrapper {
+    /// The signal that the program gets as its warning.
+    pub warn_signal: Option<Signal>,
 }
 
 /// The number of heartbeats that the library sends per interval for a program with a health check callback. One of them
@@ -116,7 +129,7 @@ pub struct Settings {
 pub const HEARTBEATS_PER_INTERVAL: u32 = 4;
 
 /// The rules of one supervisor: the arguments of `sam_initialize`, and the settings.
-#[derive(Debug, Clone, Copy, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Rules {
     pub policy: Policy,
     /// The longest allowed silence between two heartbeats. `None`: no limit.
@@ -148,9 +161,10 @@ struct Variable(&'static str, fn(Settings, &str) -> Parsed<Settings>);
 
 /// All variables, in the order in which they are read. A variable that refines another one has to follow it, as
 /// SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
-const TABLE: [Variable; 15] = [
+const TABLE: [Variable; 16] = [
     Variable("SAM_LOG", |to, text| Ok(Settings { log: route(text)?, ..to })),
-    Variable("SAM_NAME", |to, _| Ok(to)), // read by sys::program
+    Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // read by log
+    Variable("SAM_NAME", |to, _| Ok(to)),                                  // read by sys::program
     Variable("SAM_RESTART_LIMIT", |to, text| {
         let (restarts, window) = values::restart_limit(text)?;
         let restart_limit = Some(RestartLimit { restarts, window });
@@ -306,6 +320,7 @@ mod tests {
             restart_early: false,
             standby: None,
             withhold_signals: false,
+            wrapper: None,
         };
         assert_eq!(settings, expected);
     }

@@ -7,7 +7,16 @@ use std::fmt;
 use nix::sys::signal;
 pub use nix::unistd::Pid;
 
-/// A signal by its number, from 1 to SIGRTMAX. The signal type of nix has no real-time signals.
+/// A signal, see signal(7). Real-time signals are included.
+///
+/// # Examples
+/// ```
+/// use libsam::Signal;
+///
+/// assert_eq!(Signal::from_name("term"), Some(Signal::TERM));
+/// assert_eq!(Signal::from_number(Signal::KILL.number()), Some(Signal::KILL));
+/// assert_eq!(Signal::USR1.to_string(), "SIGUSR1");
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Signal(i32);
 
@@ -38,8 +47,10 @@ impl Signal {
 
     /// The signals by which users and service managers end a program. No restart follows them, see
     /// [`Received::ends_program`].
+    #[doc(hidden)]
     pub const TERMINATION: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
     /// The signals by which a terminal stops a program, such as SIGTSTP after Ctrl-Z.
+    #[doc(hidden)]
     pub const JOB_CONTROL: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
     /// Returns the signal with this number, or `None` if the system has no such signal.
@@ -74,6 +85,7 @@ impl Signal {
         (least..=most).contains(&number).then_some(Signal(number))
     }
 
+    /// Returns the number of the signal, as kill(2) takes it.
     pub const fn number(self) -> i32 {
         self.0
     }

@@ -2,6 +2,7 @@
 //!
 //! All `unsafe` code of this library is here, except for the C functions in `src/capi` and a fork in the event loop.
 
+pub mod application;
 pub mod atomic;
 pub mod clock;
 pub mod corosync;

@@ -48,11 +48,9 @@ enum CallState {
 /// The state of the library in one process. A forked process begins with a copy.
 #[derive(Debug)]
 pub struct Session {
-    policy: Policy,
-    settings: Settings,
-    /// The longest silence that the supervisor allows between two heartbeats. `None`: no limit.
-    interval: Option<Duration>,
-    callbacks: Callbacks,
+    rules: Rules,
+    /// `true` also with a negative interval, with which a callback is never called.
+    accepts_callbacks: bool,
     call_state: AtomicU8,
     /// The memory that this instance shares with its supervisor. Empty until `sam_register` returns.
     control_page: OnceBox<InstanceSide>,
@@ -70,17 +68,6 @@ pub struct Session {
     has_thread: AtomicU32,
     data: DataStore,
     registered: Lock<Registered>,
-}
-
-/// The treatment of health check callbacks, which depends on the interval given to `sam_initialize`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Callbacks {
-    /// The interval is positive: a thread of the library calls the callback.
-    Called,
-    /// The interval is negative: callbacks can be registered, but are never called.
-    Idle,
-    /// The interval is 0: callbacks cannot be registered.
-    Refused,
 }
 
 #[derive(Debug, Default)]
@@ -107,11 +94,34 @@ pub fn get() -> Result<&'static Session> {
 /// Opens the session of this process. `interval_ms` is the longest allowed silence of an instance, in ms. With 0 or a
 /// negative number there is no limit.
 pub fn initialize(interval_ms: i32, policy: Policy, settings: Settings) -> Result<&'static Session> {
+    let interval = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0).map(Duration::from_millis);
+    open(Rules { policy, interval, settings }, interval_ms != 0)
+}
+
+pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
     if SESSION.get().is_some() {
         return Err(Error::WrongState);
     }
-    let session = Session::new(interval_ms, policy, settings)?;
+    for unknown in program::variables().filter_map(|name| Unknown::of(&name)) {
+        let priority = if unknown.is_near { Priority::Warning } else { Priority::Notice };
+        Log::of_program(rules.settings.log).say(priority, LogId::Setting, &unknown);
+    }
+    if rules.policy.quorum {
+        helper_handle::probe()?;
+    }
+    let session = Session {
+        rules,
+        accepts_callbacks,
+        call_state: AtomicU8::new(CallState::Initialized as u8),
+        control_page: OnceBox::new(),
+        doorbell: OnceBox::new(),
+        warn_signal: AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM)),
+        changes: AtomicU32::new(0),
+        has_thread: AtomicU32::new(0),
+        data: DataStore::empty(),
+        registered: Lock::new(Registered::default()),
+    };
     fork::become_instance();
     // Another thread may have been faster.
     SESSION.set(Box::new(session)).map_err(|_| Error::WrongState)?;
@@ -120,7 +130,7 @@ pub fn initialize(interval_ms: i32, policy: Policy, settings: Settings) -> Resul
 
 /// Opens the log for lines of this process.
 pub fn open_log() -> Log {
-    let route = current().map_or_else(Route::default, |session| session.settings.log);
+    let route = current().map_or_else(Route::default, |session| session.rules.settings.log);
     let is_supervisor = current().is_some_and(|session| session.registered.is_closed());
     if is_supervisor { Log::open(route) } else { Log::of_program(route) }
 }
@@ -136,32 +146,12 @@ fn hand_over_parent_death_signal() -> bool {
 }
 
 impl Session {
-    fn new(interval_ms: i32, policy: Policy, settings: Settings) -> Result<Session> {
-        for unknown in program::variables().filter_map(|name| Unknown::of(&name)) {
-            let priority = if unknown.is_near { Priority::Warning } else { Priority::Notice };
-            Log::of_program(settings.log).say(priority, LogId::Setting, &unknown);
-        }
-        if policy.quorum {
-            helper_handle::probe()?;
-        }
-        Ok(Session {
-            policy,
-            settings,
-            interval: u64::try_from(interval_ms).ok().filter(|&ms| ms > 0).map(Duration::from_millis),
-            callbacks: match interval_ms {
-                0 => Callbacks::Refused,
-                1.. => Callbacks::Called,
-                _ => Callbacks::Idle,
-            },
-            call_state: AtomicU8::new(CallState::Initialized as u8),
-            control_page: OnceBox::new(),
-            doorbell: OnceBox::new(),
-            warn_signal: AtomicI32::new(settings.warn_signal.unwrap_or(libc::SIGTERM)),
-            changes: AtomicU32::new(0),
-            has_thread: AtomicU32::new(0),
-            data: DataStore::empty(),
-            registered: Lock::new(Registered::default()),
-        })
+    pub(crate) fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    pub(crate) fn is_registered(&self) -> bool {
+        self.call_state() != CallState::Initialized
     }
 
     /// Blocks all signals, and takes the lock of the session's state. Waits while another thread holds the lock.
@@ -207,7 +197,8 @@ impl Session {
     ///
     /// # Errors
     /// `WrongState` once the session is over, `SupervisorLost` if the supervisor has ended.
-    fn control_page_if_any(&self) -> Result<Option<&InstanceSide>> {
+    #[inline]
+    pub(crate) fn control_page(&self) -> Result<Option<&InstanceSide>> {
         match self.call_state() {
             CallState::Initialized => Ok(None),
             _ => self
@@ -220,7 +211,7 @@ impl Session {
     /// Never returns in the supervisor, which ends with the program.
     pub fn register(&self) -> Result<u32> {
         let locked = self.lock()?;
-        if self.call_state() != CallState::Initialized {
+        if self.is_registered() {
             return Err(Error::WrongState);
         }
         if process::children_have_another_clock() {
@@ -233,14 +224,13 @@ impl Session {
         })?;
         locked.close();
         slots.close();
-        let rules = Rules { policy: self.policy, interval: self.interval, settings: self.settings };
         let become_supervisor = || {
             // Other threads of the application remain in this process. Their calls fail from now on.
             self.set_call_state(CallState::Finalized);
             slots.clear();
         };
         let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
-        match event_loop::supervise(rules, warn_signal, &become_supervisor)? {
+        match event_loop::supervise(self.rules, warn_signal, &become_supervisor)? {
             Role::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
@@ -262,7 +252,7 @@ impl Session {
     }
 
     pub fn start(&self) -> Result<()> {
-        if self.policy.quorum {
+        if self.rules.policy.quorum {
             self.wait_for_quorum()?;
         }
         let since = {
@@ -291,7 +281,7 @@ impl Session {
         let supervisor = control_page.supervisor_thread().filter(|_| process::parent().is_some());
         if let Some(refused) = supervisor.and_then(|thread| priority::raise_above(priority, thread).err()) {
             let entry = log_event::below_program(priority, refused as i32);
-            Log::of_program(self.settings.log).say(entry.priority, entry.id, &entry.text);
+            Log::of_program(self.rules.settings.log).say(entry.priority, entry.id, &entry.text);
         }
     }
 
@@ -376,9 +366,9 @@ impl Session {
     /// Waits until cmap shows the phase that the instance entered at `since`, for a second at most. Sends heartbeats
     /// meanwhile, because the application cannot. Does nothing if the policy is without CMAP, except after `sam_finalize`.
     fn wait_until_published(&self, since: MonotonicTime) {
-        let is_answered = self.policy.cmap || self.is_over();
+        let is_answered = self.rules.policy.cmap || self.is_over();
         let Some(control_page) = self.control_page.get().filter(|_| is_answered) else { return };
-        let beat = self.interval.map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
+        let beat = self.rules.interval.map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
         let deadline = clock::now() + ACK_TIMEOUT;
         loop {
             let left = deadline.saturating_since(clock::now());
@@ -423,7 +413,7 @@ impl Session {
             }
             now
         };
-        if self.policy.cmap || self.wake_supervisor() {
+        if self.rules.policy.cmap || self.wake_supervisor() {
             self.wait_until_published(now);
         }
         Ok(())
@@ -450,6 +440,12 @@ impl Session {
         }
     }
 
+    pub fn set_program(&self, pid: i32) {
+        if let Some(control_page) = self.control_page.get() {
+            control_page.set_program(pid);
+        }
+    }
+
     /// Sends a heartbeat from a process that the instance has forked, and offers this process as its successor.
     pub fn heartbeat_of_forked(&self) -> Result<()> {
         self.claim(self.control_page_in(&[CallState::Started])?);
@@ -460,7 +456,7 @@ impl Session {
     pub fn register_callback(&self, health_check: Option<HealthCheck>) -> Result<()> {
         let mut locked = self.lock()?;
         self.control_page_in(&[CallState::Registered, CallState::Stopped])?;
-        if self.callbacks == Callbacks::Refused || (health_check.is_none() && !locked.ever) {
+        if !self.accepts_callbacks || (health_check.is_none() && !locked.ever) {
             return Err(Error::InvalidArgument);
         }
         self.provide_thread()?;
@@ -472,7 +468,7 @@ impl Session {
 
     /// Starts the thread that calls the health check function, unless it exists or the interval is not positive.
     fn provide_thread(&self) -> Result<()> {
-        if self.callbacks != Callbacks::Called || self.has_thread() {
+        if self.rules.interval.is_none() || self.has_thread() {
             return Ok(());
         }
         let is_handed_over = hand_over_parent_death_signal();
@@ -489,11 +485,11 @@ impl Session {
     /// Sets the warning signal, unless the administrator has set one by SAM_WARN_SIGNAL. `number` is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) -> Result<()> {
         let _locked = self.lock()?;
-        let control_page = self.control_page_if_any()?;
+        let control_page = self.control_page()?;
         if number != 0 && Signal::from_number(number).is_none() {
             return Err(Error::InvalidArgument);
         }
-        if self.settings.warn_signal.is_some() {
+        if self.rules.settings.warn_signal.is_some() {
             // The administrator has chosen, because the program cannot be changed.
             return Ok(());
         }
@@ -515,11 +511,11 @@ impl Session {
     }
 
     pub fn store(&self, data: InBuf<'_>) -> Result<()> {
-        self.control_page_if_any()?;
+        self.control_page()?;
         self.data.store(data)
     }
 
-    fn data(&self) -> Result<&DataStore> {
+    pub(crate) fn data(&self) -> Result<&DataStore> {
         if self.is_over() { Err(Error::WrongState) } else { Ok(&self.data) }
     }
 
@@ -528,7 +524,7 @@ impl Session {
         let _locked = self.lock()?;
         let control_page =
             self.control_page_in(&[CallState::Registered, CallState::Started, CallState::Stopped])?;
-        if !self.policy.cmap {
+        if !self.rules.policy.cmap {
             return Err(Error::InvalidArgument);
         }
         control_page.mark_failed();

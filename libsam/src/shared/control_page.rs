@@ -10,12 +10,14 @@
 #![forbid(unsafe_code)]
 
 mod view;
+mod worker_name;
 
 use std::os::fd::RawFd;
 use std::time::Duration;
 
 use self::view::Word;
 pub use self::view::{Phase, View};
+pub use self::worker_name::WorkerName;
 
 #[cfg(not(loom))]
 use crate::signal::Pid;
@@ -132,6 +134,16 @@ impl InstanceSide {
         word(&self.0, Word::Heartbeat).store(now.as_ns(), Ordering::Release);
     }
 
+    /// Stores the last heartbeat and the name of the worker that has been silent for the longest time, if there is one.
+    pub fn set_slowest_worker(&self, worker: Option<(MonotonicTime, &WorkerName)>) {
+        let name = worker.iter().flat_map(|(_, name)| name.0);
+        for (word, part) in self.0.words()[Word::WorkerName as usize..].iter().zip(name) {
+            word.store(part, Ordering::Relaxed);
+        }
+        word(&self.0, Word::WorkerHeartbeat)
+            .store(worker.map_or(0, |(time, _)| time.as_ns()), Ordering::Release);
+    }
+
     /// Stores the phase of health checking that the instance enters at `now`. The answers of the supervisor refer to
     /// the phase by this time.
     pub fn enter(&self, phase: Phase, now: MonotonicTime) {
@@ -161,6 +173,11 @@ impl InstanceSide {
     /// Tells sam-status whether the program has still to show that it works.
     pub fn set_starting(&self, starting: bool) {
         word(&self.0, Word::Starting).store(starting.into(), Ordering::Release);
+    }
+
+    /// Names the descendant of the instance that runs the program, for the log and sam-status. 0: none does.
+    pub fn set_program(&self, pid: i32) {
+        word(&self.0, Word::Program).store(pid as u64, Ordering::Release);
     }
 
     /// Blocks a spare until the supervisor makes it the instance. Returns the instance id.
@@ -233,6 +250,17 @@ impl SupervisorSide {
         View::of(|word| self.0.words()[word].load(Ordering::Acquire))
     }
 
+    /// Returns the worker that has been silent for the longest time, which is `main` for the instance itself. `None` if
+    /// the instance has no workers.
+    pub fn silent_worker(&self) -> Option<WorkerName> {
+        let load = |word: Word, offset: usize| self.0.words()[word as usize + offset].load(Ordering::Acquire);
+        match load(Word::WorkerHeartbeat, 0) {
+            0 => None,
+            worker if load(Word::Heartbeat, 0) < worker => Some(WorkerName::new("main")),
+            _ => Some(WorkerName(std::array::from_fn(|offset| load(Word::WorkerName, offset)))),
+        }
+    }
+
     /// Has the kernel mark the page when the calling thread ends, see [`ControlPage::hold_robust_futex`].
     pub fn hold_robust_futex(&self) {
         self.0.robust_futex().hold();
@@ -303,17 +331,7 @@ mod tests {
     fn a_fresh_page_is_a_registered_instance_that_never_spoke() {
         let (instance, supervisor) = ControlPage::both_ends();
         instance.set_warn_signal(15);
-        let view = supervisor.view();
-        let expected = View {
-            phase: Phase::Registered,
-            since: MonotonicTime::from_ns(0),
-            heartbeat: None,
-            unhealthy: None,
-            warn_signal: 15,
-            marked_failed: false,
-            starting: false,
-        };
-        assert_eq!(view, expected);
+        assert_eq!(supervisor.view(), View::NO_INSTANCE);
     }
 
     #[test]

@@ -131,6 +131,16 @@ impl DataStore {
         }
         slots.files[slot].read(0, room.part(0..size))
     }
+
+    pub fn to_vec(&self) -> Result<Vec<u8>> {
+        let slots = self.lock()?;
+        let Committed { slot, size } = slots.readable()?;
+        let mut data = Vec::new();
+        data.try_reserve_exact(size).map_err(|_| Error::NoMemory)?;
+        data.resize(size, 0);
+        slots.files[slot].read(0, data.as_mut_slice().into())?;
+        Ok(data)
+    }
 }
 
 /// Splits `length` bytes of data into ranges of at most [`PART`] bytes, which are copied one after another.

@@ -58,7 +58,7 @@ impl Session {
     /// Sends heartbeats, and calls the callback before every fourth, until health checking is stopped (`changes` is no
     /// longer `seen`). Returns `false` if the callback returned "unhealthy".
     fn run_checks(&self, callback: Callback, seen: u32, death_signal: &mut ParentDeathSignal) -> bool {
-        let interval = self.interval.unwrap_or_default();
+        let interval = self.rules.interval.unwrap_or_default();
         let pause = (interval / HEARTBEATS_PER_INTERVAL).max(Duration::from_nanos(1));
         let mut due = clock::now() + pause;
         for heartbeat in 1.. {

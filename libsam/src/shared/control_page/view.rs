@@ -40,11 +40,16 @@ impl Phase {
     }
 }
 
-/// The index of each 64-bit word on the control page. The heartbeat has a cache line of its own.
+/// The index of each 64-bit word on the control page. The heartbeats have a cache line of their own.
 #[allow(missing_docs)] // the methods of both ends explain the words
 #[derive(Clone, Copy)]
 pub enum Word {
     Heartbeat = 0,
+    /// The oldest of the last heartbeats of all workers. 0: there are no workers.
+    WorkerHeartbeat = 1,
+    /// The first of four words with the name of that worker.
+    WorkerName = 2,
+    Program = 7,
     Phase = 8,
     Unhealthy = 9,
     WarnSignal = 10,
@@ -65,7 +70,7 @@ pub struct View {
     pub phase: Phase,
     /// The time at which the instance entered `phase`. 0 ns on a page on which the instance has stored nothing.
     pub since: MonotonicTime,
-    /// The time of the last heartbeat of the instance. `None`: it has sent none.
+    /// The time of the last heartbeat of the instance, or of its slowest worker if that is earlier.
     pub heartbeat: Option<MonotonicTime>,
     /// The time at which the instance's health check callback last returned "unhealthy". `None`: it never has.
     pub unhealthy: Option<MonotonicTime>,
@@ -76,6 +81,8 @@ pub struct View {
     pub marked_failed: bool,
     /// `true` while the program has not shown yet that it works. For sam-status only.
     pub starting: bool,
+    /// The pid of the program, if a descendant of the instance runs it. A hostile instance may name any process.
+    pub program: Option<i32>,
 }
 
 impl View {
@@ -88,6 +95,7 @@ impl View {
         warn_signal: 15, // SIGTERM
         marked_failed: false,
         starting: false,
+        program: None,
     };
 
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
@@ -102,11 +110,12 @@ impl View {
         View {
             phase: Phase::of(phase),
             since: MonotonicTime::from_ns(phase >> Phase::BITS),
-            heartbeat: time(Word::Heartbeat),
+            heartbeat: time(Word::Heartbeat).map(|own| own.min(time(Word::WorkerHeartbeat).unwrap_or(own))),
             unhealthy: time(Word::Unhealthy),
             warn_signal: word(Word::WarnSignal) as i32,
             marked_failed: word(Word::MarkedFailed) != 0,
             starting: word(Word::Starting) != 0,
+            program: i32::try_from(word(Word::Program)).ok().filter(|&pid| pid > 0),
         }
     }
 }

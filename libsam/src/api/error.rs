@@ -1,0 +1,143 @@
+use std::os::fd::RawFd;
+use std::{error, fmt, io};
+
+use crate::error::Error as Engine;
+
+/// The result of a call of this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a call failed.
+///
+/// `Debug` writes a sentence with its cause, because that is what a `main` that returns an error prints. `?` converts
+/// from and to [`io::Error`], so a function may return either type.
+///
+/// # Examples
+/// ```no_run
+/// use libsam::{Error, Supervisor};
+///
+/// match Supervisor::without_interval().register() {
+///     Ok(instance) => println!("instance {}", instance.id()),
+///     Err(Error::Variable { name, .. }) => eprintln!("check {name} in /etc/default/shop"),
+///     Err(error) => eprintln!("{error:?}"),
+/// }
+/// ```
+#[non_exhaustive]
+pub enum Error {
+    /// The process has this number of threads. An instance would have only the one that registers.
+    Threads(usize),
+    /// The process holds this epoll descriptor, as an async runtime does. All instances would share it.
+    Epoll(RawFd),
+    /// The process has registered before, or has tried to with other settings.
+    AlreadyRegistered,
+    /// An environment variable has an invalid value.
+    #[non_exhaustive]
+    Variable {
+        /// The name of the variable, such as `SAM_RESTART_LIMIT`.
+        name: &'static str,
+        /// The first 100 characters of its value.
+        value: String,
+        /// The accepted forms, such as `expected 0, 1 or ready`.
+        expected: &'static str,
+    },
+    /// The program has passed a value that is out of range, or made a call that its settings rule out.
+    InvalidArgument(String),
+    /// corosync cannot be reached, or its client libraries are not installed.
+    Corosync(String),
+    /// The program has called unshare(2) for a namespace of this kind, `time` or `PID`, and has not forked since.
+    Namespace(&'static str),
+    /// The supervisor was killed. The instance gets SIGTERM, too.
+    SupervisorLost,
+    /// Another thread has called [`Instance::end`](crate::Instance::end).
+    Ended,
+    /// The system has refused this crate something, such as memory or a process.
+    #[non_exhaustive]
+    System {
+        /// The step that failed, such as `store the data`.
+        action: &'static str,
+        /// The cause.
+        source: io::Error,
+    },
+    /// Input or output of the program has failed.
+    Io(io::Error),
+}
+
+impl Error {
+    /// Returns the conversion for an error that the engine reports during `action`.
+    pub(super) fn during(action: &'static str) -> impl Fn(Engine) -> Error {
+        move |error| match error {
+            // The types rule out every other wrong order of calls.
+            Engine::WrongState => Error::Ended,
+            Engine::SupervisorLost => Error::SupervisorLost,
+            Engine::NewNamespace(kind) => Error::Namespace(kind),
+            Engine::NotInstalled(_) | Engine::Corosync(_) | Engine::Unreachable => {
+                Error::Corosync(error.to_string())
+            }
+            Engine::System(errno) => Error::System { action, source: io::Error::from_raw_os_error(errno) },
+            Engine::NoMemory | Engine::TooBig => {
+                Error::System { action, source: io::ErrorKind::OutOfMemory.into() }
+            }
+            Engine::InvalidArgument | Engine::DescriptorLost | Engine::Internal => {
+                Error::System { action, source: io::Error::other(error) }
+            }
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::Threads(threads) => write!(
+                f,
+                "cannot register a process with {threads} threads, because a fork copies only one: register first in \
+                 main, then start threads and build the async runtime (without #[tokio::main]; a #[test] runs in a \
+                 thread, too)"
+            ),
+            Error::Epoll(fd) => write!(
+                f,
+                "cannot register a process that holds an epoll descriptor ({fd}), because all instances would share it: \
+                 register first in main, then build the async runtime (without #[tokio::main])"
+            ),
+            Error::AlreadyRegistered => f.write_str("this process has called register before"),
+            Error::Variable { name, value, expected } => write!(f, "{name} is {value:?}, {expected}"),
+            Error::InvalidArgument(text) | Error::Corosync(text) => f.write_str(text),
+            Error::Namespace(kind) => Engine::NewNamespace(kind).fmt(f),
+            Error::SupervisorLost => Engine::SupervisorLost.fmt(f),
+            Error::Ended => f.write_str("the program has ended its supervision"),
+            Error::System { action, .. } => write!(f, "cannot {action}"),
+            Error::Io(error) => error.fmt(f),
+        }
+    }
+}
+
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}")?;
+        error::Error::source(self).map_or(Ok(()), |cause| write!(f, ": {cause}"))
+    }
+}
+
+impl error::Error for Error {
+    fn source(&self) -> Option<&(dyn error::Error + 'static)> {
+        match self {
+            Error::System { source, .. } => Some(source),
+            Error::Io(error) => error.source(),
+            _ => None,
+        }
+    }
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Error {
+        Error::Io(error)
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> io::Error {
+        match error {
+            Error::Io(error) => error,
+            Error::System { ref source, .. } => io::Error::new(source.kind(), error),
+            error => io::Error::other(error),
+        }
+    }
+}
