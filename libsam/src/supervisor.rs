@@ -6,11 +6,12 @@
 pub mod backoff;
 pub mod event_loop;
 pub mod helper_handle;
-pub mod left_behind;
+pub mod orphans;
 pub mod log_event;
 pub mod machine;
 pub mod restarts;
 pub mod service_manager;
-pub mod status_writer;
-pub mod summary;
+pub mod reporter;
+pub mod history;
+pub mod children;
 pub mod upgrade;

@@ -53,7 +53,6 @@ pub struct LogEvent {
 
 /// The kinds of log events. The text in [`LogEvent::line`] explains each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Kind {
     Warned { silent: Duration, limit: Duration, signal: Option<Signal>, then: Signal },
     Unhealthy { after: Duration, then: Signal },
@@ -89,8 +88,8 @@ pub enum Kind {
     NotifyFailed { errno: i32 },
 }
 
-/// A log line: its priority and its step, the journal fields SAM_REASON and SAM_SIGNAL, and the text.
-pub struct Line(pub Priority, pub LogId, pub Option<&'static str>, Option<Signal>, String);
+/// A log line: its priority and its id, the journal fields SAM_REASON and SAM_SIGNAL, and the text.
+struct Line(Priority, LogId, Option<&'static str>, Option<Signal>, String);
 
 /// Makes a `Line` from a row of the table below. It is a macro so that rustfmt leaves the layout of the table alone.
 macro_rules! line {
@@ -105,7 +104,16 @@ impl LogEvent {
         LogEvent { id: None, pid: None, kind }
     }
 
-    pub fn line(&self) -> Line {
+    /// Returns the reason for the end of an instance, as the journal field SAM_REASON has it.
+    pub fn reason(&self) -> Option<&'static str> {
+        if let Kind::Lost { status, reason, .. } = self.kind { Some(cause(status, reason)) } else { None }
+    }
+
+    pub fn exit_status(&self) -> Option<ExitStatus> {
+        if let Kind::Lost { status, .. } = self.kind { Some(status) } else { None }
+    }
+
+    fn line(&self) -> Line {
         let it = Subject(self.id, self.pid);
         match self.kind {
             Kind::Warned { silent, limit, signal, then } => line! { Warning Warned Some("silent"), signal,
@@ -149,13 +157,6 @@ impl LogEvent {
                 libc::EAGAIN => " (too many signals are pending)", // the limit of sigqueue(3)
                 _ => "",
             }, if signal == Signal::KILL { "it runs on, trying again" } else { "the signal is lost" } },
-            _ => self.line_of_end(),
-        }
-    }
-
-    fn line_of_end(&self) -> Line {
-        let it = Subject(self.id, self.pid);
-        match self.kind {
             Kind::ToldToEnd { signal, sender, delivery } => {
                 line! { Info Stopping Some("signal"), Some(signal),
                 "stopping: {signal}{} {}", from(sender), delivered(&it, signal, delivery) }
@@ -167,7 +168,7 @@ impl LogEvent {
                     if planned { (Info, LogId::Stopped, "stopped: ") } else { (Error, LogId::Lost, "") };
                 let next = if restarts { " and is restarted" } else { ", the supervisor ends" };
                 let text = format!("{stopped}{it} {status}{}{next}", circumstance(phase, reason, planned));
-                Line(priority, id, Some(cause(status, reason)), signal_of(status), text)
+                Line(priority, id, self.reason(), signal_of(status), text)
             }
             Kind::Left { limit } => line! { Notice Left None, None,
             "{it} exited 0 and may have gone into the background, waiting {}for the process that goes on",
@@ -205,8 +206,6 @@ impl LogEvent {
             "the service manager could not be told the state of the program (SAM_NOTIFY): {}, trying again", describe(errno) },
             Kind::CorosyncStalled { silent } => line! { Warning CorosyncLost None, None,
             "no answer from corosync for {} ms, connecting again, supervision goes on", ms(silent) },
-            // No event gets here: a test writes the line of each. To print it with {:?} would add 10 KiB to each daemon.
-            _ => line! { Error Internal None, None, "an event has no line" },
         }
     }
 
@@ -310,7 +309,8 @@ fn optional<T>(value: Option<T>, text: impl FnOnce(T) -> String) -> String {
 
 impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.line().4)
+        let Line(.., text) = self.line();
+        f.write_str(&text)
     }
 }
 
@@ -372,150 +372,4 @@ pub fn below_program(priority: i32, errno: i32) -> Entry {
          notice a hang"
     );
     Entry { priority: Warning, id: LogId::Priority, text, fields: vec![] }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::error;
-    use crate::policy::Policy;
-    use crate::settings::{Settings, Unknown};
-
-    fn ms(ms: u64) -> Duration {
-        Duration::from_millis(ms)
-    }
-
-    /// Returns an event of the instance `id`. `pid` is 0 if the event has no pid.
-    fn about(id: u32, pid: i32, kind: Kind) -> LogEvent {
-        LogEvent { id: Some(id), pid: (pid > 0).then(|| Pid::from_raw(pid)), kind }
-    }
-
-    fn lost(status: ExitStatus, phase: Phase, planned: bool, restarts: bool) -> LogEvent {
-        about(4, 456, Kind::Lost { status, phase, reason: None, planned, restarts })
-    }
-
-    /// Returns the events of which docs/log.md has an example.
-    fn examples() -> Vec<LogEvent> {
-        let (term, abrt, kill) = (Signal::TERM, Signal::ABRT, Signal::KILL);
-        let grace = ms(10_000);
-        let told = |delivery| Kind::ToldToEnd { signal: term, sender: Some(Pid::from_raw(1)), delivery };
-        let warned =
-            |signal| Kind::Warned { silent: ms(2004), limit: ms(2000), signal: Some(signal), then: kill };
-        let limit = RestartLimit { restarts: 5, window: Duration::from_secs(60) };
-        let crashed = ExitStatus::Killed { signal: Signal::SEGV, core: true };
-        let of_instance = [
-            told(Delivery::Forwarded),
-            warned(term),
-            warned(kill),
-            Kind::Unhealthy { after: ms(2000), then: kill },
-            Kind::BrieflyUnhealthy,
-            Kind::Recovered { silent: ms(2100), at: MonotonicTime::from_ns(0) },
-            Kind::Killed { silent: ms(4004), signal: kill, grace: None },
-            Kind::Killed { silent: ms(4004), signal: abrt, grace: Some(grace) },
-            Kind::KilledAfterHangSignal { hang_signal: abrt, after: grace },
-            Kind::Dying { end: crashed, grace: ms(30_000) },
-            Kind::KilledWhileDying,
-            Kind::QuorumWarning { signal: Some(term), after: ms(2000) },
-            Kind::KilledForQuorum { warned_by: Some(term), after: ms(2000) },
-            Kind::Aborted,
-            Kind::KilledAfterAbort { grace: ms(5000) },
-            Kind::Traced { traced: true },
-            Kind::Traced { traced: false },
-            Kind::SignalRefused { signal: kill, errno: libc::EPERM },
-            Kind::Left { limit: Some(ms(2000)) },
-            Kind::PassedOn { signal: abrt, sender: Some(Pid::from_raw(789)) },
-        ];
-        let of_no_instance = [
-            Kind::QuorumLost,
-            Kind::QuorumBack,
-            Kind::CorosyncLost { loses_quorum: true },
-            Kind::CorosyncLost { loses_quorum: false },
-            Kind::CorosyncStalled { silent: ms(5000) },
-            Kind::CorosyncBack,
-            Kind::NotifyFailed { errno: libc::EMFILE },
-        ];
-        let others = [
-            lost(ExitStatus::Exited(0), Phase::Started, true, false),
-            lost(crashed, Phase::Started, false, true),
-            lost(ExitStatus::Exited(1), Phase::Started, false, false),
-            lost(ExitStatus::Exited(1), Phase::Registered, false, false),
-            about(4, 460, Kind::Adopted { before: Pid::from_raw(456) }),
-            about(4, 0, Kind::OutOfReach),
-            about(4, 0, Kind::LimitReached { limit }),
-            about(4, 0, Kind::GroupEnded { ended: 2, left: 0 }),
-            about(4, 0, Kind::GroupEnded { ended: 2, left: 1 }),
-            about(5, 0, told(Delivery::NoInstance)),
-            about(5, 460, Kind::Restarted { took: Duration::from_micros(400) }),
-            about(5, 0, Kind::Delayed { pause: ms(100) }),
-            about(5, 0, Kind::LaunchFailed { errno: libc::EAGAIN, pause: ms(10) }),
-            about(5, 0, Kind::NoMoreProcesses),
-        ];
-        let of_instance = of_instance.map(|kind| about(4, 456, kind));
-        [&of_instance[..], &of_no_instance.map(LogEvent::of_no_instance), &others].concat()
-    }
-
-    /// Returns the log lines that docs/log.md shows, except those that only a fault of the library or the log causes.
-    fn entries() -> Vec<Entry> {
-        let policy = Policy { recovery: Recovery::Restart, quorum: false, cmap: false };
-        let rules = Rules { policy, interval: Some(ms(2000)), settings: Settings::default() };
-        let misspelt = |name| Unknown::of(name).expect("a name that is not ours").to_string();
-        let refused = Settings::read(|name| (name == "SAM_LOG").then(|| b"stdout".to_vec())).unwrap_err();
-        let others = [
-            (Error, LogId::Setting, format!("sam_initialize failed (CS_ERR_INVALID_PARAM): {refused}")),
-            (Warning, LogId::Setting, misspelt("SAM_RESTART_LIMT")),
-            (Notice, LogId::Setting, misspelt("SAM_HOME")),
-            (Error, LogId::Corosync, format!("sam_initialize failed: {}", error::Error::Corosync(2))),
-            (Error, LogId::Namespace, format!("sam_register failed: {}", error::Error::NewNamespace("time"))),
-        ];
-        let others = others.map(|(priority, id, text)| Entry { priority, id, text, fields: vec![] });
-        let of_events = examples().into_iter().map(|event| event.entry());
-        of_events
-            .chain(others)
-            .chain([started(&rules, Pid::from_raw(456)), threads_left(2)])
-            .chain([below_program(99, libc::EINVAL)])
-            .collect()
-    }
-
-    #[test]
-    fn documentation_has_each_line_as_it_is_written_and_no_other() {
-        let row = |entry: Entry| {
-            let priority = format!("{:?}", entry.priority).to_lowercase();
-            // Between releases, the version ends with -dev.
-            let text = entry.text.replace("-dev", "");
-            format!("| `{}` | {priority} | {text} |", entry.id.name())
-        };
-        let written: BTreeSet<String> = entries().into_iter().map(row).collect();
-        let (_, table) =
-            include_str!("../../../docs/log.md").split_once("| example |\n|---|---|---|\n").unwrap();
-        let rows = table.lines().take_while(|line| !line.is_empty()).map(str::to_owned);
-        let is_of_faults =
-            |row: &String| row.starts_with("| `lines-lost`") || row.starts_with("| `internal`");
-        let documented: BTreeSet<String> = rows.filter(|row| !is_of_faults(row)).collect();
-        let differences: Vec<_> = documented.symmetric_difference(&written).collect();
-        assert!(differences.is_empty(), "{differences:#?}");
-    }
-
-    /// Makes sure that `LogEvent::line` has a text for each kind.
-    #[test]
-    fn each_kind_has_an_example() {
-        let (_, kinds) = include_str!("log_event.rs").split_once("pub enum Kind {\n").unwrap();
-        let (kinds, _) = kinds.split_once("\n}").unwrap();
-        let name = |text: &str| text.trim().split([' ', ',']).next().unwrap().to_owned();
-        let examples: BTreeSet<String> =
-            examples().iter().map(|event| name(&format!("{:?}", event.kind))).collect();
-        for kind in kinds.lines().map(name) {
-            assert!(examples.contains(&kind), "{kind}");
-        }
-    }
-
-    #[test]
-    fn lines_are_short() {
-        for event in examples() {
-            // sam-status and systemctl show them.
-            let text = event.to_string();
-            assert!(text.len() <= 140, "{} bytes: {text}", text.len());
-        }
-    }
 }

@@ -2,14 +2,14 @@
 //! returns effects, such as the launch of the next one. It makes no system call, and gets the time with each event.
 //!
 //! [`Machine::supervise`] is a table of the states of the supervisor and the events. `health.rs` decides about a living
-//! instance, and `heir.rs` about a process that continues in its place.
+//! instance, and `daemonized.rs` about a process that continues in its place.
 
 #![forbid(unsafe_code)]
 
 mod cluster;
 mod cmap;
 mod health;
-mod heir;
+mod daemonized;
 mod signals;
 mod spare;
 
@@ -17,6 +17,7 @@ use std::collections::TryReserveError;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
+pub use self::daemonized::{ExitedInstance, Heir, Orphan};
 use self::health::Watch;
 use self::spare::Spare;
 use super::backoff::Backoff;
@@ -77,18 +78,6 @@ pub enum Event {
         received: Received,
         shared: bool,
     },
-}
-
-/// The result of a search for the heir: the process that continues after daemon(3), where the instance exits with 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Heir {
-    None,
-    /// This process is the heir: it has called the library since it was forked.
-    Caller(Pid),
-    /// No process has called the library yet, but some may still do so. The pid is given if there is only one.
-    Silent(Option<Pid>),
-    /// The heir cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
-    OutOfReach,
 }
 
 /// An action that the state machine requests, and that the event loop carries out.
@@ -165,14 +154,15 @@ enum State {
 
 #[derive(Debug, Clone, Hash)]
 pub struct Machine {
-    rules: Rules,
+    pub rules: Rules,
     state: State,
     /// The time at which the present state needs an [`Event::Tick`]. `None` if it waits only for other events.
     wake: Option<MonotonicTime>,
     spare: Spare,
     has_let_go: bool,
     spare_retry: Backoff,
-    fork_time: Duration,
+    /// The durations of the last fork and of the one before it.
+    fork_times: [Duration; 2],
     /// The id of the latest instance, or of the next one once a restart is decided.
     id: u32,
     restarted: u64,
@@ -203,7 +193,7 @@ impl Machine {
             spare: Spare::Due(None),
             has_let_go: false,
             spare_retry: RETRY_BACKOFF,
-            fork_time: Duration::ZERO,
+            fork_times: [Duration::ZERO; 2],
             id: 1,
             restarted: 0,
             warn_signal,
@@ -238,7 +228,7 @@ impl Machine {
     }
 
     pub fn note_fork(&mut self, took: Duration) {
-        self.fork_time = took;
+        self.fork_times = [took, self.fork_times[0]];
     }
 
     /// Returns the id of the latest instance, or of the next one once a restart is decided.
@@ -280,7 +270,7 @@ impl Machine {
         }
     }
 
-    /// Handles an event: changes the state, and adds the effects to `step`.
+    /// Handles an event: changes the state, and adds the effects to `cx`.
     pub fn handle(&mut self, event: Event, mut cx: Context<'_>) {
         self.supervise(event, &mut cx);
         if let State::Watching(watch) = self.state {
@@ -372,7 +362,7 @@ impl Machine {
             self.let_go(cx);
         }
         self.state = State::Watching(Watch::new(pid, now, self.lost_at.is_some()));
-        self.wake = self.next_tick(now);
+        self.wake = self.inspection_after(now);
     }
 
     fn retry_launch(&mut self, errno: i32, cx: &mut Context<'_>) {

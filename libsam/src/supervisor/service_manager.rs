@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use crate::log;
 use crate::settings::Notify;
-use crate::shared::control_page::Phase;
 use crate::signal::{Pid, Received, Signal};
 use crate::time::MonotonicTime;
 
@@ -41,16 +40,6 @@ pub enum Progress {
     WaitsForQuorum,
     HasStarted,
     IsOver,
-}
-
-impl Progress {
-    pub fn of(phase: Phase) -> Progress {
-        match phase {
-            Phase::Registered | Phase::Finalized => Progress::Prepares,
-            Phase::Waiting => Progress::WaitsForQuorum,
-            Phase::Started | Phase::Stopped => Progress::HasStarted,
-        }
-    }
 }
 
 /// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.

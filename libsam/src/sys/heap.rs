@@ -7,54 +7,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 
-/// The allocator: small blocks for most values, medium ones for log lines, large ones for lists of the supervisor.
+/// The size and the number of the blocks of each class: for most values, for log lines, and for lists of the supervisor.
+const CLASSES: [(usize, usize); 4] = [(128, 16), (512, 64), (2048, 32), (16_384, 16)];
+const BYTES: usize = 128 * 16 + 512 * 64 + 2048 * 32 + 16_384 * 16;
+
+/// The allocator. What it writes most lies together, because each page that is written after a fork has to be copied.
+#[repr(C)]
 pub struct Heap {
-    small: Blocks<128, 64>,
-    medium: Blocks<2048, 32>,
-    large: Blocks<16_384, 16>,
+    /// A word for each class, with a bit for each block that is in use.
+    used: [AtomicU64; CLASSES.len()],
+    memory: Memory,
 }
 
-/// Memory for `COUNT` allocations, 64 at most, of up to `SIZE` bytes each.
 #[repr(align(64))]
-struct Blocks<const SIZE: usize, const COUNT: usize> {
-    memory: UnsafeCell<[[u8; SIZE]; COUNT]>,
-    /// One bit for each block: 1 while an allocation uses the block.
-    used: AtomicU64,
-}
+struct Memory(UnsafeCell<[u8; BYTES]>);
 
 // SAFETY: the thread that sets the bit of a block uses the block alone, until it clears the bit.
-unsafe impl<const SIZE: usize, const COUNT: usize> Sync for Blocks<SIZE, COUNT> {}
-
-impl<const SIZE: usize, const COUNT: usize> Blocks<SIZE, COUNT> {
-    const fn new() -> Self {
-        Blocks { memory: UnsafeCell::new([[0; SIZE]; COUNT]), used: AtomicU64::new(0) }
-    }
-
-    fn take(&self, layout: Layout) -> Option<*mut u8> {
-        if layout.size() > SIZE || layout.align() > align_of::<Self>() {
-            return None;
-        }
-        let free = |used: u64| (used.trailing_ones() < COUNT as u32).then_some(used | used.wrapping_add(1));
-        let before = self.used.fetch_update(Ordering::Acquire, Ordering::Relaxed, free).ok()?;
-        let start = self.memory.get().cast::<u8>();
-        Some(start.wrapping_add(before.trailing_ones() as usize * SIZE))
-    }
-
-    /// Frees a block. Returns `false` if the block does not belong to this memory.
-    fn take_back(&self, block: *mut u8) -> bool {
-        let offset = (block as usize).wrapping_sub(self.memory.get() as usize);
-        let is_ours = offset < SIZE * COUNT;
-        if is_ours {
-            self.used.fetch_and(!(1 << (offset / SIZE)), Ordering::Release);
-        }
-        is_ours
-    }
-}
+unsafe impl Sync for Heap {}
 
 #[allow(clippy::new_without_default)] // it is for a static variable
 impl Heap {
     pub const fn new() -> Heap {
-        Heap { small: Blocks::new(), medium: Blocks::new(), large: Blocks::new() }
+        Heap { used: [const { AtomicU64::new(0) }; 4], memory: Memory(UnsafeCell::new([0; BYTES])) }
     }
 }
 
@@ -63,18 +37,31 @@ impl Heap {
 unsafe impl GlobalAlloc for Heap {
     #[inline(never)] // a call of it is shorter
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let own =
-            self.small.take(layout).or_else(|| self.medium.take(layout)).or_else(|| self.large.take(layout));
+        let mut start = self.memory.0.get().cast::<u8>();
+        for ((size, count), used) in CLASSES.into_iter().zip(&self.used) {
+            let fits = layout.size() <= size && layout.align() <= align_of::<Memory>();
+            let take = |used: u64| (fits && used.trailing_ones() < count as u32).then(|| used | (used + 1));
+            if let Ok(before) = used.fetch_update(Ordering::Acquire, Ordering::Relaxed, take) {
+                return start.wrapping_add(before.trailing_ones() as usize * size);
+            }
+            start = start.wrapping_add(size * count);
+        }
         // SAFETY: the caller's promises are the same.
-        own.unwrap_or_else(|| unsafe { System.alloc(layout) })
+        unsafe { System.alloc(layout) }
     }
 
     #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        if !(self.small.take_back(block) || self.medium.take_back(block) || self.large.take_back(block)) {
-            // SAFETY: as above.
-            unsafe { System.dealloc(block, layout) };
+        let mut offset = block.addr().wrapping_sub(self.memory.0.get().addr());
+        for ((size, count), used) in CLASSES.into_iter().zip(&self.used) {
+            if offset < size * count {
+                used.fetch_and(!(1 << (offset / size)), Ordering::Release);
+                return;
+            }
+            offset -= size * count;
         }
+        // SAFETY: as above.
+        unsafe { System.dealloc(block, layout) };
     }
 }
 
@@ -106,7 +93,8 @@ mod tests {
 
     #[test]
     fn each_allocation_has_a_block_of_its_own_that_fits_and_is_free_again_afterwards() {
-        let heap = Box::leak(Box::new(Heap::new()));
+        static HEAP: Heap = Heap::new();
+let heap = &HEAP;
         let sizes = [1, 128, 129, 2048, 2049, 16_384, 16_385].into_iter().cycle().take(700);
         let mut blocks: Vec<(usize, Layout)> = vec![];
         for size in sizes {
@@ -120,14 +108,13 @@ mod tests {
             assert!(start != 0 && !blocks.iter().any(overlaps), "{size} bytes");
             blocks.push((start, layout));
         }
-        let used = |heap: &Heap| {
-            [&heap.small.used, &heap.medium.used, &heap.large.used].map(|used| used.load(Ordering::Relaxed))
-        };
-        assert_eq!(used(heap), [u64::MAX, u32::MAX.into(), u16::MAX.into()]);
+        let used = |heap: &Heap| heap.used.each_ref().map(|used| used.load(Ordering::Relaxed).count_ones() as usize);
+        assert_eq!(used(heap), CLASSES.map(|(_, count)| count));
+        assert_eq!(CLASSES.iter().map(|(size, count)| size * count).sum::<usize>(), BYTES);
         for (block, layout) in blocks {
             // SAFETY: allocated above, with this layout.
             unsafe { heap.dealloc(block as *mut u8, layout) };
         }
-        assert_eq!(used(heap), [0; 3]);
+        assert_eq!(used(heap), [0; 4]);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ffi::CStr;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{BufRead, BufReader};
 use std::mem::offset_of;
 use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
@@ -34,25 +34,24 @@ pub fn read(process: Pid, name: &str) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Returns the line of /proc/PID/maps about the mapping that begins at `address`. `None` if there is no such mapping.
-///
-/// # Errors
-/// The file cannot be read, or is empty: the process has ended, or at least its first thread, or this process may not see its
-/// memory (ptrace(2)).
-fn mapping(process: Pid, address: usize) -> io::Result<Option<String>> {
-    let start = format!("{address:08x}-");
-    let mut lines = BufReader::new(File::open(format!("/proc/{process}/maps"))?).lines().peekable();
-    if lines.peek().is_none() {
-        return Err(io::ErrorKind::NotFound.into());
-    }
-    lines.find(|line| line.as_ref().map_or(true, |line| line.starts_with(&start))).transpose()
+/// Returns `true` if the kernel reserves memory for each private page that a process may write (proc_sys_vm(5)).
+pub fn memory_is_accounted_strictly() -> bool {
+    fs::read("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.starts_with(b"2"))
+}
+
+/// Returns the lines of /proc/PID/maps. There are none if the first thread of the process has ended, or if this process may
+/// not see its memory (ptrace(2)).
+fn mappings(process: Pid) -> impl Iterator<Item = Vec<u8>> {
+    let file = File::open(format!("/proc/{process}/maps")).ok().filter(|_| shows_our_pids());
+    file.into_iter().flat_map(|file| BufReader::with_capacity(2048, file).split(b'\n').map_while(Result::ok))
 }
 
 /// Returns `true` if `process` has the same file or shared memory mapped at `address` as this process. `None` if /proc does
 /// not tell.
 pub fn shares_mapping(process: Pid, address: usize) -> Option<bool> {
-    let own = mapping(Pid::this(), address).ok()??;
-    Some(mapping(process, address).ok()? == Some(own))
+    let start = format!("{address:08x}-");
+    let own = mappings(Pid::this()).find(|line| line.starts_with(start.as_bytes()))?;
+    mappings(process).map(|line| line == own).max()
 }
 
 /// Returns the text by which /proc shows the memory file `name`, see memfd_create(2).
@@ -62,9 +61,8 @@ fn shown(name: &CStr) -> String {
 
 /// Returns `true` if `process` has a memory file with this name mapped. Returns `false` if that is unknown.
 pub fn has_mapped_memory_file(process: Pid, name: &CStr) -> bool {
-    let Ok(file) = File::open(format!("/proc/{process}/maps")) else { return false };
     let shown = shown(name);
-    BufReader::new(file).lines().map_while(Result::ok).any(|line| line.ends_with(&shown))
+    mappings(process).any(|line| line.ends_with(shown.as_bytes()))
 }
 
 /// Returns `true` if `link`, a descriptor in /proc, is a memory file with this name.

@@ -140,24 +140,31 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
 /// Keeps SIGCHLD at its default action until this value is dropped. If the application ignored SIGCHLD, the kernel
 /// would discard the exit status of every child. The caller has the signal blocked.
 #[derive(Debug)]
-pub struct ChildSignal(SigAction);
+pub struct ChildSignal {
+before: SigAction,
+generation: u32,
+}
 
 impl ChildSignal {
     pub fn reset_to_default() -> nix::Result<ChildSignal> {
         let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
         // SAFETY: the default disposition runs no code.
-        unsafe { sigaction(SIGCHLD, &default) }.map(ChildSignal)
+        let before = unsafe { sigaction(SIGCHLD, &default) }?;
+Ok(ChildSignal { before, generation: super::fork::generation() })
     }
 }
 
 impl Drop for ChildSignal {
     fn drop(&mut self) {
+        // A process that was forked meanwhile has no children and no pending signals.
+let has_had_children = self.generation == super::fork::generation();
+if has_had_children {
         // One of the library's own children may have caused it, which is not the application's business. Another thread
         // could handle it once the disposition is back.
-        signals::forget_pending(Signal::CHLD);
+        signals::forget_pending(Signal::CHLD);}
         // SAFETY: it was in force before, for the same process image.
-        let _ = unsafe { sigaction(SIGCHLD, &self.0) };
-        if has_dead_child() {
+        let _ = unsafe { sigaction(SIGCHLD, &self.before) };
+        if has_had_children && has_dead_child() {
             signals::send_to_self(Signal::CHLD);
         }
     }
@@ -186,7 +193,7 @@ impl Drop for Subreaper {
 
 /// The preference of the kernel for this process when memory runs out: from -1000, never killed, to 1000, killed first
 /// (proc_pid_oom_score_adj(5)). Forked processes inherit it.
-pub struct OomScore(Option<(String, OwnedFd)>);
+pub struct OomScore(Option<OwnedFd>);
 
 impl OomScore {
     /// Returns the score of the calling process. It stays as it is without /proc, or if it is not 0: then an administrator or a
@@ -195,19 +202,18 @@ impl OomScore {
         let path = "/proc/self/oom_score_adj";
         let file = File::options().write(true).open(path).ok();
         let fd = file.and_then(|file| super::above_standard(file.into()).ok());
-        let normal = fs::read_to_string(path).ok().filter(|normal| normal.trim() == "0");
-        OomScore(normal.zip(fd))
+        OomScore(fd.filter(|_| fs::read(path).is_ok_and(|score| score == b"0\n")))
     }
 
     /// Lets the kernel kill all other processes first. Without the right to do so (CAP_SYS_RESOURCE), the score stays as it
     /// is, and later calls do nothing.
     pub fn lower(&mut self) {
-        self.0.take_if(|(_, file)| write(file, b"-999").is_err());
+        self.0.take_if(|file| write(file, b"-999").is_err());
     }
 
     pub fn restore(&self) {
-        if let OomScore(Some((normal, file))) = self {
-            let _ = write(file, normal.as_bytes());
+        if let OomScore(Some(file)) = self {
+            let _ = write(file, b"0");
         }
     }
 }

@@ -30,6 +30,10 @@ const CORE_GRACE: Duration = Duration::from_secs(30);
 /// the instance runs as another user.
 const KILL_RETRY: Duration = Duration::from_secs(1);
 
+/// The time before a warning at which the supervisor looks whether the instance has crashed. At the deadline, the look at
+/// /proc would delay the warning. After the warning, the instance may be dying of that.
+const INSPECTION_LEAD: Duration = Duration::from_millis(1);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Health {
     /// The instance sends its heartbeats in time, or does not have to send any.
@@ -60,6 +64,8 @@ pub(super) struct Watch {
     pub(super) traced: bool,
     /// The end of an instance that is dying, as the kernel told it before.
     pub(super) dying: Option<ExitStatus>,
+    /// `true` between the look that precedes a warning and the deadline, see [`INSPECTION_LEAD`].
+    pub(super) is_inspected: bool,
     pub(super) health: Health,
     /// The time of the last sign of life: the start, a heartbeat, a new phase, or the presence of a debugger.
     pub(super) last_activity: MonotonicTime,
@@ -87,6 +93,7 @@ impl Watch {
             ready_at: if is_restarted { born + NEW_INSTANCE_AGE } else { born },
             traced: false,
             dying: None,
+ is_inspected: false,
             health: Health::Healthy,
             last_activity: born,
             last_unhealthy: None,
@@ -154,14 +161,20 @@ impl Machine {
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
     pub(super) fn must_inspect(&self, watch: &Watch, cx: &Context<'_>) -> bool {
-        self.looks_for_debuggers() || self.is_overdue(watch, cx)
+        let is_on_time = self.wake.is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
+        self.looks_for_debuggers() || self.is_overdue(watch, cx) && !(watch.is_inspected && is_on_time)
+    }
+
+    /// Returns the time of the look at an instance that stays silent after `last_activity`.
+    pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
+        self.rules.interval.map(|interval| last_activity + (interval - INSPECTION_LEAD.min(interval / 10)))
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
     fn is_overdue(&self, watch: &Watch, cx: &Context<'_>) -> bool {
         let acts_at = match watch.health {
             Health::Healthy if cx.view.phase != Phase::Started => None,
-            Health::Healthy => self.next_tick(watch.last_activity_in(cx.now, cx.view)),
+            Health::Healthy => self.inspection_after(watch.last_activity_in(cx.now, cx.view)),
             Health::Warned { .. } | Health::HangSignalSent { .. } => self.deadline(watch, None),
             _ => None,
         };
@@ -208,7 +221,7 @@ impl Machine {
         if traced != watch.traced {
             self.log(Some(watch.pid), Kind::Traced { traced }, cx);
         }
-        watch.traced = traced;
+        (watch.traced, watch.is_inspected) = (traced, true);
         if traced {
             // The silence begins when the debugger detaches.
             watch.note_activity(cx.now);
@@ -265,7 +278,9 @@ impl Machine {
         }
         // The control page is read every interval also while health checking is not started.
         let begin = if cx.view.phase == Phase::Started { watch.last_activity } else { now };
-        self.wake = self.deadline(&watch, self.next_tick(begin));
+        let inspection = self.inspection_after(begin).filter(|&at| at > now);
+        self.wake = self.deadline(&watch, inspection.or(self.next_tick(begin)));
+        watch.is_inspected &= watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
         if self.looks_for_debuggers() {
             let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
             let poll = now + pause.clamp(DEBUGGER_POLL.0, DEBUGGER_POLL.1);

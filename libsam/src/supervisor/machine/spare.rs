@@ -7,8 +7,8 @@ use super::{Context, Effect, Event, Machine, State};
 use crate::shared::status_page::Activity;
 use crate::time::MonotonicTime;
 
-/// The shortest duration of a fork with which a warned instance gets a spare. Programs with some 50 MiB of memory or
-/// more reach it. For others, a spare would only add to the load that may be the cause of the silence.
+/// The shortest duration of a fork that is worth a spare. Programs with some 50 MiB of memory or
+/// more reach it. For others, a spare would only add to the load.
 const SLOW_FORK: Duration = Duration::from_millis(2);
 
 /// The time from the launch of an instance to the fork of the next spare, which would delay the start of the instance.
@@ -33,12 +33,12 @@ impl Machine {
     /// Returns `true` if a warned instance gets a spare: a fork takes long, but is over well before the kill.
     fn replaces_warned(&self) -> bool {
         let grace = self.rules.interval.unwrap_or(QUORUM_GRACE);
-        let is_worth_it = self.fork_time >= SLOW_FORK && self.fork_time <= grace / 4;
-        self.rules.settings.standby.is_none() && is_worth_it && !self.end_is_final()
+        let is_worth_it = (SLOW_FORK..=grace / 4).contains(&self.fork_times[0]);
+        self.rules.settings.standby.is_none() && is_worth_it
     }
 
     fn keeps_spare(&self) -> bool {
-        self.rules.settings.standby == Some(true)
+        self.rules.settings.standby.unwrap_or(self.fork_times.iter().all(|&took| took >= SLOW_FORK))
     }
 
     /// Requests a spare if one is due, and drops it if the instance has recovered. To be called after each event.

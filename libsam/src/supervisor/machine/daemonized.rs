@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::health::{Health, QUORUM_GRACE, Watch, past};
 use super::signals::NEW_INSTANCE_AGE;
-use super::{Context, Effect, Heir, Machine, State};
+use super::{Context, Effect, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
@@ -22,6 +22,62 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 /// The longest search for the process that continues after daemon(3), if the program was told to end or the supervisor
 /// cannot see the children of the instance.
 const SEARCH_LIMIT: Duration = QUORUM_GRACE;
+
+/// The longest time between the fork of a daemon and the exit of the instance. daemon(3) exits right after its fork, so
+/// a process that was forked earlier is probably a worker.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// The result of a search for the process that continues after daemon(3), where the instance exits with 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Heir {
+    None,
+    /// This process is the heir: it has called the library since it was forked.
+    Caller(Pid),
+    /// No process has called the library yet, but some may still do so. The pid is given if there is only one.
+    Silent(Option<Pid>),
+    /// The heir cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
+    OutOfReach,
+}
+
+/// A living process that has lost its parent, and has become a child of the supervisor. Times are since boot.
+#[derive(Debug, Clone, Copy)]
+pub struct Orphan {
+    pub pid: Pid,
+    /// `true` if the process descends from the instance, and has executed no other program since.
+    pub is_descendant: bool,
+    pub leads_session: bool,
+    pub started: Duration,
+    /// The users who may signal the process, besides root.
+    pub users: [u32; 2],
+}
+
+/// An instance that exited with 0.
+#[derive(Debug, Clone, Copy)]
+pub struct ExitedInstance {
+    pub user: u32,
+    pub ended: Duration,
+    /// The process that has asked to take the place of the instance. A hostile instance may name any process.
+    pub claimant: Option<Pid>,
+}
+
+impl ExitedInstance {
+    /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
+    /// stands for an orphan that has just ended.
+    pub fn choose(&self, orphans: &[Option<Orphan>]) -> Heir {
+        let descendants = orphans.iter().flatten().filter(|orphan| orphan.is_descendant);
+        let candidates = descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
+        if let Some(caller) = candidates.clone().find(|orphan| Some(orphan.pid) == self.claimant) {
+            return Heir::Caller(caller.pid);
+        }
+        let mut daemons = candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
+        match (daemons.next(), daemons.next()) {
+            (Some(only), None) => Heir::Silent(Some(only.pid)),
+            // An orphan that has just ended may have left children of its own, which the next look finds.
+            (None, _) if orphans.iter().all(Option::is_some) => Heir::None,
+            _ => Heir::Silent(None),
+        }
+    }
+}
 
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
@@ -105,4 +161,31 @@ impl Machine {
 /// Returns `true` if the program may continue in a process that the supervisor cannot see.
 fn lives_on(due_interval: Option<Duration>, since: MonotonicTime, now: MonotonicTime, view: &View) -> bool {
     due_interval.is_none() || past(now, view.heartbeat) > Some(since)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caller_or_only_daemon_is_chosen_among_descendants_that_the_instance_could_signal() {
+        let (pid, at) = (Pid::from_raw(71), Duration::from_secs);
+        let fresh = Orphan { pid, is_descendant: true, leads_session: false, started: at(199), users: [1, 7] };
+        let (worker, foreign) = (Orphan { started: at(150), ..fresh }, Orphan { is_descendant: false, ..fresh });
+        let (leader, other) = (Orphan { leads_session: true, ..worker }, Orphan { pid: Pid::from_raw(70), ..fresh });
+        for (user, claimant, orphans, expected) in [
+            (0, Some(pid), &[Some(other), Some(worker)][..], Heir::Caller(pid)),
+            (7, Some(pid), &[Some(fresh)], Heir::Caller(pid)),
+            (65534, Some(pid), &[Some(fresh)], Heir::None),
+            (0, Some(pid), &[Some(foreign)], Heir::None),
+            (0, None, &[Some(foreign), Some(worker)], Heir::None),
+            (0, None, &[Some(worker), Some(leader)], Heir::Silent(Some(pid))),
+            (0, None, &[Some(worker), Some(fresh)], Heir::Silent(Some(pid))),
+            (0, None, &[Some(leader), Some(other)], Heir::Silent(None)),
+            (0, None, &[None], Heir::Silent(None)),
+        ] {
+            let exited = ExitedInstance { user, ended: at(200), claimant };
+            assert_eq!(exited.choose(orphans), expected, "{exited:?}, {orphans:?}");
+        }
+    }
 }

@@ -1,0 +1,233 @@
+//! The children of the supervisor that run the program: the instance, and the spare that may become the next one.
+
+#![deny(unsafe_code)]
+
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
+
+use nix::errno::Errno;
+
+use super::machine::{Event, ExitedInstance, Heir};
+use super::orphans;
+use crate::shared::control_page::{self, ControlPage, InstanceSide, SupervisorSide, View};
+use crate::signal::{ExitStatus, Pid, Received, Signal};
+use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, Subreaper};
+use crate::sys::shared_page::SharedPage;
+use crate::sys::{clock, proc, signals};
+
+/// The longest wait until a spare, a process forked in advance, has become the instance. That usually takes some 50 us.
+/// After this time the supervisor kills the spare, and forks a new instance.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The longest time that a supervisor with nothing left to supervise waits for the spare, which it has killed. The spare ends within some
+/// ms, unless the kernel holds it.
+const SPARE_END_TIMEOUT: Duration = Duration::from_millis(100);
+
+pub enum ForkResult {
+    Parent(Pid),
+    Child(InstanceSide),
+}
+
+/// A child of the supervisor that runs the program: the instance, or the spare that may become the next one.
+pub struct Child {
+    pub pid: Pid,
+    pub control_page: SupervisorSide,
+    /// A descriptor that is readable once the process has ended. `None` if the kernel refused one.
+    pub pidfd: Option<OwnedFd>,
+    /// The start of the instance, as the time since boot. The clock is read shortly before the start.
+    pub born: Duration,
+    /// The real user id of the process and the time of its end since boot. `None` while the process lives.
+    exited: Option<(u32, Duration)>,
+}
+
+impl Child {
+    fn new(pid: Pid, control_page: SupervisorSide, born: Duration) -> Child {
+        Child { pid, control_page, pidfd: process::pidfd(pid).ok(), born, exited: None }
+    }
+
+    /// Sends a signal to this process. Uses the pidfd if possible, because the pid may belong to another process.
+    pub fn send(&self, signal: Signal) -> nix::Result<()> {
+        match &self.pidfd {
+            Some(pidfd) => signals::kill_through(pidfd.as_fd(), self.pid, signal),
+            None => signals::kill(self.pid, signal),
+        }
+    }
+}
+
+pub struct Children {
+    /// The latest instance, also after its end.
+    pub instance: Option<Child>,
+    pub spare: Option<Child>,
+    killed_spare: Option<Pid>,
+    /// The children that the program had before `sam_register`, and those that could not be killed.
+    left_alone: Vec<Pid>,
+    /// The control page for the next instance, made in advance because memory may be short later.
+    next_control_page: Option<ControlPage>,
+    /// The processor time of the last fork, until the state machine has it. A busy machine does not make it longer.
+    pub fork_time: Option<Duration>,
+    /// `true` if the instances run in another PID namespace. Their orphans do not become children of the supervisor.
+    are_apart: bool,
+    /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.
+    pub namespace_has_ended: bool,
+    pub oom_score: OomScore,
+    _reaping: (ChildSignal, Subreaper),
+}
+
+impl Children {
+    pub fn new() -> nix::Result<Children> {
+        Ok(Children {
+            _reaping: (ChildSignal::reset_to_default()?, Subreaper::become_one()?),
+            instance: None,
+            spare: None,
+            killed_spare: None,
+            left_alone: if process::has_children() { proc::children() } else { Vec::new() },
+            next_control_page: None,
+            fork_time: None,
+            are_apart: process::children_are_apart(),
+            namespace_has_ended: false,
+            oom_score: OomScore::current(),
+        })
+    }
+
+    /// Returns the instance, unless it has ended.
+    pub fn living(&self) -> Option<&Child> {
+        self.instance.as_ref().filter(|instance| instance.exited.is_none())
+    }
+
+    pub fn view(&self) -> View {
+        self.instance.as_ref().map_or(View::NO_INSTANCE, |instance| instance.control_page.view())
+    }
+
+    pub fn prepare_control_page(&mut self) {
+        self.next_control_page = self.take_control_page().ok();
+    }
+
+    /// Returns an unused page: a memory file that sam-status can read, or anonymous memory if the kernel refuses a file.
+    fn take_control_page(&mut self) -> nix::Result<ControlPage> {
+        let make = || SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new());
+        self.next_control_page.take().map_or_else(|| make().map(ControlPage::on), Ok)
+    }
+
+    /// Starts the instance `id`: releases the spare if there is one, and forks otherwise.
+    pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
+        let warn_number = warn_signal.map_or(0, Signal::number);
+        self.namespace_has_ended |= self.instance.iter().any(|last| last.control_page.is_of_process_1());
+        if let Some(spare) = self.spare.as_mut().filter(|spare| process::is_alive(spare.pid)) {
+            spare.born = clock::since_boot();
+            spare.control_page.hold_robust_futex();
+            spare.control_page.release(id, warn_number);
+            if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
+                let pid = spare.pid;
+                self.instance = self.spare.take();
+                return Ok(ForkResult::Parent(pid));
+            }
+        }
+        self.kill_spare();
+        let control_page = self.take_control_page()?;
+        control_page.set_warn_signal(warn_number);
+        // Before the fork, so that the instance notices a supervisor that is killed right after it.
+        control_page.hold_robust_futex();
+        self.fork(control_page, false)
+    }
+
+    pub fn fork_spare(&mut self) -> nix::Result<ForkResult> {
+        self.take_control_page().and_then(|control_page| self.fork(control_page, true))
+    }
+
+    fn fork(&mut self, control_page: ControlPage, is_spare: bool) -> nix::Result<ForkResult> {
+        let (began, born) = (clock::processor_time(), clock::since_boot());
+        self.oom_score.restore();
+        // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
+        // which fork(3) keeps usable, and the session, whose lock this thread holds. All signals are blocked.
+        #[allow(unsafe_code)]
+        let forked = unsafe { process::fork() };
+        let Some(pid) = forked.inspect_err(|_| self.oom_score.lower())? else {
+            return Ok(ForkResult::Child(control_page.into_instance_side()));
+        };
+        // The new process may wait for this processor, and the rest of the work here is less urgent.
+        std::thread::yield_now();
+        self.fork_time = Some(clock::processor_time().saturating_sub(began));
+        // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
+        self.oom_score.lower();
+        let place = if is_spare { &mut self.spare } else { &mut self.instance };
+        *place = Some(Child::new(pid, control_page.into_supervisor_side(), born));
+        Ok(ForkResult::Parent(pid))
+    }
+
+    pub fn kill_spare(&mut self) {
+        // If another thread of the application has reaped the spare, the pid may be another process's by now.
+        if let Some(spare) = self.spare.take().filter(|spare| process::is_alive(spare.pid)) {
+            let _ = spare.send(Signal::KILL);
+            self.killed_spare = Some(spare.pid);
+        }
+    }
+
+    pub fn reap_killed_spare(&mut self) {
+        if let Some(pid) = self.killed_spare.take() {
+            process::reap_until(pid, clock::now() + SPARE_END_TIMEOUT);
+        }
+    }
+
+    /// Sends a signal to the instance, with its value. An instance that has ended is no error.
+    pub fn forward(&self, received: Received) -> nix::Result<()> {
+        let sent = self.living().map_or(Ok(()), |instance| match received.value {
+            Some(value) => signals::queue(instance.pid, received.signal, value),
+            None => instance.send(received.signal),
+        });
+        if sent == Err(Errno::ESRCH) { Ok(()) } else { sent }
+    }
+
+    /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
+    pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
+        let instance = self.instance.as_mut().filter(|instance| instance.pid == pid);
+        match change {
+            ChildChange::Stopped(signal) => instance.map(|_| Event::Stopped(signal)),
+            ChildChange::Ended(status) => {
+                self.left_alone.retain(|&other| other != pid);
+                self.killed_spare.take_if(|spare| *spare == pid);
+                instance?.exited = Some((user, clock::since_boot()));
+                Some(Event::Died(status))
+            }
+        }
+    }
+
+    /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
+    pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
+        let pid = self.living().map(|instance| instance.pid).filter(|&pid| process::is_reaped_by_another(pid));
+        let died = pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
+        let spare = self.spare.take_if(|spare| process::is_reaped_by_another(spare.pid));
+        died.into_iter().chain(spare.map(|_| Event::SpareLost))
+    }
+
+    /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are no orphans.
+    pub fn find_heir(&self, others: &[Pid]) -> Heir {
+        let Some(Child { control_page, born, exited: Some((user, ended)), .. }) = &self.instance else {
+            return Heir::None;
+        };
+        let were_apart = self.are_apart && !control_page.is_of_process_1();
+        let orphans = orphans::list(control_page, *born, others).filter(|_| !were_apart);
+        let claimant = control_page.claimant().map(Pid::from_raw);
+        let exited = ExitedInstance { user: *user, ended: *ended, claimant };
+        orphans.map_or(Heir::OutOfReach, |orphans| exited.choose(&orphans))
+    }
+
+    /// Watches `pid` in the place of the instance.
+    pub fn adopt(&mut self, pid: Pid) {
+        if let Some(instance) = &mut self.instance {
+            instance.control_page.set_adopted(pid.as_raw());
+            (instance.pid, instance.pidfd, instance.exited) = (pid, process::pidfd(pid).ok(), None);
+        }
+    }
+
+    /// Returns the spare, and the children that the supervisor leaves alone.
+    pub fn others(&self) -> impl Iterator<Item = Pid> {
+        let spare = self.spare.iter().map(|spare| spare.pid).chain(self.killed_spare);
+        spare.chain(self.left_alone.iter().copied())
+    }
+
+    pub fn leave_alone(&mut self, children: &[Pid]) {
+        if self.left_alone.try_reserve(children.len()).is_ok() {
+            self.left_alone.extend(children);
+        }
+    }
+}

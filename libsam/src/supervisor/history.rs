@@ -1,0 +1,89 @@
+//! The past events that sam-status and `systemctl status` show.
+
+#![forbid(unsafe_code)]
+
+use std::time::Duration;
+
+use super::log_event::{Kind, LogEvent};
+use crate::shared::status_page::RecentRestarts;
+use crate::signal::Pid;
+use crate::time::MonotonicTime;
+
+/// The latest events of each sort, with their times since boot.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct History {
+    /// The last event that is of interest to people, such as the end of an instance.
+    pub last: Option<(LogEvent, Duration)>,
+    pub last_end: Option<(LogEvent, Duration)>,
+    pub recent_restarts: RecentRestarts,
+    /// The event that explains why there is no instance now, such as a restart delay.
+    awaited: Option<LogEvent>,
+}
+
+impl History {
+    /// Records an event. `now` and `since_boot` are the same moment.
+    pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
+        let this = Some((event, since_boot));
+        match event.kind {
+            Kind::Left { .. } | Kind::Delayed { .. } => self.awaited = Some(event),
+            Kind::LaunchFailed { .. } | Kind::LimitReached { .. } => self.awaited = Some(event),
+            Kind::Restarted { .. } => {
+                self.awaited = None;
+                self.recent_restarts.count(now);
+            }
+            Kind::GroupEnded { .. } => {}
+            Kind::Lost { .. } => (self.last, self.last_end, self.awaited) = (this, this, None),
+            Kind::Adopted { .. } => (self.last, self.awaited) = (this, None),
+            _ => self.last = this,
+        }
+    }
+
+    /// Returns the line that `systemctl status` shows. `instance` is the id and the pid of the living instance.
+    pub fn line(&self, instance: Option<(u32, Pid)>, restarts: u64) -> String {
+        let mut line = match (instance, self.awaited) {
+            (Some((id, pid)), _) => format!("instance {id} (pid {pid})"),
+            (None, Some(awaited)) => awaited.to_string(),
+            (None, None) => "no instance".to_owned(),
+        };
+        line += &format!(", {restarts} restart{}", if restarts == 1 { "" } else { "s" });
+        if let Some((last, _)) = self.last {
+            line += &format!(", last: {last}");
+        }
+        line
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::control_page::Phase;
+    use crate::signal::ExitStatus;
+
+    #[test]
+    fn history_names_the_instance_the_restarts_and_the_last_event() {
+        let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
+        let mut history = History::default();
+        assert_eq!(history.line(Some((1, pid(70))), 0), "instance 1 (pid 70), 0 restarts");
+        let lost = Kind::Lost {
+            status: ExitStatus::Exited(3),
+            phase: Phase::Started,
+            reason: None,
+            planned: false,
+            restarts: true,
+        };
+        history.note(LogEvent { id: Some(1), pid: Some(pid(70)), kind: lost }, now, Duration::ZERO);
+        let last = "last: instance 1 (pid 70) exited 3 and is restarted";
+        assert_eq!(
+            history.line(None, 0),
+            format!("no instance, 0 restarts, {last}"),
+            "while the next is made"
+        );
+        let delayed = Kind::Delayed { pause: Duration::from_millis(250) };
+        history.note(LogEvent { id: Some(2), pid: None, kind: delayed }, now, Duration::ZERO);
+        let waits = "instance 2 is started in 250 ms (restart delay)";
+        assert_eq!(history.line(None, 0), format!("{waits}, 0 restarts, {last}"));
+        let restarted = Kind::Restarted { took: Duration::from_nanos(1) };
+        history.note(LogEvent { id: Some(2), pid: Some(pid(71)), kind: restarted }, now, Duration::ZERO);
+        assert_eq!(history.line(Some((2, pid(71))), 1), format!("instance 2 (pid 71), 1 restart, {last}"));
+    }
+}

@@ -1,0 +1,146 @@
+//! Reports what the supervisor does: to the log, to the service manager, and on the status page for sam-status.
+
+#![forbid(unsafe_code)]
+
+use std::fmt::Display;
+
+use super::children::Children;
+use super::history::History;
+use super::log_event::{Kind, LogEvent};
+use super::machine::Machine;
+use super::service_manager::{News, Progress, ServiceManager};
+use crate::error::Result;
+use crate::log::Log;
+use crate::settings::Rules;
+use crate::shared::control_page::Phase;
+use crate::shared::status_page::{self, Activity, Status};
+use crate::signal::{ExitStatus, Pid, Received};
+use crate::sys::shared_page::SharedPage;
+use crate::sys::{clock, heap, process, program};
+use crate::time::{self, MonotonicTime};
+
+/// The most log lines that wait while the supervisor has more urgent work. If there are more, it writes them at once.
+const MAX_PENDING_LOG: usize = 8;
+
+pub struct Reporter {
+    pub log: Log,
+    pending: Vec<LogEvent>,
+    history: History,
+    program: String,
+    /// `None` if the kernel refused the memory file. sam-status does not show the program then.
+    status_page: Option<SharedPage>,
+    service_manager: Option<ServiceManager>,
+}
+
+impl Reporter {
+    pub fn open(Rules { settings, .. }: &Rules) -> Result<Reporter> {
+        let page = SharedPage::in_file(status_page::FILE);
+        Ok(Reporter {
+            log: Log::open(settings.log),
+            pending: heap::reserve(MAX_PENDING_LOG)?,
+            history: History::default(),
+            program: program::name(),
+            // No instance may write to the page.
+            status_page: page.and_then(|mut page| page.keep_to_this_process().map(|()| page)).ok(),
+            service_manager: ServiceManager::open(settings.notify, program::variable, process::own_pid()),
+        })
+    }
+
+    /// Keeps an event for the next report, so that its line delays no signal and no restart.
+    pub fn note(&mut self, event: LogEvent) {
+        if self.pending.len() == MAX_PENDING_LOG {
+            self.write_log();
+        }
+        self.pending.push(event);
+    }
+
+    /// Notes a signal that the instance has got, which may be a request of the service manager to reload.
+    pub fn note_signal(&mut self, received: Received) {
+        if let Some(manager) = &mut self.service_manager {
+            manager.note_signal(clock::now(), received, process::parent());
+        }
+    }
+
+    pub fn is_abort(&self, received: Received) -> bool {
+        self.service_manager.as_ref().is_some_and(|manager| manager.aborts_by(received, process::parent()))
+    }
+
+    /// Returns the latest time for the next report.
+    pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
+        self.service_manager.as_ref()?.due(now)
+    }
+
+    pub fn report(&mut self, machine: &Machine, children: &Children) {
+        self.write_log();
+        self.tell_service_manager(machine, children);
+        self.write_status_page(machine, children);
+    }
+
+    fn write_log(&mut self) {
+        for event in self.pending.drain(..) {
+            self.log.write(&event.entry());
+            self.history.note(event, clock::now(), clock::since_boot());
+        }
+    }
+
+    fn tell_service_manager(&mut self, machine: &Machine, children: &Children) {
+        let Some(manager) = &mut self.service_manager else { return };
+        let (instance, view, now) = (children.living(), children.view(), clock::now());
+        let progress = match (machine.activity().0, instance.map(|_| view.phase)) {
+            (Activity::Over, _) => Progress::IsOver,
+            (_, None | Some(Phase::Registered | Phase::Finalized)) => Progress::Prepares,
+            (_, Some(Phase::Waiting)) => Progress::WaitsForQuorum,
+            (_, Some(Phase::Started | Phase::Stopped)) => Progress::HasStarted,
+        };
+        let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
+        let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
+        let status = self.history.line(instance.map(|it| (machine.id(), it.pid)), machine.restarted());
+        if let Err(error) = manager.tell(now, &News { status, progress, last_heartbeat }) {
+            let errno = error.raw_os_error().unwrap_or(0);
+            self.log.write(&LogEvent::of_no_instance(Kind::NotifyFailed { errno }).entry());
+        }
+    }
+
+    fn write_status_page(&self, machine: &Machine, children: &Children) {
+        let Some(page) = &self.status_page else { return };
+        let (activity, until) = machine.activity();
+        let instance = children.living();
+        let (control_page_fd, control_page_inode) = instance.and_then(|it| it.control_page.file()).unzip();
+        let (last, last_at) = self.history.last.unzip();
+        let (end, end_at) = self.history.last_end.unzip();
+        let reason = end.and_then(|end| end.reason());
+        let (end_exit_code, signal, end_core) = match end.and_then(|end| end.exit_status()) {
+            Some(ExitStatus::Exited(code)) => (Some(code), None, None),
+            Some(ExitStatus::Killed { signal, core }) => (None, Some(signal), Some(core)),
+            _ => (None, None, None),
+        };
+        let status: Status<&dyn Display> = Status {
+            library: Some(&env!("CARGO_PKG_VERSION")),
+            policy: Some(&machine.rules.policy),
+            interval_ms: machine.rules.interval.map(|interval| interval.as_millis() as u64),
+            activity: Some(activity),
+            until_ns: until.map(MonotonicTime::as_ns),
+            instance: Some(machine.id()),
+            pid: instance.map(|instance| instance.pid.as_raw()),
+            born_ns: instance.map(|instance| time::ns(instance.born)),
+            spare_pid: children.spare.as_ref().map(|spare| spare.pid.as_raw()),
+            control_page_fd,
+            control_page_inode,
+            end_is_final: Some(machine.end_is_final()),
+            takes_successor: Some(true),
+            restarts: Some(machine.restarted()),
+            recent_restarts: Some(self.history.recent_restarts),
+            end_instance: end.and_then(|end| end.id),
+            end_pid: end.and_then(|end| end.pid).map(Pid::as_raw),
+            end_at_ns: end_at.map(time::ns),
+            end_reason: reason.as_ref().map(|reason| reason as _),
+            end_exit_code,
+            end_signal: signal.as_ref().map(|signal| signal as _),
+            end_core,
+            last_at_ns: last_at.map(time::ns),
+            last: last.as_ref().map(|last| last as _),
+            program: Some(&self.program),
+        };
+        status.write(page.words());
+    }
+}
