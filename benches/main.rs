@@ -1,99 +1,58 @@
-//! The benchmark. Measures Debian's libsam4 and this library side by side, and prints the results and the missed goals.
-//! `make bench` builds the programs of this folder and runs it. It fails if a measurement yields no number, not if a
-//! goal is missed.
+//! Measures corosync's libsam and this library in turns, and prints the results and the missed goals. `make bench` runs
+//! it. It fails if a measurement yields no number, not if a goal is missed. BENCH=TEXT takes the rows with TEXT in their name.
 
+mod in_rust;
 mod measurements;
 mod programs;
 mod report;
-mod rivals;
-mod samples;
 
-use std::collections::HashMap;
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::Path;
+use std::{env, fs};
 
-use measurements::{Contender, Line, Measurement, Series};
-use programs::Programs;
-use report::{Curve, Growth, Row};
-use samples::Samples;
+use measurements::{Goal, Measurement};
+use programs::{Library, Programs};
+use report::Row;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// The samples of the table of results, by contender and command. The growth series contain the same numbers.
-type Measured = HashMap<(Contender, String), Samples>;
-
 fn main() -> Outcome<()> {
-    let mut quick = false;
-    let mut folders = Vec::new();
-    for argument in std::env::args().skip(1) {
-        match argument.as_str() {
-            "--quick" => quick = true,
-            _ => folders.push(PathBuf::from(argument)),
-        }
-    }
-    let [folder, ours] = &folders[..] else {
-        return Err("usage: bench [--quick] FOLDER_OF_PROGRAMS FOLDER_OF_OUR_LIBRARY".into());
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let (quick, folder, ours) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["--quick", folder, ours] => (true, Path::new(folder), ours),
+        [folder, ours] => (false, Path::new(folder), ours),
+        ["heartbeat_flood", blocks, calls] => return in_rust::heartbeats(blocks.parse()?, calls.parse()?),
+        ["data_store", bytes, calls] => return in_rust::stores(bytes.parse()?, calls.parse()?),
+        _ => return Err("usage: bench [--quick] FOLDER_OF_PROGRAMS FOLDER_OF_OUR_LIBRARY".into()),
     };
-    let programs = Programs::new(folder, ours)?;
-
-    let load_before = report::load();
-    let mut rows = Vec::new();
-    let mut measured = Measured::new();
-    for measurement in measurements::all() {
-        rows.extend(compare(&programs, &measurement, quick, &mut measured));
-    }
-    let growth: Vec<Growth> =
-        measurements::growth(quick).into_iter().map(|series| follow(&programs, series, &measured)).collect();
-
-    let heading = report::heading(&programs, &load_before);
-    let table = heading + &report::table(&rows) + &report::growth_tables(&growth);
-    println!("{table}\n{}", report::missed_goals(&rows));
-    std::fs::write(folder.join("results.md"), &table)?;
-    let results = report::json(&programs, quick, &rows, &growth);
-    std::fs::write(folder.join("results.json"), format!("{results:#}\n"))?;
-    println!("Written: results.md and results.json in {}", folder.display());
-
-    let missing = rows.iter().filter(|row| row.ratio().is_none()).count()
-        + growth.iter().flat_map(|growth| &growth.curves).filter(|curve| curve.points.is_empty()).count();
-    if missing > 0 { Err(format!("{missing} measurements yielded no number").into()) } else { Ok(()) }
+    let programs = Programs::new(folder, Path::new(ours))?;
+    fs::copy(env::current_exe()?, folder.join("in_rust"))?;
+    let wanted = env::var("BENCH").unwrap_or_default();
+    let chosen = measurements::ALL.iter().filter(|Measurement(name, ..)| name.contains(&wanted));
+    let rows: Vec<Row> = chosen.map(|it| compare(&programs, it, quick)).collect::<Outcome<_>>()?;
+    let table = report::table(&rows)?;
+    println!("{table}");
+    rows.iter().filter_map(Row::missed).for_each(|line| println!("{line}"));
+    fs::write(folder.join("results.md"), table)?;
+    Ok(fs::write(folder.join("bench.svg"), report::chart(&rows))?)
 }
 
-/// Runs the contenders of a measurement in turn, several times. Adds their samples to `measured`.
-fn compare(programs: &Programs, measurement: &Measurement, quick: bool, measured: &mut Measured) -> Vec<Row> {
-    let rounds = if quick { 1 } else { measurement.rounds };
-    let of_round = || measurement.runs.iter().map(|(who, command)| (*who, measure(programs, *who, command)));
-    let rounds: Vec<Vec<_>> = (0..rounds).map(|_| of_round().collect()).collect();
-    for (number, run) in measurement.runs.iter().enumerate() {
-        measured.insert(run.clone(), rounds.iter().map(|round| round[number].1.clone()).collect());
+fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outcome<Row> {
+    let &Measurement(name, command, turns, unit, goal) = measurement;
+    eprintln!("{name} ..");
+    let (other, our_command) = match goal {
+        Goal::TimesC(_) => (Library::Ours, format!("in_rust {command}")),
+        _ => (Library::Corosync, command.to_owned()),
+    };
+    let (mut theirs, mut ours) = (vec![], vec![]);
+    for _ in 0..if quick { 1 } else { turns } {
+        theirs.extend(programs.run(other, command)?);
+        ours.extend(programs.run(Library::Ours, &our_command)?);
     }
-    let of = |round: &[(_, Samples)], who| {
-        round.iter().find(|run| run.0 == who).map(|run| run.1.clone()).unwrap_or_default()
-    };
-    let row = |line: &Line| {
-        Row::new(*line, rounds.iter().map(|round| (of(round, line.against), of(round, line.ours))).collect())
-    };
-    measurement.lines.iter().map(row).collect()
+    Ok(Row { name, unit, goal, theirs: median(theirs)?, ours: median(ours)? })
 }
 
-/// Measures a growth series, without the points that `measured` has.
-fn follow(programs: &Programs, series: Series, measured: &Measured) -> Growth {
-    let mut curves: Vec<Curve> =
-        series.contenders.iter().map(|who| Curve { who: *who, points: Vec::new() }).collect();
-    for (x, command) in &series.points {
-        for curve in &mut curves {
-            let run = (curve.who, curve.who.command(command));
-            let samples = measured.get(&run).cloned().unwrap_or_else(|| measure(programs, run.0, &run.1));
-            curve.points.extend(samples.median().map(|y| (*x, y)));
-        }
-    }
-    Growth { series, curves }
-}
-
-/// Runs a measurement. Returns no samples, and prints a message, if the program failed.
-fn measure(programs: &Programs, who: Contender, command: &str) -> Samples {
-    eprintln!("{:<16} {command}", who.name());
-    programs.run(who, command).unwrap_or_else(|error| {
-        eprintln!("  {error}");
-        Samples::default()
-    })
+fn median(mut samples: Vec<f64>) -> Outcome<f64> {
+    samples.sort_by(f64::total_cmp);
+    Ok(*samples.get(samples.len() / 2).ok_or("the program printed no sample")?)
 }

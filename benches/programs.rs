@@ -12,9 +12,12 @@ use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 
 use crate::Outcome;
-use crate::measurements::Contender;
-use crate::rivals;
-use crate::samples::Samples;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Library {
+    Corosync,
+    Ours,
+}
 
 /// The time limit for a program that should take seconds.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -24,15 +27,13 @@ pub struct Programs {
     folder: PathBuf,
     /// The folder of this library.
     ours: PathBuf,
-    /// The file of corosync's libsam.
-    pub libsam4: PathBuf,
 }
 
 impl Programs {
     /// Checks that the programs find two different libraries.
     pub fn new(folder: &Path, ours: &Path) -> Outcome<Programs> {
         let folder = folder.canonicalize()?;
-        let mut programs = Programs { folder, ours: ours.canonicalize()?, libsam4: PathBuf::new() };
+        let programs = Programs { folder, ours: ours.canonicalize()? };
         let loaded = |who| -> Outcome<PathBuf> {
             let mut command = programs.command(who, "./empty-linked");
             let output = command.env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
@@ -41,8 +42,8 @@ impl Programs {
             let file = line.and_then(|line| Some(line.rsplit_once(" (0x")?.0)); // a path may have a space
             Ok(Path::new(file.ok_or("the programs find no libsam.so.4")?).canonicalize()?)
         };
-        let ours = loaded(Contender::Ours)?;
-        let libsam4 = loaded(Contender::Libsam4)?;
+        let ours = loaded(Library::Ours)?;
+        let libsam4 = loaded(Library::Corosync)?;
         if !ours.starts_with(&programs.ours) || libsam4 == ours {
             return Err(format!(
                 "cannot compare {} with {}: expected this library and corosync's libsam",
@@ -53,14 +54,13 @@ impl Programs {
         }
         // Until the file of the library is on the disk, the kernel counts its pages as memory that the supervisor has written.
         File::open(ours)?.sync_all()?;
-        programs.libsam4 = libsam4;
         // Instances whose supervisor was killed are reparented to this process.
         nix::sys::prctl::set_child_subreaper(true)?;
         Ok(programs)
     }
 
-    /// Returns the command that runs a program with the library of a contender.
-    fn command(&self, who: Contender, words: &str) -> Command {
+    /// Returns the command that runs a program with a library.
+    fn command(&self, who: Library, words: &str) -> Command {
         let mut words = words.split_whitespace();
         let program = words.next().unwrap_or_default();
         let mut command = Command::new(self.folder.join(program));
@@ -68,24 +68,14 @@ impl Programs {
         command.env_remove("LD_LIBRARY_PATH").env_remove("SAM_STANDBY");
         // Some of the programs crash in a loop.
         command.env("SAM_RESTART_DELAY", "0");
-        match who {
-            // The program without a library runs with the same environment, so that only the library differs.
-            Contender::Ours | Contender::NoLibrary => {
-                command.env("LD_LIBRARY_PATH", &self.ours);
-            }
-            Contender::OursWithSpare => {
-                command.env("LD_LIBRARY_PATH", &self.ours).env("SAM_STANDBY", "1");
-            }
-            _ => {}
+        if who == Library::Ours {
+            command.env("LD_LIBRARY_PATH", &self.ours);
         }
         command
     }
 
     /// Runs a program and returns the samples that it prints.
-    pub fn run(&self, who: Contender, words: &str) -> Outcome<Samples> {
-        if matches!(who, Contender::Runit | Contender::S6) {
-            return rivals::restart_time(words, &self.folder);
-        }
+    pub fn run(&self, who: Library, words: &str) -> Outcome<Vec<f64>> {
         let printed = self.folder.join("printed");
         let complaints = self.folder.join("complaints");
         let mut command = self.command(who, words);
@@ -95,9 +85,9 @@ impl Programs {
         if !ended? {
             let told = fs::read_to_string(&complaints)?;
             let end = told.lines().rev().take(5).collect::<Vec<_>>();
-            return Err(format!("failed: {}", end.join("; ")).into());
+            return Err(format!("{words} failed: {}", end.join("; ")).into());
         }
-        Ok(Samples::parse(&fs::read_to_string(&printed)?)?)
+        Ok(fs::read_to_string(&printed)?.lines().map(str::parse).collect::<Result<_, _>>()?)
     }
 }
 

@@ -2,11 +2,11 @@
  * usage: counts sam|floor RESTARTS HEARTBEATS
  * Prints a line for each restart, and in the last instance the memory of the supervisor. Writes to descriptor -1 mark
  * the steps of an instance in a list of its system calls. */
-#include "../benches/floor.h"
 #include "observe.h"
 
 #include <inttypes.h>
 #include <sys/resource.h>
+#include <sys/wait.h>
 
 enum { MOST = 100, STORES = 10 };
 
@@ -92,6 +92,21 @@ static long private_memory(pid_t process)
 	return sum;
 }
 
+/* The least supervisor that can be: forks until an instance exits. Returns the id in each instance. */
+static unsigned int floor_register(void)
+{
+	for (unsigned int id = 1;; id++) {
+		int status = 0;
+
+		if (fork() == 0) {
+			return id;
+		}
+		if (wait(&status) < 0 || WIFEXITED(status)) {
+			_exit(WEXITSTATUS(status));
+		}
+	}
+}
+
 int main(int argc, char **argv)
 {
 	struct record *record = shared_memory(sizeof(*record));
@@ -111,7 +126,7 @@ int main(int argc, char **argv)
 		MUST(sam_initialize(0, SAM_RECOVERY_POLICY_RESTART));
 		MUST(sam_register(&id));
 	} else {
-		id = (unsigned int)floor_register(0);
+		id = floor_register();
 	}
 	getrusage(RUSAGE_SELF, &usage);
 	mark("registered");

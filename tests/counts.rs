@@ -1,6 +1,6 @@
 //! The costs of a restart, a heartbeat, a store and a list of sam-status in counts that do not depend on the speed or the
 //! load of the machine: system calls, instructions, page faults and memory. The least supervisor that can be
-//! (`benches/floor.h`) runs beside the library, because the page faults depend on the kernel, the C library and the size
+//! (`c-tests/counts.c`) runs beside the library, because the page faults depend on the kernel, the C library and the size
 //! of a page.
 
 use std::{collections::HashMap, fs, path::Path, process::Command};
