@@ -2,6 +2,7 @@
  * page without access below the stack. Prints how many bytes of the stack the calls use. */
 #include "observe.h"
 
+#include <pthread.h>
 #include <stdint.h>
 
 #define PAINT 0x5a
@@ -74,6 +75,11 @@ static void all_steps(int from)
 	}
 }
 
+static void *nothing(void *argument)
+{
+	return argument;
+}
+
 int main(void)
 {
 	size_t page = (size_t)sysconf(_SC_PAGESIZE), room = 8192, needed;
@@ -82,6 +88,7 @@ int main(void)
 	struct sigaction action;
 	unsigned char *mapping;
 	stack_t alternate;
+	pthread_t thread;
 	size_t size;
 
 	/* The kernel's signal frame may be large. The rest is the stack that a program would give its own handler. */
@@ -128,6 +135,8 @@ int main(void)
 		raise(SIGUSR2);
 		raise(SIGKILL);
 	}
+	/* In a program with threads, sam_start looks at their priorities. */
+	pthread_create(&thread, NULL, nothing, NULL);
 	/* Instance 2 has not mapped the data of instance 1 yet. Restore it in a handler. */
 	all_steps(1);
 	length = sizeof(large);

@@ -4,14 +4,14 @@
 //! `event_loop` carries the effects out. Every decision is in `machine`, and every system call is outside of it.
 
 pub mod backoff;
+pub mod children;
 pub mod event_loop;
 pub mod helper_handle;
-pub mod orphans;
+pub mod history;
 pub mod log_event;
 pub mod machine;
+pub mod orphans;
+pub mod reporter;
 pub mod restarts;
 pub mod service_manager;
-pub mod reporter;
-pub mod history;
-pub mod children;
 pub mod upgrade;

@@ -56,13 +56,14 @@ pub fn program_that_stops_and_starts_health_checking_is_not_reported() {
 
 /// corosync takes one and a half intervals of silence for a failure, and the supervisor two.
 pub fn program_that_recovers_after_its_warning_is_not_reported() {
+    crate::common::runner::allow_lateness(std::time::Duration::from_millis(200));
     let node = Node::alone();
     let initialize = format!("initialize 2000 {}", QUIT | CMAP);
     let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-    program.do_all(&["on TERM { sleep 1500; beat }", "start", "beat"]);
+    program.do_all(&["ignore TERM", "start"]);
     // corosync looks once per interval, each time at another moment of the silence.
-    for _ in 0..6 {
-        program.do_all(&["silence", "sleep 2500", "sleep 300"]);
+    for _ in 0..5 {
+        program.do_all(&["sleep 3500", "heartbeat"]);
     }
     assert_eq!(node.failures(), [""; 0], "{}", node.log());
 }

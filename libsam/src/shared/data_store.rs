@@ -196,7 +196,7 @@ impl Slots {
         let files = [MemoryFile::create(c"sam-data-0")?, MemoryFile::create(c"sam-data-1")?];
         // Where memory is short, the first store tries again.
         for file in &files {
-            let _ = file.reserve(SMALL);
+            let _ = file.map_sparse(SMALL);
         }
         Ok(Slots { header: Header::Shared(SharedPage::new()?), files, is_unknown: false, begun: 0 })
     }

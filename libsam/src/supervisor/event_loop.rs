@@ -83,15 +83,15 @@ pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &
     };
     become_supervisor();
     let role = catch_unwind(AssertUnwindSafe(|| {
-    supervisor.reporter.log.write(&log_event::started(&rules, first));
-    if threads > 1 {
-        supervisor.reporter.log.write(&log_event::threads_left(threads - 1));
-    }
-    if let Some(errno) = refused {
-        supervisor.reporter.log.write(&log_event::below_program(program, errno as i32));
-    }
-supervisor.run(first)
-}));
+        supervisor.reporter.log.write(&log_event::started(&rules, first));
+        if threads > 1 {
+            supervisor.reporter.log.write(&log_event::threads_left(threads - 1));
+        }
+        if let Some(errno) = refused {
+            supervisor.reporter.log.write(&log_event::below_program(program, errno as i32));
+        }
+        supervisor.run(first)
+    }));
     role.or_else(|panic| {
         if process::own_pid() != supervisor.pid {
             return Err(Error::Internal);
@@ -132,9 +132,10 @@ impl Supervisor {
             // All private memory of a spare would count.
             rules.settings.standby = Some(false);
         }
-        let (arrivals, children) = (Arrivals::open()?, Children::new()?);
+        let refused = |errno: Errno| Error::System(errno as i32);
+        let (arrivals, children) = (Arrivals::open().map_err(refused)?, Children::new().map_err(refused)?);
         let mut machine = Machine::new(rules, warn_signal);
-        machine.reserve().map_err(|_| Errno::ENOMEM)?;
+        machine.reserve().map_err(|_| refused(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;
         let needs_helper = rules.policy.quorum || rules.policy.cmap;
         let helper = needs_helper.then(|| HelperHandle::new(rules)).transpose()?;
@@ -177,12 +178,16 @@ impl Supervisor {
     /// Returns a role in a new process, and at the end of the supervisor.
     fn apply(&mut self, effect: Effect, events: &mut VecDeque<Event>) -> Option<Role> {
         match (effect, &self.children.instance) {
-            (Effect::Launch { id, warn_signal }, _) => events.push_front(match self.launch(id, warn_signal) {
-                Ok(ForkResult::Child(control_page)) => return Some(self.child_role(Some(id), control_page)),
-                Ok(ForkResult::Parent(pid)) => Event::Launched(pid),
-                Err(Errno::ENOMEM) if self.children.namespace_has_ended => Event::LaunchImpossible,
-                Err(errno) => Event::LaunchFailed(errno as i32),
-            }),
+            (Effect::Launch { id, warn_signal }, _) => {
+                events.push_front(match self.launch(id, warn_signal) {
+                    Ok(ForkResult::Child(control_page)) => {
+                        return Some(self.child_role(Some(id), control_page));
+                    }
+                    Ok(ForkResult::Parent(pid)) => Event::Launched(pid),
+                    Err(Errno::ENOMEM) if self.children.namespace_has_ended => Event::LaunchImpossible,
+                    Err(errno) => Event::LaunchFailed(errno as i32),
+                })
+            }
             (Effect::MakeSpare, _) => events.push_front(match self.children.fork_spare() {
                 Ok(ForkResult::Child(control_page)) => return Some(self.child_role(None, control_page)),
                 Ok(ForkResult::Parent(_)) => Event::SpareMade,
@@ -318,8 +323,8 @@ impl Supervisor {
         let ending = pidfd.map(AsFd::as_fd);
         let helper = self.helper.as_ref().map(HelperHandle::fd);
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
-        let mut fds =
-            [Some(urgent), others, ending, helper].map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
+        let mut fds = [Some(urgent), others, ending, helper]
+            .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
         if ppoll(&mut fds, timeout.map(clock::time_spec), None).is_err() {
             // The limit of descriptors (RLIMIT_NOFILE) was lowered below the number that poll(2) is given.
             std::thread::sleep(timeout.unwrap_or(NO_POLL_PAUSE).min(NO_POLL_PAUSE));

@@ -8,8 +8,8 @@
 
 mod cluster;
 mod cmap;
-mod health;
 mod daemonized;
+mod health;
 mod signals;
 mod spare;
 

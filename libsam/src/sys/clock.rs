@@ -20,6 +20,11 @@ pub fn since_boot() -> Duration {
     Duration::from_nanos(read(libc::CLOCK_BOOTTIME))
 }
 
+/// Returns the processor time of the calling thread.
+pub fn processor_time() -> Duration {
+    Duration::from_nanos(read(libc::CLOCK_THREAD_CPUTIME_ID))
+}
+
 #[inline]
 fn read(clock: libc::clockid_t) -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };

@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn each_allocation_has_a_block_of_its_own_that_fits_and_is_free_again_afterwards() {
         static HEAP: Heap = Heap::new();
-let heap = &HEAP;
+        let heap = &HEAP;
         let sizes = [1, 128, 129, 2048, 2049, 16_384, 16_385].into_iter().cycle().take(700);
         let mut blocks: Vec<(usize, Layout)> = vec![];
         for size in sizes {
@@ -108,7 +108,8 @@ let heap = &HEAP;
             assert!(start != 0 && !blocks.iter().any(overlaps), "{size} bytes");
             blocks.push((start, layout));
         }
-        let used = |heap: &Heap| heap.used.each_ref().map(|used| used.load(Ordering::Relaxed).count_ones() as usize);
+        let used =
+            |heap: &Heap| heap.used.each_ref().map(|used| used.load(Ordering::Relaxed).count_ones() as usize);
         assert_eq!(used(heap), CLASSES.map(|(_, count)| count));
         assert_eq!(CLASSES.iter().map(|(size, count)| size * count).sum::<usize>(), BYTES);
         for (block, layout) in blocks {

@@ -40,7 +40,7 @@ impl Attributes {
 pub fn set_length(file: &impl AsFd, length: u64) -> nix::Result<()> {
     let length = offset(length)?;
     // SAFETY: the call takes numbers.
-    Errno::result(unsafe { libc::ftruncate64(file.as_fd().as_raw_fd(), length) }).map(drop)
+    resized(unsafe { libc::ftruncate64(file.as_fd().as_raw_fd(), length) })
 }
 
 /// Reserves the memory for a range of bytes of a file, or gives it back, as the flags `how` say (fallocate(2)).
@@ -48,7 +48,16 @@ pub fn allocate(file: &impl AsFd, how: FallocateFlags, range: Range<u64>) -> nix
     let start = offset(range.start)?;
     let length = offset(range.end.saturating_sub(range.start))?;
     // SAFETY: the call takes numbers.
-    Errno::result(unsafe { libc::fallocate64(file.as_fd().as_raw_fd(), how.bits(), start, length) }).map(drop)
+    resized(unsafe { libc::fallocate64(file.as_fd().as_raw_fd(), how.bits(), start, length) })
+}
+
+fn resized(result: libc::c_int) -> nix::Result<()> {
+    let result = Errno::result(result).map(drop);
+    if result == Err(Errno::EFBIG) {
+        // The kernel has sent SIGXFSZ as well, which is not for the application.
+        super::signals::forget_pending(crate::signal::Signal::XFSZ);
+    }
+    result
 }
 
 fn offset(bytes: u64) -> nix::Result<libc::off64_t> {

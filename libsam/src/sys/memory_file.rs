@@ -171,11 +171,7 @@ impl MemoryFile {
             large_file::allocate(file, FallocateFlags::empty(), 0..room as u64).map_err(|errno| {
                 unmap(mapping, room);
                 match errno {
-                    Errno::ENOMEM | Errno::ENOSPC => Error::NoMemory,
-                    Errno::EFBIG => {
-                        super::signals::forget_pending(crate::signal::Signal::XFSZ);
-                        Error::NoMemory
-                    }
+                    Errno::ENOMEM | Errno::ENOSPC | Errno::EFBIG => Error::NoMemory,
                     errno => errno.into(),
                 }
             })?;
@@ -186,6 +182,17 @@ impl MemoryFile {
         self.reserved.fetch_max(room, Ordering::Relaxed);
         self.replace_mapping(mapping, room);
         Ok(())
+    }
+
+    /// Maps `length` bytes of a new file, which take memory only when they are written. Where memory is accounted strictly,
+    /// such a write could raise SIGBUS, so they are reserved there.
+    pub fn map_sparse(&self, length: usize) -> Result<()> {
+        if super::proc::memory_is_accounted_strictly() {
+            return self.reserve(length);
+        }
+        let (file, _) = self.file.ok_or(Error::Internal)?.checked()?;
+        large_file::set_length(&file, length as u64)?;
+        map(Some(&file), length).map(|mapping| self.replace_mapping(mapping, length))
     }
 
     fn replace_mapping(&self, mapping: NonNull<u8>, length: usize) {

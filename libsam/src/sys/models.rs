@@ -133,6 +133,10 @@ pub mod memory_file {
             if length <= LENGTH { Ok(()) } else { Err(Error::Internal) }
         }
 
+        pub fn map_sparse(&self, length: usize) -> Result<()> {
+            self.reserve(length)
+        }
+
         pub fn reserve(&self, length: usize) -> Result<()> {
             self.reach(length)
         }

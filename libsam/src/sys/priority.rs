@@ -59,7 +59,8 @@ pub fn risen() -> Option<i32> {
 
 fn highest() -> i32 {
     // SAFETY: the flag is a byte of the C library, which is never unloaded, and changes only while there is one thread.
-    let is_alone = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() }.is_some_and(|flag| flag.load(Relaxed) != 0);
+    let is_alone =
+        unsafe { SINGLE_THREADED.load(Relaxed).as_ref() }.is_some_and(|flag| flag.load(Relaxed) != 0);
     // The first look of a process at /proc takes a tenth of the time of a restart.
     let threads = if is_alone { Vec::new() } else { proc::threads() };
     threads.into_iter().chain([THIS]).map(|thread| of(thread).1).max().unwrap_or(0)

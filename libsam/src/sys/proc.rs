@@ -10,6 +10,9 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, iter};
 
+use nix::fcntl::{OFlag, open};
+use nix::sys::stat::Mode;
+
 use super::{heap, process};
 use crate::signal::{ExitStatus, Pid, Signal};
 
@@ -176,21 +179,22 @@ pub fn children() -> Vec<Pid> {
 
 /// Returns the ids of all threads of this process. If memory is short, some are missing.
 pub fn threads() -> Vec<Pid> {
-    heap::gather(numbers("/proc/self/task").into_iter().map(Pid::from_raw))
+    heap::gather(numbers(c"/proc/self/task").into_iter().map(Pid::from_raw))
 }
 
 /// Returns the open descriptors of this process. If memory is short, some are missing.
 pub fn descriptors() -> Vec<RawFd> {
-    numbers("/proc/self/fd")
+    numbers(c"/proc/self/fd")
 }
 
 /// Returns the names in a folder of /proc that are numbers.
 ///
-/// opendir(3) is not used: it needs the heap of the application, which may be full or damaged.
-fn numbers(folder: &str) -> Vec<i32> {
-    let Ok(folder) = File::open(folder) else { return Vec::new() };
+/// opendir(3) is not used: it needs the heap of the application, which may be full or damaged. `sam_start`
+/// gets here, also on the small stack of a signal handler.
+fn numbers(folder: &CStr) -> Vec<i32> {
+    let Ok(folder) = open(folder, OFlag::O_CLOEXEC, Mode::empty()) else { return Vec::new() };
     let some = iter::from_fn(|| {
-        let mut room = [0; 1024];
+        let mut room = [0; 256];
         // SAFETY: the kernel writes to room, and no more than its length.
         let length =
             unsafe { libc::syscall(libc::SYS_getdents64, folder.as_raw_fd(), room.as_mut_ptr(), room.len()) };

@@ -141,8 +141,8 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
 /// would discard the exit status of every child. The caller has the signal blocked.
 #[derive(Debug)]
 pub struct ChildSignal {
-before: SigAction,
-generation: u32,
+    before: SigAction,
+    generation: u32,
 }
 
 impl ChildSignal {
@@ -150,18 +150,19 @@ impl ChildSignal {
         let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
         // SAFETY: the default disposition runs no code.
         let before = unsafe { sigaction(SIGCHLD, &default) }?;
-Ok(ChildSignal { before, generation: super::fork::generation() })
+        Ok(ChildSignal { before, generation: super::fork::generation() })
     }
 }
 
 impl Drop for ChildSignal {
     fn drop(&mut self) {
         // A process that was forked meanwhile has no children and no pending signals.
-let has_had_children = self.generation == super::fork::generation();
-if has_had_children {
-        // One of the library's own children may have caused it, which is not the application's business. Another thread
-        // could handle it once the disposition is back.
-        signals::forget_pending(Signal::CHLD);}
+        let has_had_children = self.generation == super::fork::generation();
+        if has_had_children {
+            // One of the library's own children may have caused it, which is not the application's business. Another thread
+            // could handle it once the disposition is back.
+            signals::forget_pending(Signal::CHLD);
+        }
         // SAFETY: it was in force before, for the same process image.
         let _ = unsafe { sigaction(SIGCHLD, &self.before) };
         if has_had_children && has_dead_child() {

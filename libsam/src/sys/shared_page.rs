@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 use super::fork;
 use super::large_file::{self, Attributes};
 use crate::signal::Pid;
-use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap, mmap_anonymous, munmap};
@@ -67,12 +66,7 @@ impl SharedPage {
     pub fn in_file(name: &CStr) -> nix::Result<SharedPage> {
         let fd = memfd_create(name, MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?;
         let fd = super::above_standard(fd)?;
-        large_file::set_length(&fd, Self::FILE_BYTES).inspect_err(|&errno| {
-            if errno == Errno::EFBIG {
-                // With EFBIG the kernel also sends SIGXFSZ, which is not for the application.
-                super::signals::forget_pending(crate::signal::Signal::XFSZ);
-            }
-        })?;
+        large_file::set_length(&fd, Self::FILE_BYTES)?;
         let seals = SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_GROW | SealFlag::F_SEAL_SEAL;
         fcntl(&fd, FcntlArg::F_ADD_SEALS(seals))?;
         let inode = Attributes::of(&fd)?.inode;

@@ -170,9 +170,12 @@ mod tests {
     #[test]
     fn caller_or_only_daemon_is_chosen_among_descendants_that_the_instance_could_signal() {
         let (pid, at) = (Pid::from_raw(71), Duration::from_secs);
-        let fresh = Orphan { pid, is_descendant: true, leads_session: false, started: at(199), users: [1, 7] };
-        let (worker, foreign) = (Orphan { started: at(150), ..fresh }, Orphan { is_descendant: false, ..fresh });
-        let (leader, other) = (Orphan { leads_session: true, ..worker }, Orphan { pid: Pid::from_raw(70), ..fresh });
+        let fresh =
+            Orphan { pid, is_descendant: true, leads_session: false, started: at(199), users: [1, 7] };
+        let (worker, foreign) =
+            (Orphan { started: at(150), ..fresh }, Orphan { is_descendant: false, ..fresh });
+        let (leader, other) =
+            (Orphan { leads_session: true, ..worker }, Orphan { pid: Pid::from_raw(70), ..fresh });
         for (user, claimant, orphans, expected) in [
             (0, Some(pid), &[Some(other), Some(worker)][..], Heir::Caller(pid)),
             (7, Some(pid), &[Some(fresh)], Heir::Caller(pid)),

@@ -93,7 +93,7 @@ impl Watch {
             ready_at: if is_restarted { born + NEW_INSTANCE_AGE } else { born },
             traced: false,
             dying: None,
- is_inspected: false,
+            is_inspected: false,
             health: Health::Healthy,
             last_activity: born,
             last_unhealthy: None,

@@ -454,6 +454,7 @@ fn failed_health_check_begins_the_recovery_unless_a_heartbeat_has_followed() {
 fn late_supervisor_puts_a_deadline_off_once() {
     for (late, more) in [(20, 0), (25, 0), (26, 26), (60, 60), (100, 100), (5000, 100)] {
         let mut machine = machine();
+machine.tick(1099, &started(1000));
         let now = 1100 + late;
         let effects = deeds(machine.tick(now, &started(1000)));
         if more == 0 {
@@ -608,7 +609,7 @@ fn without_interval_or_debug_hold_no_debugger_is_looked_for() {
     for rules in [Rules { interval: None, ..debug_hold }, rules(Recovery::Restart, Settings::default())] {
         let mut machine = machine_of(rules);
         assert_eq!(machine.tick(1050, &started(1000)), []);
-        assert_eq!(machine.wakes_at(), rules.interval.map(|_| 1100));
+        assert_eq!(machine.wakes_at(), rules.interval.map(|_| 1099));
     }
 }
 
@@ -672,8 +673,34 @@ fn warned_instance_gets_a_spare_if_a_fork_takes_long_and_fits_into_the_interval(
         machine.step(1110, Event::SpareMade, &started(1000));
         let effects = machine.tick(1150, &started(1149));
         assert_eq!(effects.contains(&Effect::DropSpare), expected, "it has recovered");
-        assert_eq!(machine.wakes_at(), Some(1249), "no spare is due");
+        assert_eq!(machine.wakes_at(), Some(1248), "no spare is due");
     }
+}
+
+#[test]
+fn spare_is_kept_after_two_slow_forks_in_a_row_until_a_termination_signal() {
+    for (forks, standby, expected) in
+        [([2, 2], None, true), ([1, 50], None, false), ([50, 1], None, false), ([2, 2], Some(false), false)]
+    {
+        let mut machine = machine_with(Settings { standby, ..Settings::default() });
+        forks.into_iter().for_each(|took| machine.note_fork(ms(took)));
+        machine.restart(1010);
+        let mut told = machine.clone();
+        assert_eq!(machine.tick(1012, &started(1011)) == [Effect::MakeSpare], expected, "{forks:?}");
+        assert_eq!(machine.tick(1050, &started(1049)), [], "it stays");
+        told.step(1011, TERM, &started(1011));
+        assert_eq!(told.tick(1012, &started(1011)), []);
+    }
+}
+
+#[test]
+fn look_for_a_crash_precedes_the_deadline_and_is_repeated_by_a_late_supervisor() {
+    let (mut machine, page) = (machine(), started(1000));
+    assert_eq!(machine.wakes_at(), Some(1099));
+    assert_eq!((look(&mut machine, 1099, false, &page), machine.wakes_at()), (vec![], Some(1100)));
+    assert_eq!(machine.clone().step(1105, Event::Tick, &page), [Effect::Inspect]);
+    assert_eq!(deeds(machine.step(1100, Event::Tick, &page)), [Effect::Send(Signal::TERM)]);
+    assert_eq!(machine.step(1200, Event::Tick, &page), [Effect::Inspect], "again before the kill");
 }
 
 #[test]
@@ -719,7 +746,7 @@ fn heir_has_the_rest_of_the_interval() {
         deeds(machine.step(1120, Event::Searched(Heir::Caller(HEIR)), &started(1040))),
         [Effect::Adopt(HEIR)]
     );
-    assert_eq!(machine.wakes_at(), Some(1140));
+    assert_eq!(machine.wakes_at(), Some(1139));
 }
 
 #[test]

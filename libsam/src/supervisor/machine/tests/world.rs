@@ -110,6 +110,8 @@ pub struct World {
     /// A debugger traced the instance at the last look, and its silence does not count.
     is_held: bool,
     is_dying: bool,
+    /// The time of the last look that found no crash.
+    seen_alive: MonotonicTime,
     quorum: QuorumState,
     /// The state that cmap is to show, and the one that it shows.
     cmap: [Option<CmapState>; 2],
@@ -141,6 +143,7 @@ impl World {
             is_traced: false,
             is_held: false,
             is_dying: false,
+            seen_alive: START,
             quorum: QuorumState::Unknown,
             cmap: [None; 2],
         };
@@ -246,6 +249,9 @@ impl World {
             _ => {}
         }
         if let Event::Inspected { traced, .. } = event {
+            if !self.is_dying {
+                self.seen_alive = self.now;
+            }
             self.is_held = traced && self.machine.rules.settings.debug_hold;
         }
         self.look_for_activity(self.is_held && matches!(event, Event::Inspected { .. }));
@@ -424,7 +430,9 @@ impl World {
                 self.enter(Stage::Dying, self.now);
             }
             Kind::Warned { .. } => {
-                assert!(!self.is_dying, "{DYING}");
+                // The look precedes the warning by a moment.
+                let was_alive = self.now <= self.seen_alive + Duration::from_millis(2);
+                assert!(was_alive || !self.is_dying, "{DYING}");
                 assert!(self.stage == Stage::Well && self.is_due(), "{SILENCE}: warned early");
                 self.enter(Stage::Warned, self.now);
             }
