@@ -16,7 +16,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::shared::data_store::{DataStore, Slots};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::tests::world::{Act, World};
-use crate::supervisor::machine::{Event, Heir};
+use crate::supervisor::machine::{DaemonizedChild, Event};
 use crate::sys::large_file::{self, Attributes};
 use crate::sys::memory_file::MemoryFile;
 
@@ -98,7 +98,7 @@ fn any_rules(input: &mut Input<'_>) -> Rules {
 }
 
 fn any_act(input: &mut Input<'_>, now: u64) -> Act {
-    let heir = Pid::from_raw(72);
+    let daemon = Pid::from_raw(72);
     match input.byte() % 16 {
         0..=3 => {
             let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now));
@@ -123,7 +123,12 @@ fn any_act(input: &mut Input<'_>, now: u64) -> Act {
         }
         11 => Act::Event([Event::Aborted, Event::SpareLost, Event::Stopped(Signal::STOP)][input.pick(3)]),
         12 => Act::Leave(
-            [Heir::None, Heir::Caller(heir), Heir::Silent(Some(heir)), Heir::OutOfReach][input.pick(4)],
+            [
+                DaemonizedChild::None,
+                DaemonizedChild::Caller(daemon),
+                DaemonizedChild::Silent(Some(daemon)),
+                DaemonizedChild::OutOfReach,
+            ][input.pick(4)],
         ),
         13 => [Act::Fork(true), Act::Fork(false), Act::Trace(true), Act::Trace(false)][input.pick(4)],
         14 => Act::Quorum([QuorumState::Yes, QuorumState::No, QuorumState::Gone][input.pick(3)]),

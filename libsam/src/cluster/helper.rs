@@ -15,7 +15,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::keys::CmapKeys;
 use super::{Channels, Subject};
-use crate::cluster::mailbox::{HelperEnd, QuorumState};
+use crate::cluster::mailbox::{HelperSide, QuorumState};
 use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
 use crate::sys::process;
@@ -31,7 +31,7 @@ const RETRY_PAUSE_MS: u16 = 100;
 /// because corosync may block the call.
 pub fn probe(channels: &Channels) {
     process::signal_on_death_of_parent(Some(Signal::KILL));
-    channels.mailbox.helper_end().set_connection_result(Quorum::connect().map(drop));
+    channels.mailbox.helper_side().set_connection_result(Quorum::connect().map(drop));
 }
 
 /// Runs the cluster helper, and ends its process when the supervisor has ended. The process exits at once with code 1
@@ -60,7 +60,7 @@ fn listen(channels: &Channels) {
 /// Stores the state of quorum in the mailbox, and writes to cmap what the supervisor requests in the mailbox. Returns
 /// after the supervisor has ended.
 fn talk(channels: &Channels, supervisor: Pid, subject: Subject) {
-    let mailbox = channels.mailbox.helper_end();
+    let mailbox = channels.mailbox.helper_side();
     let mut quorum: Option<Quorum> = None;
     let mut cmap = CmapPublisher { connection: None, refused: false, keys: CmapKeys::new(subject, mailbox) };
     loop {
@@ -104,7 +104,7 @@ fn update_quorum(connection: &mut Option<Quorum>, channels: &Channels) -> bool {
         }
     };
     if channels.mailbox.report().quorum != quorum {
-        channels.mailbox.helper_end().set_quorum(quorum);
+        channels.mailbox.helper_side().set_quorum(quorum);
         channels.supervisor_waker.wake();
     }
     connection.is_some()
@@ -123,7 +123,7 @@ impl CmapPublisher {
     /// Writes to cmap what the supervisor has requested. Returns `false` if the caller has to try again soon, because
     /// corosync was busy or the connection failed.
     fn update(&mut self, channels: &Channels) -> bool {
-        let mailbox = channels.mailbox.helper_end();
+        let mailbox = channels.mailbox.helper_side();
         let connection = connected(&mut self.connection, Cmap::connect);
         self.refused = connection.as_ref().is_err_and(|refusal| *refusal != TRY_AGAIN);
         match connection.and_then(|cmap| self.keys.publish(cmap, mailbox)) {
@@ -144,7 +144,7 @@ impl CmapPublisher {
     }
 
     /// Drops a connection that has failed, and notes that cmap has no keys: the keys end with corosync.
-    fn lose(&mut self, mailbox: HelperEnd<'_>) {
+    fn lose(&mut self, mailbox: HelperSide<'_>) {
         self.connection = None;
         self.keys.forget();
         mailbox.set_published(None);
@@ -162,6 +162,6 @@ fn sleep(channels: &Channels, quorum: &Option<Quorum>, cmap: &mut CmapPublisher,
     let hung_up = cmap.connection.is_some() && fds.last().and_then(PollFd::any).unwrap_or(false);
     channels.helper_waker.drain();
     if hung_up {
-        cmap.lose(channels.mailbox.helper_end());
+        cmap.lose(channels.mailbox.helper_side());
     }
 }

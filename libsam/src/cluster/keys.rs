@@ -9,7 +9,7 @@
 use std::ffi::{CStr, CString};
 
 use super::Subject;
-use crate::cluster::mailbox::HelperEnd;
+use crate::cluster::mailbox::HelperSide;
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::sys::corosync::{Cmap, Refusal};
@@ -38,7 +38,7 @@ pub struct CmapKeys {
 
 impl CmapKeys {
     /// Makes the names of the keys. Writes nothing to cmap yet.
-    pub fn new(subject: Subject, mailbox: HelperEnd<'_>) -> CmapKeys {
+    pub fn new(subject: Subject, mailbox: HelperSide<'_>) -> CmapKeys {
         let name =
             |key: &str| CString::new(format!("resources.process.{}.{key}", subject.pid)).unwrap_or_default();
         let names = Names {
@@ -60,7 +60,7 @@ impl CmapKeys {
     ///
     /// # Errors
     /// The error of corosync's client library. In this case some keys may be written and others not.
-    pub fn publish(&mut self, cmap: &Cmap, mailbox: HelperEnd<'_>) -> Result<bool, Refusal> {
+    pub fn publish(&mut self, cmap: &Cmap, mailbox: HelperSide<'_>) -> Result<bool, Refusal> {
         let Some(requested) = mailbox.requested() else { return Ok(false) };
         let is_published = mailbox.report().published == Some(requested.state);
         if is_published && self.written.is_some_and(|written| written.state == requested.state) {

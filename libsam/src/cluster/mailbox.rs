@@ -49,7 +49,7 @@ pub struct SupervisorSide<'a>(&'a Mailbox);
 
 /// The mailbox as the cluster helper uses it, to report the state of quorum and what cmap shows.
 #[derive(Debug, Clone, Copy)]
-pub struct HelperEnd<'a>(&'a Mailbox);
+pub struct HelperSide<'a>(&'a Mailbox);
 
 /// The last report of the cluster helper about corosync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,12 +66,12 @@ impl Mailbox {
         SharedPage::new().map(Mailbox)
     }
 
-    pub fn supervisor_end(&self) -> SupervisorSide<'_> {
+    pub fn supervisor_side(&self) -> SupervisorSide<'_> {
         SupervisorSide(self)
     }
 
-    pub fn helper_end(&self) -> HelperEnd<'_> {
-        HelperEnd(self)
+    pub fn helper_side(&self) -> HelperSide<'_> {
+        HelperSide(self)
     }
 
     fn word(&self, word: Word) -> &AtomicU64 {
@@ -139,7 +139,7 @@ impl SupervisorSide<'_> {
     }
 }
 
-impl HelperEnd<'_> {
+impl HelperSide<'_> {
     pub fn requested(self) -> Option<CmapRecord> {
         self.0.requested()
     }

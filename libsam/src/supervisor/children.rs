@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 
-use super::machine::{Event, ExitedInstance, Heir};
+use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
 use crate::shared::control_page::{self, ControlPage, InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
@@ -201,15 +201,15 @@ impl Children {
     }
 
     /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are no orphans.
-    pub fn find_heir(&self, others: &[Pid]) -> Heir {
+    pub fn find_daemonized_child(&self, others: &[Pid]) -> DaemonizedChild {
         let Some(Child { control_page, born, exited: Some((user, ended)), .. }) = &self.instance else {
-            return Heir::None;
+            return DaemonizedChild::None;
         };
         let were_apart = self.are_apart && !control_page.is_of_process_1();
         let orphans = orphans::list(control_page, *born, others).filter(|_| !were_apart);
         let claimant = control_page.claimant().map(Pid::from_raw);
         let exited = ExitedInstance { user: *user, ended: *ended, claimant };
-        orphans.map_or(Heir::OutOfReach, |orphans| exited.choose(&orphans))
+        orphans.map_or(DaemonizedChild::OutOfReach, |orphans| exited.choose(&orphans))
     }
 
     /// Watches `pid` in the place of the instance.

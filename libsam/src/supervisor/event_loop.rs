@@ -13,8 +13,8 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 
 use super::children::{Children, ForkResult};
-use super::helper_handle::HelperHandle;
-use super::log_event::{self, Kind, LogEvent};
+use super::helper_handle::ClusterHelper;
+use super::log_event::{self, LogEvent, LogKind};
 use super::machine::{self, Context, Effect, Event, Machine};
 use super::reporter::Reporter;
 use super::{orphans, upgrade};
@@ -26,7 +26,7 @@ use crate::shared::control_page::{InstanceSide, Phase};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::sys::process::{self, ChildChange};
 use crate::sys::robust_futex::RobustList;
-use crate::sys::signals::{self, Arrivals};
+use crate::sys::signals::{self, SignalQueue};
 use crate::sys::{clock, heap, listeners, priority, proc};
 use crate::time::MonotonicTime;
 
@@ -118,10 +118,10 @@ pub struct Forked {
 struct Supervisor {
     pid: Pid,
     machine: Machine,
-    arrivals: Arrivals,
+    signals: SignalQueue,
     children: Children,
     reporter: Reporter,
-    helper: Option<HelperHandle>,
+    helper: Option<ClusterHelper>,
     /// `true` if there may be more ended children to reap. The supervisor does not sleep then.
     is_behind: bool,
 }
@@ -133,14 +133,14 @@ impl Supervisor {
             rules.settings.standby = Some(false);
         }
         let refused = |errno: Errno| Error::System(errno as i32);
-        let (arrivals, children) = (Arrivals::open().map_err(refused)?, Children::new().map_err(refused)?);
+        let (signals, children) = (SignalQueue::open().map_err(refused)?, Children::new().map_err(refused)?);
         let mut machine = Machine::new(rules, warn_signal);
         machine.reserve().map_err(|_| refused(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;
         let needs_helper = rules.policy.quorum || rules.policy.cmap;
-        let helper = needs_helper.then(|| HelperHandle::new(rules)).transpose()?;
+        let helper = needs_helper.then(|| ClusterHelper::new(rules)).transpose()?;
         let pid = process::own_pid();
-        Ok(Supervisor { pid, machine, arrivals, children, reporter, helper, is_behind: false })
+        Ok(Supervisor { pid, machine, signals, children, reporter, helper, is_behind: false })
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
@@ -194,13 +194,14 @@ impl Supervisor {
                 Err(_) => Event::SpareLost,
             }),
             (Effect::DropSpare, _) => self.children.kill_spare(),
-            (Effect::LetGo, _) => self.let_go(),
-            (Effect::FindHeir, _) => {
+            (Effect::ReleaseListeners, _) => self.release_listeners(),
+            (Effect::FindDaemonizedChild, _) => {
                 if self.reporter.log.writer().is_some() && proc::children().is_empty() {
                     // Without /proc the supervisor sees only that it has a child, which must not be the writer.
                     self.reporter.log.make_room();
                 }
-                events.push_front(Event::Searched(self.children.find_heir(&self.other_children())));
+                events
+                    .push_front(Event::Searched(self.children.find_daemonized_child(&self.other_children())));
             }
             (Effect::Adopt(pid), _) => self.children.adopt(pid),
             (Effect::Send(signal), _) => {
@@ -256,15 +257,15 @@ impl Supervisor {
     }
 
     fn child_role(&mut self, id: Option<u32>, control_page: InstanceSide) -> Role {
-        let doorbell = self.helper.take().map(HelperHandle::into_doorbell);
+        let doorbell = self.helper.take().map(ClusterHelper::into_doorbell);
         Role::Child(Forked { supervisor: self.pid, id, control_page, doorbell })
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about
     /// the end of the program.
-    fn let_go(&mut self) {
+    fn release_listeners(&mut self) {
         self.children.kill_spare();
-        listeners::let_go();
+        listeners::release();
         if self.children.view().phase == Phase::Finalized {
             // sam_finalize returns next, and the program may bind the address again.
             self.children.reap_killed_spare();
@@ -277,13 +278,17 @@ impl Supervisor {
         let (ended, left) = orphans::end_all(&mut others);
         self.children.leave_alone(&others[others.len().saturating_sub(left)..]);
         if (ended, left) != (0, 0) {
-            self.reporter.note(LogEvent { id: Some(id), pid: None, kind: Kind::GroupEnded { ended, left } });
+            self.reporter.note(LogEvent {
+                id: Some(id),
+                pid: None,
+                kind: LogKind::GroupEnded { ended, left },
+            });
         }
     }
 
     /// Returns the children that no instance has left behind, such as the spare and the cluster helper.
     fn other_children(&self) -> Vec<Pid> {
-        let helper = self.helper.as_ref().and_then(HelperHandle::pid);
+        let helper = self.helper.as_ref().and_then(ClusterHelper::pid);
         heap::gather(self.children.others().chain(helper).chain(self.reporter.log.writer()))
     }
 
@@ -308,7 +313,7 @@ impl Supervisor {
     fn wait(&self) {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
-        let helper = self.helper.as_ref().and_then(HelperHandle::wake_at);
+        let helper = self.helper.as_ref().and_then(ClusterHelper::wake_at);
         let service_manager = self.reporter.due(now);
         let instance = self.children.living();
         let pidfd = instance.and_then(|instance| instance.pidfd.as_ref());
@@ -318,10 +323,10 @@ impl Supervisor {
         let timeout =
             if self.is_behind { Some(Duration::ZERO) } else { wake_at.map(|at| at.saturating_since(now)) };
 
-        let urgent = self.arrivals.urgent_fd();
-        let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.arrivals.others_fd());
+        let urgent = self.signals.urgent_fd();
+        let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.signals.others_fd());
         let ending = pidfd.map(AsFd::as_fd);
-        let helper = self.helper.as_ref().map(HelperHandle::fd);
+        let helper = self.helper.as_ref().map(ClusterHelper::fd);
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
         let mut fds = [Some(urgent), others, ending, helper]
             .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
@@ -334,14 +339,14 @@ impl Supervisor {
     /// Adds events for the signals that have arrived, for the end of the instance, and for the cluster helper's report.
     /// Termination signals come first: the state machine has to know of them before it learns of the end.
     fn collect(&mut self, events: &mut VecDeque<Event>) {
-        for received in self.arrivals.urgent().take(BATCH) {
+        for received in self.signals.urgent().take(BATCH) {
             let is_abort = self.reporter.is_abort(received);
             events.push_back(if is_abort { Event::Aborted } else { self.signal(received) });
         }
         self.collect_children(events);
         // The kernel keeps these signals for an instance that takes them.
         if self.takes_signals_from().is_some_and(|from| from <= clock::now()) {
-            events.extend(self.arrivals.others().take(BATCH).map(|received| self.signal(received)));
+            events.extend(self.signals.others().take(BATCH).map(|received| self.signal(received)));
         }
         if let Some(helper) = &mut self.helper {
             if let Some(pid) = helper.pid().filter(|&pid| process::is_reaped_by_another(pid)) {

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::log_event::{Kind, LogEvent};
+use super::log_event::{LogEvent, LogKind};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::cluster::{Channels, Doorbell, Subject, helper};
@@ -46,7 +46,7 @@ enum HelperState {
 
 /// The supervisor's handle on the cluster helper: the state of that process, and the memory that both share.
 #[derive(Debug)]
-pub struct HelperHandle {
+pub struct ClusterHelper {
     channels: Channels,
     subject: Subject,
     state: HelperState,
@@ -67,7 +67,7 @@ pub fn probe() -> Result<()> {
     let _blocked = Blocked::all();
     let _child_signal = ChildSignal::reset_to_default()?;
     let child = fork(&channels, |channels, _| helper::probe(channels))?;
-    let result = channels.mailbox.supervisor_end().wait_for_connection(CONNECT_TIMEOUT);
+    let result = channels.mailbox.supervisor_side().wait_for_connection(CONNECT_TIMEOUT);
     end(child);
     match result {
         Some(Ok(())) => Ok(()),
@@ -85,7 +85,7 @@ fn refuse_new_namespace() -> Result<()> {
 
 /// Runs `body` in a new process, which has no descriptors of the application. Passes the pid of the caller to `body`.
 fn fork(channels: &Channels, body: impl FnOnce(&Channels, Pid)) -> nix::Result<Pid> {
-    channels.mailbox.supervisor_end().expect_new_helper();
+    channels.mailbox.supervisor_side().expect_new_helper();
     let supervisor = process::own_pid();
     let kept = [channels.supervisor_waker.number(), channels.helper_waker.number()];
     process::fork_helper(c"sam-corosync", kept, || body(channels, supervisor))
@@ -99,13 +99,13 @@ fn end(pid: Pid) {
     process::reap(pid);
 }
 
-impl HelperHandle {
+impl ClusterHelper {
     /// Starts the cluster helper. With the policy CMAP, waits until cmap has the keys of this program.
     ///
     /// # Errors
     /// The kernel refused memory, descriptors or the process, or new processes are in another PID namespace. With CMAP
     /// also: corosync cannot be reached, or the library for it is not installed.
-    pub fn new(rules: Rules) -> Result<HelperHandle> {
+    pub fn new(rules: Rules) -> Result<ClusterHelper> {
         refuse_new_namespace()?;
         let Rules { policy, interval, .. } = rules;
         let cmap = policy.cmap;
@@ -113,16 +113,16 @@ impl HelperHandle {
         let channels = Channels::new()?;
         if cmap {
             let first = CmapRecord { state: CmapState::Stopped, last_updated: None };
-            channels.mailbox.supervisor_end().request(first);
+            channels.mailbox.supervisor_side().request(first);
         }
         let pid = fork(&channels, |channels, supervisor| helper::serve(channels, supervisor, subject))?;
         let state = HelperState::Running { pid, check_at: clock::now() + STALL_TIMEOUT };
         let handle =
-            HelperHandle { channels, subject, state, backoff: RESTART_BACKOFF, corosync_was_lost: false };
+            ClusterHelper { channels, subject, state, backoff: RESTART_BACKOFF, corosync_was_lost: false };
         if !cmap {
             return Ok(handle);
         }
-        let mailbox = handle.channels.mailbox.supervisor_end();
+        let mailbox = handle.channels.mailbox.supervisor_side();
         let refused = match mailbox.wait_for_connection(CONNECT_TIMEOUT) {
             Some(Ok(())) => return Ok(handle),
             Some(Err(Refusal::Missing)) => Error::NotInstalled(LIBCMAP),
@@ -169,7 +169,7 @@ impl HelperHandle {
     }
 
     pub fn publish(&self, record: CmapRecord) {
-        self.channels.mailbox.supervisor_end().request(record);
+        self.channels.mailbox.supervisor_side().request(record);
         self.channels.helper_waker.wake();
     }
 
@@ -195,7 +195,7 @@ impl HelperHandle {
         }
     }
 
-    /// Returns the time at which the supervisor has to call [`check`](HelperHandle::check), at the latest.
+    /// Returns the time at which the supervisor has to call [`check`](ClusterHelper::check), at the latest.
     pub fn wake_at(&self) -> Option<MonotonicTime> {
         match self.state {
             HelperState::Running { check_at, .. } => Some(check_at),
@@ -210,12 +210,12 @@ impl HelperHandle {
         let now = clock::now();
         match self.state {
             HelperState::Running { pid, check_at } if now >= check_at => {
-                let last_sign = self.channels.mailbox.supervisor_end().last_sign_of_life();
+                let last_sign = self.channels.mailbox.supervisor_side().last_sign_of_life();
                 if now >= last_sign + STALL_TIMEOUT {
                     let _ = signals::kill(pid, Signal::KILL);
                     self.state = HelperState::Killed { pid };
                     let silent = now.saturating_since(last_sign);
-                    return Some(LogEvent::of_no_instance(Kind::CorosyncStalled { silent }));
+                    return Some(LogEvent::of_no_instance(LogKind::CorosyncStalled { silent }));
                 }
                 self.backoff.reset();
                 self.state = HelperState::Running { pid, check_at: last_sign.min(now) + STALL_TIMEOUT };
@@ -237,9 +237,9 @@ impl HelperHandle {
         self.corosync_was_lost = lost;
         let loses_quorum = quorum == QuorumState::Gone;
         Some(LogEvent::of_no_instance(if lost {
-            Kind::CorosyncLost { loses_quorum }
+            LogKind::CorosyncLost { loses_quorum }
         } else {
-            Kind::CorosyncBack
+            LogKind::CorosyncBack
         }))
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::log_event::{Kind, LogEvent};
+use super::log_event::{LogEvent, LogKind};
 use crate::shared::status_page::RecentRestarts;
 use crate::signal::Pid;
 use crate::time::MonotonicTime;
@@ -25,15 +25,15 @@ impl History {
     pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
         let this = Some((event, since_boot));
         match event.kind {
-            Kind::Left { .. } | Kind::Delayed { .. } => self.awaited = Some(event),
-            Kind::LaunchFailed { .. } | Kind::LimitReached { .. } => self.awaited = Some(event),
-            Kind::Restarted { .. } => {
+            LogKind::Left { .. } | LogKind::Delayed { .. } => self.awaited = Some(event),
+            LogKind::LaunchFailed { .. } | LogKind::LimitReached { .. } => self.awaited = Some(event),
+            LogKind::Restarted { .. } => {
                 self.awaited = None;
                 self.recent_restarts.count(now);
             }
-            Kind::GroupEnded { .. } => {}
-            Kind::Lost { .. } => (self.last, self.last_end, self.awaited) = (this, this, None),
-            Kind::Adopted { .. } => (self.last, self.awaited) = (this, None),
+            LogKind::GroupEnded { .. } => {}
+            LogKind::Lost { .. } => (self.last, self.last_end, self.awaited) = (this, this, None),
+            LogKind::Adopted { .. } => (self.last, self.awaited) = (this, None),
             _ => self.last = this,
         }
     }
@@ -64,7 +64,7 @@ mod tests {
         let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
         let mut history = History::default();
         assert_eq!(history.line(Some((1, pid(70))), 0), "instance 1 (pid 70), 0 restarts");
-        let lost = Kind::Lost {
+        let lost = LogKind::Lost {
             status: ExitStatus::Exited(3),
             phase: Phase::Started,
             reason: None,
@@ -78,11 +78,11 @@ mod tests {
             format!("no instance, 0 restarts, {last}"),
             "while the next is made"
         );
-        let delayed = Kind::Delayed { pause: Duration::from_millis(250) };
+        let delayed = LogKind::Delayed { pause: Duration::from_millis(250) };
         history.note(LogEvent { id: Some(2), pid: None, kind: delayed }, now, Duration::ZERO);
         let waits = "instance 2 is started in 250 ms (restart delay)";
         assert_eq!(history.line(None, 0), format!("{waits}, 0 restarts, {last}"));
-        let restarted = Kind::Restarted { took: Duration::from_nanos(1) };
+        let restarted = LogKind::Restarted { took: Duration::from_nanos(1) };
         history.note(LogEvent { id: Some(2), pid: Some(pid(71)), kind: restarted }, now, Duration::ZERO);
         assert_eq!(history.line(Some((2, pid(71))), 1), format!("instance 2 (pid 71), 1 restart, {last}"));
     }

@@ -19,7 +19,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The reason for which an instance was warned or killed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Reason {
+pub enum WarnReason {
     /// The instance sent no heartbeat for longer than the interval.
     Silent,
     /// The health check function of the instance returned "unhealthy".
@@ -32,7 +32,7 @@ pub enum Reason {
 
 /// The way in which a signal for the program reached the instance, or the reason why it did not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Delivery {
+pub enum SignalDelivery {
     Forwarded,
     /// The terminal has sent the signal to the instance as well, so the supervisor did not pass it on.
     ByTerminal,
@@ -48,12 +48,12 @@ pub struct LogEvent {
     /// The id of the instance that the event is about. `None` if it is about corosync.
     pub id: Option<u32>,
     pub pid: Option<Pid>,
-    pub kind: Kind,
+    pub kind: LogKind,
 }
 
 /// The kinds of log events. The text in [`LogEvent::line`] explains each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum LogKind {
     Warned { silent: Duration, limit: Duration, signal: Option<Signal>, then: Signal },
     Unhealthy { after: Duration, then: Signal },
     BrieflyUnhealthy,
@@ -66,7 +66,7 @@ pub enum Kind {
     KilledAfterAbort { grace: Duration },
     Traced { traced: bool },
     SignalRefused { signal: Signal, errno: i32 },
-    ToldToEnd { signal: Signal, sender: Option<Pid>, delivery: Delivery },
+    ToldToEnd { signal: Signal, sender: Option<Pid>, delivery: SignalDelivery },
     PassedOn { signal: Signal, sender: Option<Pid> },
     GroupEnded { ended: usize, left: usize },
     QuorumWarning { signal: Option<Signal>, after: Duration },
@@ -76,7 +76,7 @@ pub enum Kind {
     CorosyncLost { loses_quorum: bool },
     CorosyncBack,
     CorosyncStalled { silent: Duration },
-    Lost { status: ExitStatus, phase: Phase, reason: Option<Reason>, planned: bool, restarts: bool },
+    Lost { status: ExitStatus, phase: Phase, reason: Option<WarnReason>, planned: bool, restarts: bool },
     Left { limit: Option<Duration> },
     Adopted { before: Pid },
     OutOfReach,
@@ -89,141 +89,144 @@ pub enum Kind {
 }
 
 /// A log line: its priority and its id, the journal fields SAM_REASON and SAM_SIGNAL, and the text.
-struct Line(Priority, LogId, Option<&'static str>, Option<Signal>, String);
+struct LogLine(Priority, LogId, Option<&'static str>, Option<Signal>, String);
 
-/// Makes a `Line` from a row of the table below. It is a macro so that rustfmt leaves the layout of the table alone.
+/// Makes a `LogLine` from a row of the table below. It is a macro so that rustfmt leaves the layout of the table alone.
 macro_rules! line {
     ($priority:ident $id:ident $reason:expr, $signal:expr, $($text:tt)+) => {
-        Line($priority, LogId::$id, $reason, $signal, format!($($text)+))
+        LogLine($priority, LogId::$id, $reason, $signal, format!($($text)+))
     };
 }
 
 impl LogEvent {
     /// Makes an event about corosync, quorum or the service manager, which belongs to no single instance.
-    pub const fn of_no_instance(kind: Kind) -> LogEvent {
+    pub const fn of_no_instance(kind: LogKind) -> LogEvent {
         LogEvent { id: None, pid: None, kind }
     }
 
     /// Returns the reason for the end of an instance, as the journal field SAM_REASON has it.
     pub fn reason(&self) -> Option<&'static str> {
-        if let Kind::Lost { status, reason, .. } = self.kind { Some(cause(status, reason)) } else { None }
+        if let LogKind::Lost { status, reason, .. } = self.kind { Some(cause(status, reason)) } else { None }
     }
 
     pub fn exit_status(&self) -> Option<ExitStatus> {
-        if let Kind::Lost { status, .. } = self.kind { Some(status) } else { None }
+        if let LogKind::Lost { status, .. } = self.kind { Some(status) } else { None }
     }
 
-    fn line(&self) -> Line {
-        let it = Subject(self.id, self.pid);
+    fn line(&self) -> LogLine {
+        let it = InstanceLabel(self.id, self.pid);
         match self.kind {
-            Kind::Warned { silent, limit, signal, then } => line! { Warning Warned Some("silent"), signal,
+            LogKind::Warned { silent, limit, signal, then } => line! { Warning Warned Some("silent"), signal,
             "{it} silent for {} ms (limit {}), {}", ms(silent), ms(limit),
             warning(signal, then, limit, "without a heartbeat") },
-            Kind::Unhealthy { after, then } => line! { Warning Warned Some("unhealthy"), None,
+            LogKind::Unhealthy { after, then } => line! { Warning Warned Some("unhealthy"), None,
             "{it} failed its health check, {then} follows in {} ms unless it recovers", ms(after) },
-            Kind::BrieflyUnhealthy => line! { Notice Recovered Some("unhealthy"), None,
+            LogKind::BrieflyUnhealthy => line! { Notice Recovered Some("unhealthy"), None,
             "{it} failed its health check, recovered at once and runs on" },
-            Kind::Recovered { silent, .. } => line! { Notice Recovered None, None,
+            LogKind::Recovered { silent, .. } => line! { Notice Recovered None, None,
             "{it} recovered after at most {} ms of silence and runs on", ms(silent) },
-            Kind::QuorumWarning { signal, after } => line! { Warning Warned Some("no-quorum"), signal,
+            LogKind::QuorumWarning { signal, after } => line! { Warning Warned Some("no-quorum"), signal,
             "{it} must not run without quorum, {}", warning(signal, Signal::KILL, after, "unless it stops") },
-            Kind::Traced { traced: true } => line! { Notice Held Some("debugger"), None,
+            LogKind::Traced { traced: true } => line! { Notice Held Some("debugger"), None,
             "{it} is traced by a debugger, its heartbeats are not checked until that detaches (SAM_DEBUG_HOLD)" },
-            Kind::Traced { traced: false } => line! { Notice Released Some("debugger"), None,
+            LogKind::Traced { traced: false } => line! { Notice Released Some("debugger"), None,
             "{it} is no longer traced by a debugger, its heartbeats are checked again" },
-            Kind::Killed { silent, signal, grace } => line! { Error Killed Some("silent"), Some(signal),
+            LogKind::Killed { silent, signal, grace } => line! { Error Killed Some("silent"), Some(signal),
             "{it} still silent after {} ms, sent {signal}{}", ms(silent), optional(grace, |grace|
             format!(" (SAM_HANG_SIGNAL), SIGKILL follows in {} ms", ms(grace))) },
-            Kind::KilledAfterHangSignal { hang_signal, after } => {
+            LogKind::KilledAfterHangSignal { hang_signal, after } => {
                 line! { Error Killed Some("silent"), Some(Signal::KILL),
                 "{it} did not end within {} ms after {hang_signal} (SAM_HANG_SIGNAL), sent SIGKILL", ms(after) }
             }
-            Kind::Dying { end, grace } => line! { Notice Dying None, signal_of(end),
+            LogKind::Dying { end, grace } => line! { Notice Dying None, signal_of(end),
             "{it} {end}, its core file or memory keeps the kernel busy, SIGKILL follows in {} ms", ms(grace) },
-            Kind::KilledWhileDying => line! { Error Killed Some("signal"), Some(Signal::KILL),
+            LogKind::KilledWhileDying => line! { Error Killed Some("signal"), Some(Signal::KILL),
             "{it} is still dying, sent SIGKILL, its core file is incomplete (SAM_CORE_GRACE)" },
-            Kind::Aborted => line! { Error Aborted Some("aborted"), Some(Signal::TERM),
+            LogKind::Aborted => line! { Error Aborted Some("aborted"), Some(Signal::TERM),
             "the service manager sent SIGABRT to the supervisor, which sent SIGTERM to {it} and ends with it" },
-            Kind::KilledAfterAbort { grace } => line! { Error Killed Some("aborted"), Some(Signal::KILL),
+            LogKind::KilledAfterAbort { grace } => line! { Error Killed Some("aborted"), Some(Signal::KILL),
             "{it} did not end within {} s after SIGTERM, sent SIGKILL, the supervisor ends with it", grace.as_secs() },
-            Kind::KilledForQuorum { warned_by, after } => {
+            LogKind::KilledForQuorum { warned_by, after } => {
                 line! { Error Killed Some("no-quorum"), Some(Signal::KILL),
                 "{it} still runs {} ms after the loss of quorum{}, sent SIGKILL", ms(after),
                 optional(warned_by, |signal| format!(" and {signal}")) }
             }
-            Kind::SignalRefused { signal, errno } => line! { Error Refused None, Some(signal),
+            LogKind::SignalRefused { signal, errno } => line! { Error Refused None, Some(signal),
             "{it} cannot be sent {signal}: {}{}, {}", describe(errno), match errno {
                 libc::EPERM => " (usually it runs as another user)",
                 libc::EAGAIN => " (too many signals are pending)", // the limit of sigqueue(3)
                 _ => "",
             }, if signal == Signal::KILL { "it runs on, trying again" } else { "the signal is lost" } },
-            Kind::ToldToEnd { signal, sender, delivery } => {
+            LogKind::ToldToEnd { signal, sender, delivery } => {
                 line! { Info Stopping Some("signal"), Some(signal),
                 "stopping: {signal}{} {}", from(sender), delivered(&it, signal, delivery) }
             }
-            Kind::PassedOn { signal, sender } => line! { Notice PassedOn Some("signal"), Some(signal),
+            LogKind::PassedOn { signal, sender } => line! { Notice PassedOn Some("signal"), Some(signal),
             "{signal}{} passed on to {it}", from(sender) },
-            Kind::Lost { status, phase, reason, planned, restarts } => {
+            LogKind::Lost { status, phase, reason, planned, restarts } => {
                 let (priority, id, stopped) =
                     if planned { (Info, LogId::Stopped, "stopped: ") } else { (Error, LogId::Lost, "") };
                 let next = if restarts { " and is restarted" } else { ", the supervisor ends" };
                 let text = format!("{stopped}{it} {status}{}{next}", circumstance(phase, reason, planned));
-                Line(priority, id, self.reason(), signal_of(status), text)
+                LogLine(priority, id, self.reason(), signal_of(status), text)
             }
-            Kind::Left { limit } => line! { Notice Left None, None,
+            LogKind::Left { limit } => line! { Notice Left None, None,
             "{it} exited 0 and may have gone into the background, waiting {}for the process that goes on",
             optional(limit, |limit| format!("at most {} ms ", ms(limit))) },
-            Kind::Adopted { before } => line! { Notice Adopted None, None,
+            LogKind::Adopted { before } => line! { Notice Adopted None, None,
             "{} went into the background: it exited 0, pid {} is supervised in its place",
-            Subject(self.id, Some(before)), self.pid.map_or(0, Pid::as_raw) },
-            Kind::OutOfReach => line! { Error GaveUp Some("not-a-child"), None,
+            InstanceLabel(self.id, Some(before)), self.pid.map_or(0, Pid::as_raw) },
+            LogKind::OutOfReach => line! { Error GaveUp Some("not-a-child"), None,
             "{it} exited 0 and may go on in another process without supervision, the supervisor ends (start it in the foreground)" },
-            Kind::GroupEnded { ended, left: 0 } => line! { Notice GroupEnded None, None,
+            LogKind::GroupEnded { ended, left: 0 } => line! { Notice GroupEnded None, None,
             "ended {} that {it} left behind", processes(ended) },
-            Kind::GroupEnded { ended, left } => line! { Warning GroupEnded None, None,
+            LogKind::GroupEnded { ended, left } => line! { Warning GroupEnded None, None,
             "ended {} that {it} left behind, {} could not be ended", processes(ended), processes(left) },
-            Kind::Restarted { took } => line! { Notice Restarted None, None,
+            LogKind::Restarted { took } => line! { Notice Restarted None, None,
             "restarted as {it} in {}.{} ms", ms(took), took.subsec_micros() % 1000 / 100 },
-            Kind::Delayed { pause } => line! { Notice Delayed None, None,
+            LogKind::Delayed { pause } => line! { Notice Delayed None, None,
             "{it} is started in {} ms (restart delay)", ms(pause) },
-            Kind::LaunchFailed { errno, pause } => line! { Error Delayed Some("fork"), None,
+            LogKind::LaunchFailed { errno, pause } => line! { Error Delayed Some("fork"), None,
             "{it} could not be started: {}{}, next try in {} ms", describe(errno),
             if errno == libc::EAGAIN { " (usually a limit of processes)" } else { "" }, ms(pause) },
-            Kind::LimitReached { limit } => line! { Error GaveUp Some("restart-limit"), None,
+            LogKind::LimitReached { limit } => line! { Error GaveUp Some("restart-limit"), None,
             "restart limit reached ({}), the supervisor ends", limit_of(limit) },
-            Kind::NoMoreProcesses => line! { Error GaveUp Some("pid-namespace"), None,
+            LogKind::NoMoreProcesses => line! { Error GaveUp Some("pid-namespace"), None,
             "{it} cannot be started: process 1 of its PID namespace has ended, the supervisor ends" },
-            Kind::QuorumLost => line! { Warning QuorumLost None, None,
+            LogKind::QuorumLost => line! { Warning QuorumLost None, None,
             "quorum lost: a started instance has to stop, and sam_start waits until quorum is regained" },
-            Kind::QuorumBack => {
+            LogKind::QuorumBack => {
                 line! { Notice QuorumBack None, None, "quorum regained: instances may start" }
             }
-            Kind::CorosyncLost { loses_quorum } => line! { Warning CorosyncLost None, None,
+            LogKind::CorosyncLost { loses_quorum } => line! { Warning CorosyncLost None, None,
             "connection to corosync lost, connecting again, {}",
             if loses_quorum { "it counts as a loss of quorum" } else { "supervision goes on" } },
-            Kind::CorosyncBack => line! { Notice CorosyncBack None, None, "connection to corosync regained" },
-            Kind::NotifyFailed { errno } => line! { Error NotifyFailed None, None,
+            LogKind::CorosyncBack => {
+                line! { Notice CorosyncBack None, None, "connection to corosync regained" }
+            }
+            LogKind::NotifyFailed { errno } => line! { Error NotifyFailed None, None,
             "the service manager could not be told the state of the program (SAM_NOTIFY): {}, trying again", describe(errno) },
-            Kind::CorosyncStalled { silent } => line! { Warning CorosyncLost None, None,
+            LogKind::CorosyncStalled { silent } => line! { Warning CorosyncLost None, None,
             "no answer from corosync for {} ms, connecting again, supervision goes on", ms(silent) },
         }
     }
 
     pub fn entry(&self) -> Entry {
-        let Line(priority, id, reason, signal, text) = self.line();
+        let LogLine(priority, id, reason, signal, text) = self.line();
         let mut fields = vec![];
         fields.extend(self.id.map(|id| ("INSTANCE", id.to_string())));
         fields.extend(self.pid.map(|pid| ("PID", pid.to_string())));
         fields.extend(reason.map(|reason| ("REASON", reason.to_owned())));
         fields.extend(signal.map(|signal| ("SIGNAL", signal.to_string())));
         match self.kind {
-            Kind::Lost { status: ExitStatus::Exited(code), .. } => {
+            LogKind::Lost { status: ExitStatus::Exited(code), .. } => {
                 fields.push(("EXIT_STATUS", code.to_string()))
             }
-            Kind::Lost { status: ExitStatus::Killed { core, .. }, .. } => {
+            LogKind::Lost { status: ExitStatus::Killed { core, .. }, .. } => {
                 fields.push(("CORE", u8::from(core).to_string()));
             }
-            Kind::ToldToEnd { sender: Some(sender), .. } | Kind::PassedOn { sender: Some(sender), .. } => {
+            LogKind::ToldToEnd { sender: Some(sender), .. }
+            | LogKind::PassedOn { sender: Some(sender), .. } => {
                 fields.push(("SENDER_PID", sender.to_string()))
             }
             _ => {}
@@ -241,24 +244,24 @@ fn signal_of(end: ExitStatus) -> Option<Signal> {
 }
 
 /// Returns the journal field SAM_REASON: why the ended instance was warned or killed, or else how it ended.
-fn cause(status: ExitStatus, reason: Option<Reason>) -> &'static str {
+fn cause(status: ExitStatus, reason: Option<WarnReason>) -> &'static str {
     match (reason, status) {
-        (Some(Reason::Silent), _) => "silent",
-        (Some(Reason::Unhealthy), _) => "unhealthy",
-        (Some(Reason::NoQuorum), _) => "no-quorum",
-        (Some(Reason::Aborted), _) => "aborted",
+        (Some(WarnReason::Silent), _) => "silent",
+        (Some(WarnReason::Unhealthy), _) => "unhealthy",
+        (Some(WarnReason::NoQuorum), _) => "no-quorum",
+        (Some(WarnReason::Aborted), _) => "aborted",
         (None, ExitStatus::Exited(_)) => "exited",
         (None, ExitStatus::Killed { .. }) => "signal",
         (None, ExitStatus::Unknown) => "unknown",
     }
 }
 
-fn circumstance(phase: Phase, reason: Option<Reason>, planned: bool) -> &'static str {
+fn circumstance(phase: Phase, reason: Option<WarnReason>, planned: bool) -> &'static str {
     match (reason, phase) {
-        (Some(Reason::Silent), _) => " after its silence",
-        (Some(Reason::NoQuorum), _) => " after the loss of quorum",
-        (Some(Reason::Aborted), _) => " after SIGABRT of the service manager",
-        (Some(Reason::Unhealthy), _) => " after it failed its health check",
+        (Some(WarnReason::Silent), _) => " after its silence",
+        (Some(WarnReason::NoQuorum), _) => " after the loss of quorum",
+        (Some(WarnReason::Aborted), _) => " after SIGABRT of the service manager",
+        (Some(WarnReason::Unhealthy), _) => " after it failed its health check",
         (None, Phase::Registered | Phase::Waiting) => " before sam_start",
         (None, Phase::Stopped) if !planned => " after sam_stop",
         (None, Phase::Finalized) if !planned => " after sam_finalize",
@@ -266,12 +269,12 @@ fn circumstance(phase: Phase, reason: Option<Reason>, planned: bool) -> &'static
     }
 }
 
-fn delivered(subject: &Subject, signal: Signal, delivery: Delivery) -> String {
+fn delivered(subject: &InstanceLabel, signal: Signal, delivery: SignalDelivery) -> String {
     let how = match delivery {
-        Delivery::Forwarded => format!("passed on to {subject}"),
-        Delivery::ByTerminal => format!("sent to {subject} by the terminal"),
-        Delivery::Withheld => format!("not passed on to {subject} (SAM_FORWARD_SIGNALS=0)"),
-        Delivery::NoInstance => {
+        SignalDelivery::Forwarded => format!("passed on to {subject}"),
+        SignalDelivery::ByTerminal => format!("sent to {subject} by the terminal"),
+        SignalDelivery::Withheld => format!("not passed on to {subject} (SAM_FORWARD_SIGNALS=0)"),
+        SignalDelivery::NoInstance => {
             return format!("arrived while no instance ran, {subject} is not started, the supervisor ends");
         }
     };
@@ -309,15 +312,15 @@ fn optional<T>(value: Option<T>, text: impl FnOnce(T) -> String) -> String {
 
 impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Line(.., text) = self.line();
+        let LogLine(.., text) = self.line();
         f.write_str(&text)
     }
 }
 
 /// The instance that a log line is about, by its id and pid. Shown as `instance 4 (pid 456)`.
-struct Subject(Option<u32>, Option<Pid>);
+struct InstanceLabel(Option<u32>, Option<Pid>);
 
-impl fmt::Display for Subject {
+impl fmt::Display for InstanceLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "instance {}", self.0.unwrap_or(0))?;
         self.1.map_or(Ok(()), |pid| write!(f, " (pid {pid})"))
@@ -327,7 +330,7 @@ impl fmt::Display for Subject {
 /// Returns the first log line of a supervisor, with its policy and settings. `pid` is the first instance.
 pub fn started(rules: &Rules, pid: Pid) -> Entry {
     let Rules { policy, interval, settings } = *rules;
-    let mut text = format!("supervising {}: policy {policy}, ", Subject(Some(1), Some(pid)));
+    let mut text = format!("supervising {}: policy {policy}, ", InstanceLabel(Some(1), Some(pid)));
     text += &match interval {
         Some(interval) => format!("interval {} ms", interval.as_millis()),
         None => "no interval".to_owned(),

@@ -17,12 +17,12 @@ use std::collections::TryReserveError;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
-pub use self::daemonized::{ExitedInstance, Heir, Orphan};
-use self::health::Watch;
-use self::spare::Spare;
+pub use self::daemonized::{DaemonizedChild, ExitedInstance, Orphan};
+use self::health::WatchedInstance;
+use self::spare::SpareState;
 use super::backoff::Backoff;
-use super::log_event::{Kind, LogEvent, Reason};
-use super::restarts::Restarts;
+use super::log_event::{LogEvent, LogKind, WarnReason};
+use super::restarts::RestartLimiter;
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{ACK_TIMEOUT, CmapRecord, CmapState};
 use crate::policy::Recovery;
@@ -52,8 +52,8 @@ pub enum Event {
     /// Time has passed. The event loop sends this after each wake-up, and wakes up at [`Machine::wake_at`].
     Tick,
     Died(ExitStatus),
-    /// The result of [`Effect::FindHeir`]: the process that continues in the place of the instance, if any.
-    Searched(Heir),
+    /// The result of [`Effect::FindDaemonizedChild`]: the process that continues in the place of the instance, if any.
+    Searched(DaemonizedChild),
     /// The process that the supervisor watches was replaced by this one, after `sam_finalize`.
     Replaced(Pid),
     SpareMade,
@@ -92,9 +92,9 @@ pub enum Effect {
     MakeSpare,
     DropSpare,
     /// Hold no listening socket and no spare from now on, because no restart can follow.
-    LetGo,
+    ReleaseListeners,
     /// Look for the process that continues in the place of the instance. The answer is [`Event::Searched`].
-    FindHeir,
+    FindDaemonizedChild,
     /// Supervise this process as the instance, in the place of one that exited with 0.
     Adopt(Pid),
     Send(Signal),
@@ -137,10 +137,10 @@ enum State {
     Launching,
     /// There is no instance. The next one is launched at the time in `Machine::wake`.
     Pausing,
-    Watching(Watch),
+    Watching(WatchedInstance),
     /// The instance exited with 0 at `since`. The supervisor looks for a process that continues in its place.
     Searching {
-        watch: Watch,
+        watch: WatchedInstance,
         since: MonotonicTime,
         backoff: Backoff,
     },
@@ -158,8 +158,8 @@ pub struct Machine {
     state: State,
     /// The time at which the present state needs an [`Event::Tick`]. `None` if it waits only for other events.
     wake: Option<MonotonicTime>,
-    spare: Spare,
-    has_let_go: bool,
+    spare: SpareState,
+    has_released: bool,
     spare_retry: Backoff,
     /// The durations of the last fork and of the one before it.
     fork_times: [Duration; 2],
@@ -168,11 +168,11 @@ pub struct Machine {
     restarted: u64,
     warn_signal: Option<Signal>,
     /// The last termination signal for the program, such as SIGTERM, see [`Machine::has_obeyed`].
-    told_to_end: Option<Received>,
+    termination: Option<Received>,
     /// The time of the last stop signal of a terminal, such as SIGTSTP after Ctrl-Z. SIGCONT and a restart clear it.
     stop_received: Option<MonotonicTime>,
     lost_at: Option<MonotonicTime>,
-    restarts: Restarts,
+    restarts: RestartLimiter,
     launch_retry: Backoff,
     last_status: ExitStatus,
     quorum: QuorumState,
@@ -190,17 +190,17 @@ impl Machine {
             rules,
             state: State::Launching,
             wake: None,
-            spare: Spare::Due(None),
-            has_let_go: false,
+            spare: SpareState::Due(None),
+            has_released: false,
             spare_retry: RETRY_BACKOFF,
             fork_times: [Duration::ZERO; 2],
             id: 1,
             restarted: 0,
             warn_signal,
-            told_to_end: None,
+            termination: None,
             stop_received: None,
             lost_at: None,
-            restarts: Restarts::new(rules.settings.restart_limit, rules.settings.restart_delay),
+            restarts: RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay),
             launch_retry: RETRY_BACKOFF,
             last_status: ExitStatus::Exited(0),
             quorum: QuorumState::Unknown,
@@ -243,7 +243,7 @@ impl Machine {
 
     /// Returns `true` if the program has received SIGTERM or SIGINT. No restart follows, however the instance ends.
     pub fn end_is_final(&self) -> bool {
-        self.told_to_end.is_some_and(|told| told.signal != Signal::QUIT)
+        self.termination.is_some_and(|told| told.signal != Signal::QUIT)
     }
 
     /// Returns `true` if an instance that ends with `status` ends because the program was told to. `reason` is that for
@@ -251,13 +251,13 @@ impl Machine {
     ///
     /// Some programs answer SIGQUIT with a list of their threads and run on, as those in Java do. So that signal ends only
     /// a program that then exits, or dies of it. A hung one is restarted, unless it makes a clean end when it is warned.
-    fn has_obeyed(&self, status: ExitStatus, reason: Option<Reason>) -> bool {
+    fn has_obeyed(&self, status: ExitStatus, reason: Option<WarnReason>) -> bool {
         let answers = match status {
             ExitStatus::Exited(0) => true,
             ExitStatus::Killed { signal, .. } if signal != Signal::QUIT => false,
             _ => reason.is_none(),
         };
-        self.end_is_final() || self.told_to_end.is_some() && answers
+        self.end_is_final() || self.termination.is_some() && answers
     }
 
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
@@ -305,12 +305,12 @@ impl Machine {
             (State::Watching(watch), Event::Died(status)) => self.died(watch, status, cx),
 
             (State::Watching(watch), Event::Replaced(pid)) => {
-                self.state = State::Watching(Watch { pid, ..watch })
+                self.state = State::Watching(WatchedInstance { pid, ..watch })
             }
 
-            (State::Searching { .. }, Event::Tick) => cx.ask_for(Effect::FindHeir),
-            (State::Searching { watch, since, backoff }, Event::Searched(heir)) => {
-                self.searched(watch, since, backoff, heir, cx);
+            (State::Searching { .. }, Event::Tick) => cx.ask_for(Effect::FindDaemonizedChild),
+            (State::Searching { watch, since, backoff }, Event::Searched(daemon)) => {
+                self.searched(watch, since, backoff, daemon, cx);
             }
 
             (State::Watching(watch), Event::Aborted) => self.aborted(watch, cx),
@@ -332,15 +332,15 @@ impl Machine {
 
     /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
     /// listening socket and finishes its work wants new clients to be refused.
-    fn let_go(&mut self, cx: &mut Context<'_>) {
-        if !std::mem::replace(&mut self.has_let_go, true) {
-            self.spare = Spare::Ready;
-            cx.ask_for(Effect::LetGo);
+    fn release_listeners(&mut self, cx: &mut Context<'_>) {
+        if !std::mem::replace(&mut self.has_released, true) {
+            self.spare = SpareState::Ready;
+            cx.ask_for(Effect::ReleaseListeners);
         }
     }
 
     /// Requests a log line about the instance. `pid` is `None` if there is no instance.
-    fn log(&self, pid: Option<Pid>, kind: Kind, cx: &mut Context<'_>) {
+    fn log(&self, pid: Option<Pid>, kind: LogKind, cx: &mut Context<'_>) {
         cx.ask_for(Effect::Log(LogEvent { id: Some(self.id), pid, kind }));
     }
 
@@ -354,36 +354,36 @@ impl Machine {
         let now = cx.now;
         if let Some(lost_at) = self.lost_at {
             self.restarted += 1;
-            self.log(Some(pid), Kind::Restarted { took: now.saturating_since(lost_at) }, cx);
+            self.log(Some(pid), LogKind::Restarted { took: now.saturating_since(lost_at) }, cx);
         }
         self.launch_retry.reset();
         self.stop_received = None;
         if self.rules.policy.recovery == Recovery::Quit {
-            self.let_go(cx);
+            self.release_listeners(cx);
         }
-        self.state = State::Watching(Watch::new(pid, now, self.lost_at.is_some()));
+        self.state = State::Watching(WatchedInstance::new(pid, now, self.lost_at.is_some()));
         self.wake = self.inspection_after(now);
     }
 
     fn retry_launch(&mut self, errno: i32, cx: &mut Context<'_>) {
         let pause = self.launch_retry.advance();
-        self.pause(pause, Kind::LaunchFailed { errno, pause }, cx);
+        self.pause(pause, LogKind::LaunchFailed { errno, pause }, cx);
     }
 
-    fn pause(&mut self, pause: Duration, kind: Kind, cx: &mut Context<'_>) {
+    fn pause(&mut self, pause: Duration, kind: LogKind, cx: &mut Context<'_>) {
         self.state = State::Pausing;
         self.wake = Some(cx.now + pause);
         self.log(None, kind, cx);
     }
 
     fn give_up_launching(&mut self, cx: &mut Context<'_>) {
-        self.log(None, Kind::NoMoreProcesses, cx);
+        self.log(None, LogKind::NoMoreProcesses, cx);
         let state = if self.end_is_final() { CmapState::Gone } else { CmapState::Failed };
         self.close(self.last_status, state, cx);
     }
 
     /// Decides what follows after the end of the instance: a restart, a pause before it, or the end of the supervisor.
-    fn died(&mut self, mut watch: Watch, status: ExitStatus, cx: &mut Context<'_>) {
+    fn died(&mut self, mut watch: WatchedInstance, status: ExitStatus, cx: &mut Context<'_>) {
         let (now, view) = (cx.now, cx.view);
         self.update_warn_signal(view);
         let status = match (status, watch.dying) {
@@ -410,40 +410,40 @@ impl Machine {
         // Neither a hang nor a core dump is time in which the instance was well.
         let well_until = match watch.reason {
             None if watch.dying.is_none() => now,
-            Some(Reason::NoQuorum) => now,
+            Some(WarnReason::NoQuorum) => now,
             _ => watch.last_activity,
         };
         let ran = well_until.saturating_since(watch.born);
         let has_failed = status != ExitStatus::Exited(0) || watch.reason.is_some();
         let restart = (!is_final).then(|| self.restarts.next(now, ran, has_failed));
         let (reason, restarts) = (watch.reason, matches!(restart, Some(Ok(_))));
-        self.log(Some(watch.pid), Kind::Lost { status, phase, reason, planned, restarts }, cx);
+        self.log(Some(watch.pid), LogKind::Lost { status, phase, reason, planned, restarts }, cx);
         cx.ask_for(Effect::CleanUp(self.id));
         match restart {
             Some(Ok(delay)) => {
                 self.publish(CmapState::Stopped, None, cx);
                 self.lost_at = Some(now);
-                self.told_to_end = None;
+                self.termination = None;
                 // An id is an int in C.
                 self.id = if self.id >= i32::MAX as u32 { 0 } else { self.id + 1 };
                 if delay.is_zero() {
                     self.launch(cx)
                 } else {
-                    self.pause(delay, Kind::Delayed { pause: delay }, cx)
+                    self.pause(delay, LogKind::Delayed { pause: delay }, cx)
                 }
             }
             Some(Err(limit)) => {
-                self.log(None, Kind::LimitReached { limit }, cx);
+                self.log(None, LogKind::LimitReached { limit }, cx);
                 self.close(status, CmapState::Failed, cx);
             }
             None => {
                 // An instance that ends after a termination signal has not failed.
-                let obeyed = has_obeyed && matches!(watch.reason, None | Some(Reason::Aborted));
+                let obeyed = has_obeyed && matches!(watch.reason, None | Some(WarnReason::Aborted));
                 let failed =
                     self.rules.policy.recovery == Recovery::Quit && phase == Phase::Started && !obeyed;
                 let state = if failed || view.marked_failed { CmapState::Failed } else { CmapState::Gone };
                 // A clean end of the instance must not look like a success of the program.
-                let is_aborted = watch.reason == Some(Reason::Aborted);
+                let is_aborted = watch.reason == Some(WarnReason::Aborted);
                 self.close(if is_aborted { ABORTED } else { status }, state, cx);
             }
         }
@@ -463,7 +463,7 @@ impl Machine {
     fn finish(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
         self.state = State::Finished;
         self.wake = None;
-        self.spare = Spare::Ready;
+        self.spare = SpareState::Ready;
         cx.ask_for(Effect::Finish(status));
     }
 
@@ -478,7 +478,13 @@ impl Machine {
 
 /// Returns `true` if the program ended as intended: after a termination signal, or with exit status 0 while health
 /// checking was off.
-fn is_planned(has_obeyed: bool, phase: Phase, watch: &Watch, status: ExitStatus, view: &View) -> bool {
+fn is_planned(
+    has_obeyed: bool,
+    phase: Phase,
+    watch: &WatchedInstance,
+    status: ExitStatus,
+    view: &View,
+) -> bool {
     let obeyed = match status {
         ExitStatus::Exited(_) | ExitStatus::Unknown => true,
         ExitStatus::Killed { signal, .. } => Signal::TERMINATION.contains(&signal),

@@ -6,9 +6,9 @@ use std::fmt::Display;
 
 use super::children::Children;
 use super::history::History;
-use super::log_event::{Kind, LogEvent};
+use super::log_event::{LogEvent, LogKind};
 use super::machine::Machine;
-use super::service_manager::{News, Progress, ServiceManager};
+use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
 use crate::error::Result;
 use crate::log::Log;
 use crate::settings::Rules;
@@ -86,18 +86,18 @@ impl Reporter {
     fn tell_service_manager(&mut self, machine: &Machine, children: &Children) {
         let Some(manager) = &mut self.service_manager else { return };
         let (instance, view, now) = (children.living(), children.view(), clock::now());
-        let progress = match (machine.activity().0, instance.map(|_| view.phase)) {
-            (Activity::Over, _) => Progress::IsOver,
-            (_, None | Some(Phase::Registered | Phase::Finalized)) => Progress::Prepares,
-            (_, Some(Phase::Waiting)) => Progress::WaitsForQuorum,
-            (_, Some(Phase::Started | Phase::Stopped)) => Progress::HasStarted,
+        let stage = match (machine.activity().0, instance.map(|_| view.phase)) {
+            (Activity::Over, _) => ProgramStage::IsOver,
+            (_, None | Some(Phase::Registered | Phase::Finalized)) => ProgramStage::Prepares,
+            (_, Some(Phase::Waiting)) => ProgramStage::WaitsForQuorum,
+            (_, Some(Phase::Started | Phase::Stopped)) => ProgramStage::HasStarted,
         };
         let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
         let status = self.history.line(instance.map(|it| (machine.id(), it.pid)), machine.restarted());
-        if let Err(error) = manager.tell(now, &News { status, progress, last_heartbeat }) {
+        if let Err(error) = manager.tell(now, &ServiceStatus { status, stage, last_heartbeat }) {
             let errno = error.raw_os_error().unwrap_or(0);
-            self.log.write(&LogEvent::of_no_instance(Kind::NotifyFailed { errno }).entry());
+            self.log.write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
         }
     }
 

@@ -18,7 +18,7 @@ const LOOP_LENGTH: u32 = 10;
 
 /// The past restarts of the program, which decide whether another one is allowed and how long it is delayed.
 #[derive(Debug, Clone, Hash)]
-pub struct Restarts {
+pub struct RestartLimiter {
     limit: Option<RestartLimit>,
     delay: RestartDelay,
     backoff: Backoff,
@@ -31,9 +31,9 @@ pub struct Restarts {
     latest: VecDeque<MonotonicTime>,
 }
 
-impl Restarts {
-    pub fn new(limit: Option<RestartLimit>, delay: RestartDelay) -> Restarts {
-        Restarts {
+impl RestartLimiter {
+    pub fn new(limit: Option<RestartLimit>, delay: RestartDelay) -> RestartLimiter {
+        RestartLimiter {
             limit,
             delay,
             backoff: backoff(delay),
@@ -119,20 +119,20 @@ mod tests {
     }
 
     /// Returns the delays in ms after instances that ran for these times in ms, and whether each of them failed.
-    fn delays(restarts: &mut Restarts, ends: impl IntoIterator<Item = (u64, bool)>) -> Vec<u128> {
+    fn delays(restarts: &mut RestartLimiter, ends: impl IntoIterator<Item = (u64, bool)>) -> Vec<u128> {
         let delays = ends.into_iter().map(|(ran, has_failed)| restarts.next(at(0), ms(ran), has_failed));
         delays.map(|delay| delay.unwrap().as_millis()).collect()
     }
 
     #[test]
     fn restarts_without_limit_and_delay_come_at_once_for_ever() {
-        let mut restarts = Restarts::new(None, RestartDelay::NONE);
+        let mut restarts = RestartLimiter::new(None, RestartDelay::NONE);
         assert_eq!(delays(&mut restarts, [(0, true); 10_000]), [0; 10_000]);
     }
 
     #[test]
     fn crash_loop_is_delayed_by_default_until_an_instance_was_well_for_ten_seconds() {
-        let mut restarts = Restarts::new(None, RestartDelay::default());
+        let mut restarts = RestartLimiter::new(None, RestartDelay::default());
         assert_eq!(delays(&mut restarts, [(999, true); 10]), [0; 10]);
         let pauses = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
         assert_eq!(delays(&mut restarts, [(0, true); 9]), pauses);
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn success_and_a_run_of_a_second_neither_make_nor_hide_a_crash_loop() {
         for (end, pauses) in [((0, false), [0, 10, 0]), ((1000, true), [10, 20, 40])] {
-            let mut restarts = Restarts::new(None, RestartDelay::default());
+            let mut restarts = RestartLimiter::new(None, RestartDelay::default());
             assert_eq!(delays(&mut restarts, [end; 1000]), [0; 1000], "{end:?}");
             assert_eq!(delays(&mut restarts, [(0, true), end].repeat(11))[19..], pauses, "{end:?}");
         }
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn jobs_that_succeed_for_ten_seconds_end_a_crash_loop() {
-        let mut restarts = Restarts::new(None, RestartDelay::default());
+        let mut restarts = RestartLimiter::new(None, RestartDelay::default());
         assert_eq!(delays(&mut restarts, [(0, true); 12])[10..], [10, 20]);
         assert_eq!(delays(&mut restarts, [(500, false); 20]), [0; 20]);
         assert_eq!(delays(&mut restarts, [(0, true); 12])[9..], [0, 10, 20]);
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn restart_beyond_the_limit_within_the_window_is_refused() {
         let limit = RestartLimit { restarts: 3, window: Duration::from_secs(10) };
-        let mut restarts = Restarts::new(Some(limit), RestartDelay::NONE);
+        let mut restarts = RestartLimiter::new(Some(limit), RestartDelay::NONE);
         let mut is_restarted = |seconds| restarts.next(at(seconds), Duration::ZERO, true).is_ok();
         assert_eq!([is_restarted(100), is_restarted(105), is_restarted(109)], [true; 3]);
         // The first has just left the window; three are in it then.
@@ -183,13 +183,13 @@ mod tests {
 
     #[test]
     fn delay_doubles_up_to_the_longest() {
-        let mut restarts = Restarts::new(None, delay(100, 500));
+        let mut restarts = RestartLimiter::new(None, delay(100, 500));
         assert_eq!(delays(&mut restarts, [(0, true); 6]), [100, 200, 400, 500, 500, 500]);
     }
 
     #[test]
     fn only_an_instance_that_ran_for_the_time_of_the_reset_brings_the_first_delay_back() {
-        let mut restarts = Restarts::new(None, delay(100, 1600));
+        let mut restarts = RestartLimiter::new(None, delay(100, 1600));
         // Success makes no difference.
         let ends = [(0, true), (9999, true), (9999, false), (10, true), (10_000, true), (0, false)];
         assert_eq!(delays(&mut restarts, ends), [100, 200, 400, 800, 100, 200]);
@@ -207,6 +207,6 @@ mod tests {
 
     #[test]
     fn delay_without_a_range_stays_as_it_is() {
-        assert_eq!(delays(&mut Restarts::new(None, delay(70, 70)), [(0, true); 5]), [70; 5]);
+        assert_eq!(delays(&mut RestartLimiter::new(None, delay(70, 70)), [(0, true); 5]), [70; 5]);
     }
 }

@@ -1,7 +1,7 @@
 //! The messages to the service manager, see sd_notify(3): the state of the program, and signs of life of the
 //! supervisor. With SAM_NOTIFY=ready, also that the program is ready, and that it has ended for good.
 //!
-//! `Told` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
+//! `LastSent` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
 //! message that the service manager cannot take now is sent later.
 
 #![forbid(unsafe_code)]
@@ -34,7 +34,7 @@ const SHORTEST_WATCHDOG: u64 = 1000;
 
 /// The stage that the program has reached, from its preparations to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
+pub enum ProgramStage {
     /// There is no instance, it has not called `sam_start` yet, or it has called `sam_finalize`.
     Prepares,
     WaitsForQuorum,
@@ -44,9 +44,9 @@ pub enum Progress {
 
 /// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Life {
+enum ServiceState {
     /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has ended.
-    Untold,
+    NotReporting,
     /// The service manager waits for READY=1, which the supervisor sends after the first successful `sam_start`.
     StartsUp,
     /// The service manager has received READY=1. STOPPING=1 follows when the program has ended for good.
@@ -59,69 +59,80 @@ enum Life {
 
 /// The content of the messages so far, so that the next message contains only what has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Told {
+struct LastSent {
     status: String,
-    life: Life,
+    state: ServiceState,
     /// The time of the last request for additional time. `None` unless the program waits for quorum.
     extended_at: Option<MonotonicTime>,
     /// The time of the last sign of life for the watchdog of the service manager.
     alive_at: Option<MonotonicTime>,
 }
 
-impl Told {
-    fn nothing(notify: Notify) -> Told {
-        let life = if notify == Notify::Readiness { Life::StartsUp } else { Life::Untold };
-        Told { status: String::new(), life, extended_at: None, alive_at: None }
+impl LastSent {
+    fn nothing(notify: Notify) -> LastSent {
+        let state =
+            if notify == Notify::Readiness { ServiceState::StartsUp } else { ServiceState::NotReporting };
+        LastSent { status: String::new(), state, extended_at: None, alive_at: None }
     }
 
     /// Returns the message that is due at `now`, and what the service manager knows after it. The message is empty if
     /// there is nothing new. `watchdog` is the time between two signs of life.
-    fn next(&self, now: MonotonicTime, news: &News, watchdog: Option<Duration>) -> (String, Told) {
+    fn next(
+        &self,
+        now: MonotonicTime,
+        current: &ServiceStatus,
+        watchdog: Option<Duration>,
+    ) -> (String, LastSent) {
         let is_due = |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
-        let (mut message, mut told) = (String::new(), self.clone());
-        let waits = self.life == Life::StartsUp && news.progress == Progress::WaitsForQuorum;
-        told.status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, news.status);
-        if told.status != self.status {
-            message += &format!("STATUS={}\n", told.status);
+        let (mut message, mut last_sent) = (String::new(), self.clone());
+        let waits = self.state == ServiceState::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
+        last_sent.status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, current.status);
+        if last_sent.status != self.status {
+            message += &format!("STATUS={}\n", last_sent.status);
         }
         if !waits {
-            told.extended_at = None;
+            last_sent.extended_at = None;
         } else if is_due(self.extended_at, EXTENSION_PERIOD) {
             message += &format!("EXTEND_TIMEOUT_USEC={}\n", EXTENSION.as_micros());
-            told.extended_at = Some(now);
+            last_sent.extended_at = Some(now);
         }
-        match (self.life, news.progress) {
-            (Life::StartsUp, Progress::HasStarted) => {
+        match (self.state, current.stage) {
+            (ServiceState::StartsUp, ProgramStage::HasStarted) => {
                 message += "READY=1\n";
-                told.life = Life::Runs;
+                last_sent.state = ServiceState::Runs;
             }
-            (Life::IsToReload(at), Progress::HasStarted) => {
+            (ServiceState::IsToReload(at), ProgramStage::HasStarted) => {
                 message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
-                told.life = Life::Reloads(at);
+                last_sent.state = ServiceState::Reloads(at);
             }
-            (Life::Reloads(at), Progress::HasStarted) if news.last_heartbeat > Some(at) => {
+            (ServiceState::Reloads(at), ProgramStage::HasStarted) if current.last_heartbeat > Some(at) => {
                 message += "READY=1\n";
-                told.life = Life::Runs;
+                last_sent.state = ServiceState::Runs;
             }
-            (Life::Runs | Life::IsToReload(_) | Life::Reloads(_), Progress::IsOver) => {
+            (
+                ServiceState::Runs | ServiceState::IsToReload(_) | ServiceState::Reloads(_),
+                ProgramStage::IsOver,
+            ) => {
                 message += "STOPPING=1\n";
-                told.life = Life::Untold;
+                last_sent.state = ServiceState::NotReporting;
             }
             _ => {}
         }
         if watchdog.is_some_and(|period| is_due(self.alive_at, period)) {
             message += "WATCHDOG=1\n";
-            told.alive_at = Some(now);
+            last_sent.alive_at = Some(now);
         }
-        (message, told)
+        (message, last_sent)
     }
 
     /// Returns the time at which the supervisor has to check again whether a message is due.
     fn due(&self, now: MonotonicTime, watchdog: Option<Duration>) -> Option<MonotonicTime> {
-        let start = match (self.life, self.extended_at) {
+        let start = match (self.state, self.extended_at) {
             // The cluster helper wakes the supervisor when the program goes on.
             (_, Some(at)) => Some(at + EXTENSION_PERIOD),
-            (Life::StartsUp | Life::IsToReload(_) | Life::Reloads(_), None) => Some(now + START_POLL),
+            (ServiceState::StartsUp | ServiceState::IsToReload(_) | ServiceState::Reloads(_), None) => {
+                Some(now + START_POLL)
+            }
             _ => None,
         };
         let alive = watchdog.map(|period| self.alive_at.map_or(now, |at| at + period));
@@ -131,10 +142,10 @@ impl Told {
 
 /// The present state of the program, which the supervisor reports to the service manager.
 #[derive(Debug)]
-pub struct News {
+pub struct ServiceStatus {
     /// The line that `systemctl status` shows.
     pub status: String,
-    pub progress: Progress,
+    pub stage: ProgramStage,
     /// The time of the last heartbeat, or the present time if no heartbeat is due.
     pub last_heartbeat: Option<MonotonicTime>,
 }
@@ -148,7 +159,7 @@ pub struct ServiceManager {
     /// The time between two signs of life for the watchdog of the service manager. It is half of WATCHDOG_USEC, as
     /// sd_watchdog_enabled(3) recommends.
     watchdog: Option<Duration>,
-    told: Told,
+    last_sent: LastSent,
     /// The time at which the supervisor tries again to send a message that the service manager did not take.
     retry_at: Option<MonotonicTime>,
     /// `true` if the last message could not be sent, and the caller knows that.
@@ -175,7 +186,7 @@ impl ServiceManager {
             address,
             socket: log::datagram_socket().ok(),
             watchdog: limit.map(|limit| Duration::from_micros(limit) / 2),
-            told: Told::nothing(notify),
+            last_sent: LastSent::nothing(notify),
             retry_at: None,
             is_out_of_reach: false,
         })
@@ -183,7 +194,9 @@ impl ServiceManager {
 
     /// Returns the time at which the supervisor has to call [`tell`](ServiceManager::tell), at the latest.
     pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.told.due(now, self.watchdog).map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
+        self.last_sent
+            .due(now, self.watchdog)
+            .map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
     }
 
     /// Returns `true` if `received` is the SIGABRT by which the service manager ends the program, usually because its
@@ -200,13 +213,13 @@ impl ServiceManager {
     ///
     /// # Errors
     /// The message could not be sent, and the one before it could.
-    pub fn tell(&mut self, now: MonotonicTime, news: &News) -> io::Result<()> {
+    pub fn tell(&mut self, now: MonotonicTime, current: &ServiceStatus) -> io::Result<()> {
         if self.retry_at.is_some_and(|at| now < at) {
             return Ok(());
         }
-        let (message, told) = self.told.next(now, news, self.watchdog);
+        let (message, last_sent) = self.last_sent.next(now, current, self.watchdog);
         let Err(error) = self.send(&message) else {
-            (self.told, self.retry_at, self.is_out_of_reach) = (told, None, false);
+            (self.last_sent, self.retry_at, self.is_out_of_reach) = (last_sent, None, false);
             return Ok(());
         };
         self.retry_at = Some(now + RETRY_PAUSE);
@@ -225,8 +238,11 @@ impl ServiceManager {
             [Signal::TERM, Signal::INT, Signal::QUIT, Signal::ABRT, Signal::CONT].contains(&received.signal);
         // Both are `None` in a PID namespace of the program's own (PrivatePIDs=).
         let is_by_manager = !received.by_kernel && received.sender == parent;
-        if is_by_manager && !ends && matches!(self.told.life, Life::Runs | Life::Reloads(_)) {
-            self.told.life = Life::IsToReload(now);
+        if is_by_manager
+            && !ends
+            && matches!(self.last_sent.state, ServiceState::Runs | ServiceState::Reloads(_))
+        {
+            self.last_sent.state = ServiceState::IsToReload(now);
         }
     }
 
@@ -272,28 +288,33 @@ mod tests {
         MonotonicTime::from_ns(ms * 1_000_000)
     }
 
-    fn news(progress: Progress, last_heartbeat: Option<MonotonicTime>) -> News {
-        News { status: String::new(), progress, last_heartbeat }
+    fn current(stage: ProgramStage, last_heartbeat: Option<MonotonicTime>) -> ServiceStatus {
+        ServiceStatus { status: String::new(), stage, last_heartbeat }
     }
 
     /// Returns the message that is sent at `now`.
-    fn sent(told: &mut Told, now: MonotonicTime, progress: Progress, watchdog: Option<Duration>) -> String {
-        let (message, next) = told.next(now, &news(progress, Some(now)), watchdog);
-        *told = next;
+    fn sent(
+        last_sent: &mut LastSent,
+        now: MonotonicTime,
+        stage: ProgramStage,
+        watchdog: Option<Duration>,
+    ) -> String {
+        let (message, next) = last_sent.next(now, &current(stage, Some(now)), watchdog);
+        *last_sent = next;
         message
     }
 
     /// Checks the message of each step: a time in ms, the progress of the program, and the expected message.
-    fn check(notify: Notify, steps: &[(u64, Progress, &str)]) {
-        let mut told = Told::nothing(notify);
-        for &(at, progress, expected) in steps {
-            assert_eq!(sent(&mut told, ms(at), progress, None), expected, "at {at} ms, {progress:?}");
+    fn check(notify: Notify, steps: &[(u64, ProgramStage, &str)]) {
+        let mut last_sent = LastSent::nothing(notify);
+        for &(at, stage, expected) in steps {
+            assert_eq!(sent(&mut last_sent, ms(at), stage, None), expected, "at {at} ms, {stage:?}");
         }
     }
 
     #[test]
     fn ready_is_sent_once_when_the_first_start_has_succeeded() {
-        use Progress::{HasStarted, Prepares};
+        use ProgramStage::{HasStarted, Prepares};
         check(
             Notify::Readiness,
             &[
@@ -310,7 +331,7 @@ mod tests {
 
     #[test]
     fn stopping_is_sent_once_after_ready_when_no_instance_follows() {
-        use Progress::{HasStarted, IsOver, Prepares};
+        use ProgramStage::{HasStarted, IsOver, Prepares};
         check(
             Notify::Readiness,
             &[
@@ -325,7 +346,7 @@ mod tests {
 
     #[test]
     fn wait_for_quorum_is_shown_and_asks_for_more_time_until_ready() {
-        use Progress::{HasStarted, Prepares, WaitsForQuorum};
+        use ProgramStage::{HasStarted, Prepares, WaitsForQuorum};
         check(
             Notify::Readiness,
             &[
@@ -342,7 +363,7 @@ mod tests {
 
     #[test]
     fn state_alone_tells_nothing_of_readiness() {
-        use Progress::{HasStarted, IsOver, WaitsForQuorum};
+        use ProgramStage::{HasStarted, IsOver, WaitsForQuorum};
         check(
             Notify::State,
             &[
@@ -356,22 +377,25 @@ mod tests {
 
     #[test]
     fn supervisor_looks_for_the_start_until_ready_and_then_sleeps() {
-        let mut told = Told::nothing(Notify::Readiness);
-        assert_eq!(sent(&mut told, ms(5), Progress::Prepares, None), "");
-        assert_eq!(told.due(ms(5), None), Some(ms(105)));
-        assert_eq!(sent(&mut told, ms(105), Progress::HasStarted, None), "READY=1\n");
-        assert_eq!(told.due(ms(105), None), None);
+        let mut last_sent = LastSent::nothing(Notify::Readiness);
+        assert_eq!(sent(&mut last_sent, ms(5), ProgramStage::Prepares, None), "");
+        assert_eq!(last_sent.due(ms(5), None), Some(ms(105)));
+        assert_eq!(sent(&mut last_sent, ms(105), ProgramStage::HasStarted, None), "READY=1\n");
+        assert_eq!(last_sent.due(ms(105), None), None);
     }
 
     #[test]
     fn message_that_is_not_taken_is_sent_again_later_and_does_not_make_the_supervisor_spin() {
         let mut manager = open_for(Notify::Readiness, &[("NOTIFY_SOCKET", "@nobody/listens")]).unwrap();
-        let news = news(Progress::HasStarted, None);
+        let current = current(ProgramStage::HasStarted, None);
         for now in [ms(0), ms(1000)] {
-            let error = manager.tell(now, &news).map_err(|error| error.raw_os_error());
+            let error = manager.tell(now, &current).map_err(|error| error.raw_os_error());
             let expected = if now == ms(0) { Err(Some(libc::ECONNREFUSED)) } else { Ok(()) };
             assert_eq!(error, expected, "it is told once");
-            assert_eq!((manager.due(now), &manager.told.life), (Some(now + RETRY_PAUSE), &Life::StartsUp));
+            assert_eq!(
+                (manager.due(now), &manager.last_sent.state),
+                (Some(now + RETRY_PAUSE), &ServiceState::StartsUp)
+            );
         }
     }
 
@@ -394,9 +418,9 @@ mod tests {
         ] {
             let mut manager = open_for(Notify::Readiness, &[("NOTIFY_SOCKET", "@test")]).unwrap();
             let message = |manager: &mut ServiceManager, now, last_heartbeat| {
-                let (message, told) =
-                    manager.told.next(now, &news(Progress::HasStarted, last_heartbeat), None);
-                manager.told = told;
+                let (message, last_sent) =
+                    manager.last_sent.next(now, &current(ProgramStage::HasStarted, last_heartbeat), None);
+                manager.last_sent = last_sent;
                 message
             };
             manager.note_signal(ms(1), received, parent);
@@ -409,7 +433,7 @@ mod tests {
             let reloading = if is_reload { "RELOADING=1\nMONOTONIC_USEC=3000\n" } else { "" };
             assert_eq!(message(&mut manager, ms(4), Some(ms(3))), reloading, "{received:?}");
             assert_eq!(message(&mut manager, ms(104), Some(ms(3))), "", "it may still reload");
-            assert_eq!(manager.told.due(ms(104), None), is_reload.then_some(ms(204)));
+            assert_eq!(manager.last_sent.due(ms(104), None), is_reload.then_some(ms(204)));
             let ready = if is_reload { "READY=1\n" } else { "" };
             assert_eq!(message(&mut manager, ms(204), Some(ms(150))), ready, "{received:?}");
             assert_eq!(message(&mut manager, ms(304), Some(ms(250))), "");
@@ -444,10 +468,10 @@ mod tests {
         for limit in ["", "0", "999", "-1", "soon"] {
             assert_eq!(period(&[("WATCHDOG_USEC", limit)]), None, "{limit:?}");
         }
-        let mut told = Told::nothing(Notify::State);
+        let mut last_sent = LastSent::nothing(Notify::State);
         let alive = "WATCHDOG=1\n";
         for (at, expected) in [(0, alive), (14_999, ""), (15_000, alive), (29_999, ""), (31_000, alive)] {
-            let sent = sent(&mut told, ms(at), Progress::HasStarted, Some(Duration::from_secs(15)));
+            let sent = sent(&mut last_sent, ms(at), ProgramStage::HasStarted, Some(Duration::from_secs(15)));
             assert_eq!(sent, expected, "at {at} ms");
         }
     }

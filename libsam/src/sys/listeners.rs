@@ -16,7 +16,7 @@ const WITHOUT_PROC: RawFd = 1024;
 /// them, too, the kernel refuses new clients.
 ///
 /// All other descriptors stay. To close a file would release the locks that the program has on it (fcntl(2)).
-pub fn let_go() {
+pub fn release() {
     let nothing = open(c"/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty());
     // The program may have another root directory, without devices.
     let Ok(nothing) = nothing.or_else(|_| memfd_create(c"sam-null", MFdFlags::MFD_CLOEXEC)) else { return };

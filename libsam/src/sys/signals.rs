@@ -98,22 +98,22 @@ const URGENT: [signal::Signal; 9] = {
 /// The signals for the supervisor. The supervisor blocks all signals, and the kernel keeps them until they are read
 /// here, see signalfd(2).
 #[derive(Debug)]
-pub struct Arrivals {
+pub struct SignalQueue {
     urgent: OwnedFd,
     others: OwnedFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
 }
 
-impl Arrivals {
-    pub fn open() -> nix::Result<Arrivals> {
+impl SignalQueue {
+    pub fn open() -> nix::Result<SignalQueue> {
         let open = |signals: &SigSet| {
             let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
             super::above_standard(signalfd::SignalFd::with_flags(signals, flags)?.into())
         };
         let mut others = SigSet::all();
         URGENT.iter().for_each(|signal| others.remove(*signal));
-        Ok(Arrivals {
+        Ok(SignalQueue {
             urgent: open(&URGENT.into_iter().collect())?,
             others: open(&others)?,
             ignored: Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal)),

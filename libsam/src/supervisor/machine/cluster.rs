@@ -1,10 +1,10 @@
 //! The decisions that depend on corosync: on quorum, and on the state that cmap shows.
 
-use super::{Context, Effect, Machine, State, Watch};
+use super::{Context, Effect, Machine, State, WatchedInstance};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::Phase;
-use crate::supervisor::log_event::{Kind, LogEvent};
+use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::time::MonotonicTime;
 
 impl Machine {
@@ -28,7 +28,7 @@ impl Machine {
         if self.lacks_quorum() == lacked {
             return;
         }
-        let kind = if lacked { Kind::QuorumBack } else { Kind::QuorumLost };
+        let kind = if lacked { LogKind::QuorumBack } else { LogKind::QuorumLost };
         cx.ask_for(Effect::Log(LogEvent::of_no_instance(kind)));
         if let State::Watching(watch) = self.state {
             self.evaluate(watch, cx);
@@ -50,7 +50,7 @@ impl Machine {
     }
 
     /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
-    pub(super) fn answer_instance(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+    pub(super) fn answer_instance(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
         let view = cx.view;
         let (state, last_activity) = match watch.phase(view) {
             // While a debugger holds the instance, or the kernel writes its core file, the watchdog is not to look at the
@@ -71,7 +71,7 @@ impl Machine {
         self.publish(state, last_activity, cx);
         let is_over = watch.phase(view) == Phase::Finalized;
         if is_over {
-            self.let_go(cx);
+            self.release_listeners(cx);
         }
         let is_done = if self.rules.policy.cmap { self.cmap.is_done() } else { is_over };
         if is_done && self.acknowledged != view.since {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::health::{Health, QUORUM_GRACE, Watch, past};
+use super::health::{Health, QUORUM_GRACE, WatchedInstance, past};
 use super::signals::NEW_INSTANCE_AGE;
 use super::{Context, Effect, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::backoff::Backoff;
-use crate::supervisor::log_event::{Delivery, Kind};
+use crate::supervisor::log_event::{LogKind, SignalDelivery};
 use crate::time::MonotonicTime;
 
 /// The pauses between two looks for the process that continues after daemon(3). That call may take some 10 ms.
@@ -29,13 +29,13 @@ const FRESH: Duration = Duration::from_secs(2);
 
 /// The result of a search for the process that continues after daemon(3), where the instance exits with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Heir {
+pub enum DaemonizedChild {
     None,
-    /// This process is the heir: it has called the library since it was forked.
+    /// This process is the daemonized child: it has called the library since it was forked.
     Caller(Pid),
     /// No process has called the library yet, but some may still do so. The pid is given if there is only one.
     Silent(Option<Pid>),
-    /// The heir cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
+    /// The daemonized child cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
     OutOfReach,
 }
 
@@ -63,18 +63,18 @@ pub struct ExitedInstance {
 impl ExitedInstance {
     /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
     /// stands for an orphan that has just ended.
-    pub fn choose(&self, orphans: &[Option<Orphan>]) -> Heir {
+    pub fn choose(&self, orphans: &[Option<Orphan>]) -> DaemonizedChild {
         let descendants = orphans.iter().flatten().filter(|orphan| orphan.is_descendant);
         let candidates = descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
         if let Some(caller) = candidates.clone().find(|orphan| Some(orphan.pid) == self.claimant) {
-            return Heir::Caller(caller.pid);
+            return DaemonizedChild::Caller(caller.pid);
         }
         let mut daemons = candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
         match (daemons.next(), daemons.next()) {
-            (Some(only), None) => Heir::Silent(Some(only.pid)),
+            (Some(only), None) => DaemonizedChild::Silent(Some(only.pid)),
             // An orphan that has just ended may have left children of its own, which the next look finds.
-            (None, _) if orphans.iter().all(Option::is_some) => Heir::None,
-            _ => Heir::Silent(None),
+            (None, _) if orphans.iter().all(Option::is_some) => DaemonizedChild::None,
+            _ => DaemonizedChild::Silent(None),
         }
     }
 }
@@ -82,7 +82,7 @@ impl ExitedInstance {
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
     /// instance was warned before or had stopped health checking.
-    pub(super) fn begin_search(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+    pub(super) fn begin_search(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
         let phase = watch.phase(cx.view);
         let logged = cx.effects.len();
         self.catch_up(&mut watch, cx);
@@ -93,44 +93,44 @@ impl Machine {
         }
         self.state = State::Searching { watch, since: cx.now, backoff: SEARCH_BACKOFF };
         self.wake = None;
-        cx.ask_for(Effect::FindHeir);
+        cx.ask_for(Effect::FindDaemonizedChild);
     }
 
-    /// Handles the result of a look for the heir, the process that continues in the place of the instance.
+    /// Handles the result of a look for the daemonized child, the process that continues in the place of the instance.
     ///
     /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
     /// still call it, because nobody else would pass signals on to that process.
     pub(super) fn searched(
         &mut self,
-        mut watch: Watch,
+        mut watch: WatchedInstance,
         since: MonotonicTime,
         mut backoff: Backoff,
-        heir: Heir,
+        daemon: DaemonizedChild,
         cx: &mut Context<'_>,
     ) {
         watch.note_activity(watch.last_activity_in(cx.now, cx.view));
         let due_interval = self.rules.interval.filter(|_| cx.view.phase == Phase::Started);
-        let limit = match (heir, due_interval) {
-            (Heir::Caller(pid), _) => return self.adopt(watch, pid, cx),
-            (Heir::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
+        let limit = match (daemon, due_interval) {
+            (DaemonizedChild::Caller(pid), _) => return self.adopt(watch, pid, cx),
+            (DaemonizedChild::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
                 return self.adopt(watch, pid, cx);
             }
-            (Heir::None, _) => Some(Duration::ZERO),
+            (DaemonizedChild::None, _) => Some(Duration::ZERO),
             (_, Some(interval)) => Some(interval),
-            (Heir::OutOfReach, None) => Some(SEARCH_LIMIT),
-            (Heir::Silent(_), None) => None,
+            (DaemonizedChild::OutOfReach, None) => Some(SEARCH_LIMIT),
+            (DaemonizedChild::Silent(_), None) => None,
         };
-        let limit = limit.into_iter().chain(self.told_to_end.map(|_| SEARCH_LIMIT)).min();
+        let limit = limit.into_iter().chain(self.termination.map(|_| SEARCH_LIMIT)).min();
         let until = limit.map(|limit| since + limit);
         if until.is_none_or(|until| cx.now < until) {
             if self.wake.is_none() {
-                self.log(Some(watch.pid), Kind::Left { limit }, cx);
+                self.log(Some(watch.pid), LogKind::Left { limit }, cx);
             }
             self.wake = until.into_iter().chain([cx.now + backoff.advance()]).min();
             self.state = State::Searching { watch, since, backoff };
-        } else if heir == Heir::OutOfReach && lives_on(due_interval, since, cx.now, cx.view) {
+        } else if daemon == DaemonizedChild::OutOfReach && lives_on(due_interval, since, cx.now, cx.view) {
             // A restart would run the program twice.
-            self.log(None, Kind::OutOfReach, cx);
+            self.log(None, LogKind::OutOfReach, cx);
             cx.ask_for(Effect::CleanUp(self.id));
             self.close(ExitStatus::Exited(0), CmapState::Gone, cx);
         } else {
@@ -138,23 +138,24 @@ impl Machine {
         }
     }
 
-    fn adopt(&mut self, mut watch: Watch, pid: Pid, cx: &mut Context<'_>) {
+    fn adopt(&mut self, mut watch: WatchedInstance, pid: Pid, cx: &mut Context<'_>) {
         cx.ask_for(Effect::Adopt(pid));
-        self.log(Some(pid), Kind::Adopted { before: watch.pid }, cx);
+        self.log(Some(pid), LogKind::Adopted { before: watch.pid }, cx);
         let now = cx.now;
         // A termination signal may have come too late for the process that exited.
-        let told =
-            self.told_to_end.filter(|&told| self.delivery(told, now, watch.born) == Delivery::Forwarded);
+        let told = self
+            .termination
+            .filter(|&told| self.delivery(told, now, watch.born) == SignalDelivery::Forwarded);
         if let Some(received) = told {
             cx.ask_for(Effect::Forward(received));
-            let (signal, sender, delivery) = (received.signal, received.sender, Delivery::Forwarded);
-            self.log(Some(pid), Kind::ToldToEnd { signal, sender, delivery }, cx);
+            let (signal, sender, delivery) = (received.signal, received.sender, SignalDelivery::Forwarded);
+            self.log(Some(pid), LogKind::ToldToEnd { signal, sender, delivery }, cx);
         }
         if watch.traced {
             watch.note_activity(now);
         }
         let ready_at = now + NEW_INSTANCE_AGE;
-        self.evaluate(Watch { pid, ready_at, traced: false, ..watch }, cx);
+        self.evaluate(WatchedInstance { pid, ready_at, traced: false, ..watch }, cx);
     }
 }
 
@@ -177,15 +178,15 @@ mod tests {
         let (leader, other) =
             (Orphan { leads_session: true, ..worker }, Orphan { pid: Pid::from_raw(70), ..fresh });
         for (user, claimant, orphans, expected) in [
-            (0, Some(pid), &[Some(other), Some(worker)][..], Heir::Caller(pid)),
-            (7, Some(pid), &[Some(fresh)], Heir::Caller(pid)),
-            (65534, Some(pid), &[Some(fresh)], Heir::None),
-            (0, Some(pid), &[Some(foreign)], Heir::None),
-            (0, None, &[Some(foreign), Some(worker)], Heir::None),
-            (0, None, &[Some(worker), Some(leader)], Heir::Silent(Some(pid))),
-            (0, None, &[Some(worker), Some(fresh)], Heir::Silent(Some(pid))),
-            (0, None, &[Some(leader), Some(other)], Heir::Silent(None)),
-            (0, None, &[None], Heir::Silent(None)),
+            (0, Some(pid), &[Some(other), Some(worker)][..], DaemonizedChild::Caller(pid)),
+            (7, Some(pid), &[Some(fresh)], DaemonizedChild::Caller(pid)),
+            (65534, Some(pid), &[Some(fresh)], DaemonizedChild::None),
+            (0, Some(pid), &[Some(foreign)], DaemonizedChild::None),
+            (0, None, &[Some(foreign), Some(worker)], DaemonizedChild::None),
+            (0, None, &[Some(worker), Some(leader)], DaemonizedChild::Silent(Some(pid))),
+            (0, None, &[Some(worker), Some(fresh)], DaemonizedChild::Silent(Some(pid))),
+            (0, None, &[Some(leader), Some(other)], DaemonizedChild::Silent(None)),
+            (0, None, &[None], DaemonizedChild::Silent(None)),
         ] {
             let exited = ExitedInstance { user, ended: at(200), claimant };
             assert_eq!(exited.choose(orphans), expected, "{exited:?}, {orphans:?}");

@@ -7,7 +7,7 @@ use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Signal};
-use crate::supervisor::log_event::{Kind, Reason};
+use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
 
 use super::signals::NEW_INSTANCE_AGE;
@@ -55,7 +55,7 @@ pub(super) enum Health {
 
 /// The state of a living instance in the view of the supervisor: its health, and the signs of life that it has given.
 #[derive(Debug, Clone, Copy, Hash)]
-pub(super) struct Watch {
+pub(super) struct WatchedInstance {
     pub(super) pid: Pid,
     pub(super) born: MonotonicTime,
     /// The time from which the instance gets all signals, even if it has not called `sam_start` yet.
@@ -77,16 +77,16 @@ pub(super) struct Watch {
     /// `true` if `not_before` has already postponed the present deadline. Each deadline is postponed only once.
     pub(super) extension_used: bool,
     /// The reason for which the instance was warned or killed, such as silence.
-    pub(super) reason: Option<Reason>,
+    pub(super) reason: Option<WarnReason>,
     /// The time at which the supervisor decided to end the instance. Later signs of life do not count.
     pub(super) end_decided_at: Option<MonotonicTime>,
     /// `true` if the kernel has refused to send a signal to the instance. Only the first refusal is logged.
     pub(super) is_refusing: bool,
 }
 
-impl Watch {
-    pub(super) fn new(pid: Pid, born: MonotonicTime, is_restarted: bool) -> Watch {
-        Watch {
+impl WatchedInstance {
+    pub(super) fn new(pid: Pid, born: MonotonicTime, is_restarted: bool) -> WatchedInstance {
+        WatchedInstance {
             pid,
             born,
             // The first instance is as a program without a supervisor would be.
@@ -160,7 +160,7 @@ impl Machine {
 
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
-    pub(super) fn must_inspect(&self, watch: &Watch, cx: &Context<'_>) -> bool {
+    pub(super) fn must_inspect(&self, watch: &WatchedInstance, cx: &Context<'_>) -> bool {
         let is_on_time = self.wake.is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
         self.looks_for_debuggers() || self.is_overdue(watch, cx) && !(watch.is_inspected && is_on_time)
     }
@@ -171,7 +171,7 @@ impl Machine {
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
-    fn is_overdue(&self, watch: &Watch, cx: &Context<'_>) -> bool {
+    fn is_overdue(&self, watch: &WatchedInstance, cx: &Context<'_>) -> bool {
         let acts_at = match watch.health {
             Health::Healthy if cx.view.phase != Phase::Started => None,
             Health::Healthy => self.inspection_after(watch.last_activity_in(cx.now, cx.view)),
@@ -182,7 +182,7 @@ impl Machine {
     }
 
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
-    pub(super) fn activity_of(&self, watch: &Watch) -> (Activity, Option<MonotonicTime>) {
+    pub(super) fn activity_of(&self, watch: &WatchedInstance) -> (Activity, Option<MonotonicTime>) {
         let until = self.deadline(watch, None);
         match watch.health {
             Health::Healthy | Health::Warned { .. } if watch.traced => (Activity::Held, None),
@@ -197,7 +197,7 @@ impl Machine {
 
     /// Returns the time at which the supervisor acts if the instance does nothing until then. `if_healthy` is this time
     /// for a healthy instance.
-    fn deadline(&self, watch: &Watch, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
+    fn deadline(&self, watch: &WatchedInstance, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
         match watch.health {
             Health::Healthy => if_healthy.max(watch.not_before),
             Health::Warned { at, .. } => self.next_tick(at).max(watch.not_before),
@@ -212,14 +212,14 @@ impl Machine {
     /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with `evaluate`.
     pub(super) fn inspected(
         &mut self,
-        mut watch: Watch,
+        mut watch: WatchedInstance,
         traced: bool,
         dying: Option<ExitStatus>,
         cx: &mut Context<'_>,
     ) {
         let traced = traced && self.rules.settings.debug_hold;
         if traced != watch.traced {
-            self.log(Some(watch.pid), Kind::Traced { traced }, cx);
+            self.log(Some(watch.pid), LogKind::Traced { traced }, cx);
         }
         (watch.traced, watch.is_inspected) = (traced, true);
         if traced {
@@ -229,16 +229,22 @@ impl Machine {
         self.catch_up(&mut watch, cx);
         if let Some(end) = dying.filter(|_| self.is_overdue(&watch, cx)) {
             let grace = self.rules.settings.core_grace.unwrap_or(CORE_GRACE);
-            self.log(Some(watch.pid), Kind::Dying { end, grace }, cx);
+            self.log(Some(watch.pid), LogKind::Dying { end, grace }, cx);
             (watch.dying, watch.health) = (dying, Health::Dying { until: cx.now + grace });
         }
         self.evaluate(watch, cx);
     }
 
     /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
-    pub(super) fn refused(&mut self, mut watch: Watch, signal: Signal, errno: i32, cx: &mut Context<'_>) {
+    pub(super) fn refused(
+        &mut self,
+        mut watch: WatchedInstance,
+        signal: Signal,
+        errno: i32,
+        cx: &mut Context<'_>,
+    ) {
         if !std::mem::replace(&mut watch.is_refusing, true) {
-            self.log(Some(watch.pid), Kind::SignalRefused { signal, errno }, cx);
+            self.log(Some(watch.pid), LogKind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {
             let retry_at = Some(cx.now + KILL_RETRY);
@@ -249,22 +255,22 @@ impl Machine {
 
     /// Ends the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
     /// be healthy, and SIGABRT would make it dump core.
-    pub(super) fn aborted(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+    pub(super) fn aborted(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
         let received = super::Received::by_supervisor(Signal::TERM);
-        self.told_to_end = Some(received);
-        self.let_go(cx);
+        self.termination = Some(received);
+        self.release_listeners(cx);
         if !matches!(watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
-            self.log(Some(watch.pid), Kind::Aborted, cx);
+            self.log(Some(watch.pid), LogKind::Aborted, cx);
             cx.ask_for(Effect::Send(Signal::TERM));
             let until = cx.now + ABORT_GRACE;
-            (watch.health, watch.reason) = (Health::Aborted { until }, Some(Reason::Aborted));
+            (watch.health, watch.reason) = (Health::Aborted { until }, Some(WarnReason::Aborted));
             self.wake = self.deadline(&watch, None);
         }
         self.state = State::Watching(watch);
     }
 
     /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
-    pub(super) fn evaluate(&mut self, mut watch: Watch, cx: &mut Context<'_>) {
+    pub(super) fn evaluate(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
         let now = cx.now;
         let lateness = self.wake.map_or(Duration::ZERO, |wake| now.saturating_since(wake));
         self.catch_up(&mut watch, cx);
@@ -290,7 +296,7 @@ impl Machine {
     }
 
     /// Updates `watch` with what the instance has done since the last check, such as a heartbeat or a new phase.
-    pub(super) fn catch_up(&self, watch: &mut Watch, cx: &mut Context<'_>) {
+    pub(super) fn catch_up(&self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
         let (now, view, pid) = (cx.now, cx.view, Some(watch.pid));
         let has_to_end =
             matches!(watch.health, Health::Dying { .. } | Health::Aborted { .. } | Health::Killed { .. });
@@ -308,34 +314,35 @@ impl Machine {
             Health::Warned { .. } if watch.traced => watch.recover(),
             Health::Warned { at, last_activity: before } if last_activity > before => {
                 let silent = last_activity.saturating_since(before);
-                self.log(pid, Kind::Recovered { silent, at }, cx);
+                self.log(pid, LogKind::Recovered { silent, at }, cx);
                 watch.recover();
             }
             _ => {}
         }
         let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else { return };
         if at < last_activity && Some(at) > watch.last_unhealthy {
-            self.log(pid, Kind::BrieflyUnhealthy, cx);
+            self.log(pid, LogKind::BrieflyUnhealthy, cx);
         } else if at >= last_activity && watch.health == Health::Healthy && !self.end_is_final() {
             // The instance has warned itself, at that time.
-            (watch.health, watch.reason) = (Health::Warned { at, last_activity }, Some(Reason::Unhealthy));
+            (watch.health, watch.reason) =
+                (Health::Warned { at, last_activity }, Some(WarnReason::Unhealthy));
             let until = self.next_tick(at).unwrap_or(now);
             let (after, then) = (until.saturating_since(now), self.kill_signal());
-            self.log(pid, Kind::Unhealthy { after, then }, cx);
+            self.log(pid, LogKind::Unhealthy { after, then }, cx);
         }
         watch.last_unhealthy = watch.last_unhealthy.max(Some(at));
     }
 
-    fn warn_for_quorum(&mut self, watch: &mut Watch, cx: &mut Context<'_>) {
+    fn warn_for_quorum(&mut self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
         self.update_warn_signal(cx.view);
-        (watch.health, watch.reason) = (Health::QuorumLost { at: cx.now }, Some(Reason::NoQuorum));
+        (watch.health, watch.reason) = (Health::QuorumLost { at: cx.now }, Some(WarnReason::NoQuorum));
         let (signal, after) = (self.warn_signal, self.quorum_grace());
-        self.log(Some(watch.pid), Kind::QuorumWarning { signal, after }, cx);
+        self.log(Some(watch.pid), LogKind::QuorumWarning { signal, after }, cx);
         cx.effects.extend(signal.map(Effect::Send));
     }
 
     /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
-    fn check_silence(&mut self, watch: &mut Watch, lateness: Duration, cx: &mut Context<'_>) {
+    fn check_silence(&mut self, watch: &mut WatchedInstance, lateness: Duration, cx: &mut Context<'_>) {
         let (now, pid) = (cx.now, Some(watch.pid));
         let Some(interval) = self.rules.interval.filter(|_| !watch.traced) else { return };
         let last_activity = watch.last_activity;
@@ -353,14 +360,15 @@ impl Machine {
         let (silent, then) = (now.saturating_since(last_activity), self.kill_signal());
         if watch.health == Health::Healthy {
             self.update_warn_signal(cx.view);
-            (watch.health, watch.reason) = (Health::Warned { at: now, last_activity }, Some(Reason::Silent));
+            (watch.health, watch.reason) =
+                (Health::Warned { at: now, last_activity }, Some(WarnReason::Silent));
             let signal = self.warn_signal;
-            self.log(pid, Kind::Warned { silent, limit: interval, signal, then }, cx);
+            self.log(pid, LogKind::Warned { silent, limit: interval, signal, then }, cx);
             cx.effects.extend(signal.map(Effect::Send));
         } else {
             watch.end_decided_at = Some(now);
             let grace = self.rules.settings.hang_signal.map(|hang| hang.timeout);
-            self.log(pid, Kind::Killed { silent, signal: then, grace }, cx);
+            self.log(pid, LogKind::Killed { silent, signal: then, grace }, cx);
             cx.ask_for(Effect::Send(then));
             if then != Signal::KILL {
                 // A stopped instance would not notice it.
@@ -371,7 +379,7 @@ impl Machine {
     }
 
     /// Sends SIGKILL to an instance that has to end, once the time that it has for this is over.
-    fn press_end(&mut self, watch: &mut Watch, cx: &mut Context<'_>) {
+    fn press_end(&mut self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
         let now = cx.now;
         // Only a loss of quorum gives the instance less time, and only a debugger more.
         match &mut watch.health {
@@ -387,14 +395,17 @@ impl Machine {
         let kind = match watch.health {
             Health::QuorumLost { at } => {
                 watch.end_decided_at = Some(now);
-                Some(Kind::KilledForQuorum { warned_by: self.warn_signal, after: now.saturating_since(at) })
+                Some(LogKind::KilledForQuorum {
+                    warned_by: self.warn_signal,
+                    after: now.saturating_since(at),
+                })
             }
-            Health::HangSignalSent { .. } => Some(Kind::KilledAfterHangSignal {
+            Health::HangSignalSent { .. } => Some(LogKind::KilledAfterHangSignal {
                 hang_signal: self.kill_signal(),
                 after: now.saturating_since(watch.end_decided_at.unwrap_or(now)),
             }),
-            Health::Dying { .. } => Some(Kind::KilledWhileDying),
-            Health::Aborted { .. } => Some(Kind::KilledAfterAbort { grace: ABORT_GRACE }),
+            Health::Dying { .. } => Some(LogKind::KilledWhileDying),
+            Health::Aborted { .. } => Some(LogKind::KilledAfterAbort { grace: ABORT_GRACE }),
             _ => None,
         };
         if let Some(kind) = kind {

@@ -9,7 +9,7 @@ use super::{Context, Effect, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
-use crate::supervisor::log_event::{Delivery, Kind};
+use crate::supervisor::log_event::{LogKind, SignalDelivery};
 use crate::time::MonotonicTime;
 
 /// The longest time between a stop signal of a terminal, such as SIGTSTP, and a SIGSTOP that counts as the answer of
@@ -35,13 +35,13 @@ impl Machine {
     /// `true` if a terminal has sent the signal to the instance, too.
     pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut Context<'_>) {
         let (now, signal, sender) = (cx.now, received.signal, received.sender);
-        let had_one = self.told_to_end.is_some_and(|told| told.signal == signal);
+        let had_one = self.termination.is_some_and(|told| told.signal == signal);
         let is_first_end_signal = received.ends_program && !self.end_is_final() && !had_one;
         if received.ends_program && (signal != Signal::QUIT || !self.end_is_final()) {
-            self.told_to_end = Some(received);
+            self.termination = Some(received);
         }
         if self.end_is_final() {
-            self.let_go(cx);
+            self.release_listeners(cx);
         }
         // Job control: a shell waits for the supervisor, so the supervisor stops when the instance has stopped.
         if Signal::JOB_CONTROL.contains(&signal) {
@@ -60,35 +60,47 @@ impl Machine {
                     }
                 }
                 self.state = State::Watching(watch);
-                let delivery =
-                    if shared { Delivery::ByTerminal } else { self.delivery(received, now, watch.born) };
-                if delivery == Delivery::Forwarded {
+                let delivery = if shared {
+                    SignalDelivery::ByTerminal
+                } else {
+                    self.delivery(received, now, watch.born)
+                };
+                if delivery == SignalDelivery::Forwarded {
                     cx.ask_for(Effect::Forward(received));
                     if signal == Signal::ABRT {
                         // It usually ends the instance, and nothing else tells who wanted that.
-                        self.log(Some(watch.pid), Kind::PassedOn { signal, sender }, cx);
+                        self.log(Some(watch.pid), LogKind::PassedOn { signal, sender }, cx);
                     }
                 }
                 if is_first_end_signal {
-                    self.log(Some(watch.pid), Kind::ToldToEnd { signal, sender, delivery }, cx);
+                    self.log(Some(watch.pid), LogKind::ToldToEnd { signal, sender, delivery }, cx);
                 }
             }
             State::Pausing if received.ends_program => {
-                self.log(None, Kind::ToldToEnd { signal, sender, delivery: Delivery::NoInstance }, cx);
+                self.log(
+                    None,
+                    LogKind::ToldToEnd { signal, sender, delivery: SignalDelivery::NoInstance },
+                    cx,
+                );
                 self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, cx);
             }
             State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.ask_for(Effect::Suspend),
-            // The search for an heir passes the signal on, or ends the program.
+            // The search for a daemonized child passes the signal on, or ends the program.
             _ => {}
         }
     }
 
     /// Decides whether to pass a signal on. With SAM_FORWARD_SIGNALS=0, senders signal the instance themselves, so only
     /// signals of the kernel are passed on, and termination signals that a new instance may have missed.
-    pub(super) fn delivery(&self, received: Received, now: MonotonicTime, born: MonotonicTime) -> Delivery {
+    pub(super) fn delivery(
+        &self,
+        received: Received,
+        now: MonotonicTime,
+        born: MonotonicTime,
+    ) -> SignalDelivery {
         let withheld = self.rules.settings.withhold_signals && !received.by_kernel;
         let missed = received.ends_program && now < born + NEW_INSTANCE_AGE;
-        if withheld && !missed { Delivery::Withheld } else { Delivery::Forwarded }
+        if withheld && !missed { SignalDelivery::Withheld } else { SignalDelivery::Forwarded }
     }
 
     /// Returns `true` if the supervisor has to stop together with its instance, as after Ctrl-Z in a terminal.

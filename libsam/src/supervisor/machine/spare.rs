@@ -15,7 +15,7 @@ const SLOW_FORK: Duration = Duration::from_millis(2);
 const HEAD_START: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Spare {
+pub(super) enum SpareState {
     /// There is no spare, and one may be forked from this time on. `None` until an instance was launched.
     Due(Option<MonotonicTime>),
     /// There is a spare, or the state machine has requested one.
@@ -25,7 +25,7 @@ pub(super) enum Spare {
 impl Machine {
     /// Returns the time at which the next spare has to be forked. `None` if no spare is needed.
     pub(super) fn spare_due(&self) -> Option<MonotonicTime> {
-        let Spare::Due(at) = self.spare else { return None };
+        let SpareState::Due(at) = self.spare else { return None };
         let is_warned = || self.activity().0 == Activity::Warned;
         at.filter(|_| self.keeps_spare() || self.replaces_warned() && is_warned())
     }
@@ -43,25 +43,27 @@ impl Machine {
 
     /// Requests a spare if one is due, and drops it if the instance has recovered. To be called after each event.
     pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut Context<'_>) {
-        let may_replace = self.keeps_spare() || self.replaces_warned() || self.spare == Spare::Ready;
-        if !may_replace || self.has_let_go {
+        let may_replace = self.keeps_spare() || self.replaces_warned() || self.spare == SpareState::Ready;
+        if !may_replace || self.has_released {
             return;
         }
         match event {
             Event::SpareMade => self.spare_retry.reset(),
-            Event::SpareLost => self.spare = Spare::Due(Some(cx.now + self.spare_retry.advance())),
-            Event::Launched(_) => self.spare = Spare::Due(Some(cx.now + HEAD_START)),
+            Event::SpareLost => self.spare = SpareState::Due(Some(cx.now + self.spare_retry.advance())),
+            Event::Launched(_) => self.spare = SpareState::Due(Some(cx.now + HEAD_START)),
             _ => {}
         }
         if !matches!(self.state, State::Watching(_)) {
             return;
         }
         if self.spare_due().is_some_and(|at| cx.now >= at) {
-            self.spare = Spare::Ready;
+            self.spare = SpareState::Ready;
             cx.ask_for(Effect::MakeSpare);
-        } else if !self.keeps_spare() && self.spare == Spare::Ready && self.activity().0 == Activity::Watched
+        } else if !self.keeps_spare()
+            && self.spare == SpareState::Ready
+            && self.activity().0 == Activity::Watched
         {
-            self.spare = Spare::Due(Some(cx.now));
+            self.spare = SpareState::Due(Some(cx.now));
             cx.ask_for(Effect::DropSpare);
         }
     }

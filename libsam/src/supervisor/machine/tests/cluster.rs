@@ -8,7 +8,7 @@ use crate::settings::{RestartLimit, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::Signal;
-use crate::supervisor::log_event::Kind;
+use crate::supervisor::log_event::LogKind;
 use crate::supervisor::machine::{Effect, Event};
 
 /// Returns the rules of a program with QUORUM and CMAP.
@@ -170,11 +170,11 @@ fn instance_that_stops_for_quorum_and_starts_again_is_not_killed() {
 #[test]
 fn quorum_loss_is_logged_and_shortens_the_time_after_the_hang_signal() {
     let lost = report(QuorumState::No, Some(CmapState::Running));
-    let killed_for_quorum = Kind::KilledForQuorum { warned_by: Some(Signal::TERM), after: INTERVAL };
+    let killed_for_quorum = LogKind::KilledForQuorum { warned_by: Some(Signal::TERM), after: INTERVAL };
     let mut machine = machine_of(clustered(Recovery::Restart, Settings::default()));
     machine.tick(1040, &started(1040));
     let effects = machine.step(1050, lost, &started(1050));
-    let warned = Kind::QuorumWarning { signal: Some(Signal::TERM), after: INTERVAL };
+    let warned = LogKind::QuorumWarning { signal: Some(Signal::TERM), after: INTERVAL };
     assert_eq!(effects[1..3], [log(1, Some(PID), warned), Effect::Send(Signal::TERM)]);
     assert_eq!(machine.activity(), (Activity::Warned, Some(at(1150))));
     let effects = machine.tick(1150, &started(1149));

@@ -8,13 +8,13 @@ use crate::settings::{HangSignal, RestartDelay, RestartLimit, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::supervisor::log_event::{Delivery, Kind, LogEvent, Reason};
-use crate::supervisor::machine::{Context, Effect, Event, Heir, Machine};
+use crate::supervisor::log_event::{LogEvent, LogKind, SignalDelivery, WarnReason};
+use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, Machine};
 use crate::time::MonotonicTime;
 
 pub const INTERVAL: Duration = ms(100);
 pub const PID: Pid = Pid::from_raw(4711);
-const HEIR: Pid = Pid::from_raw(72);
+const DAEMON: Pid = Pid::from_raw(72);
 pub const EXITED: ExitStatus = ExitStatus::Exited(3);
 pub const CRASHED: ExitStatus = ExitStatus::Killed { signal: Signal::SEGV, core: true };
 pub const TERM: Event = signal(Signal::TERM);
@@ -44,7 +44,7 @@ pub const fn signal(signal: Signal) -> Event {
     Event::Signal { received: received(signal), shared: false }
 }
 
-pub fn log(id: u32, pid: Option<Pid>, kind: Kind) -> Effect {
+pub fn log(id: u32, pid: Option<Pid>, kind: LogKind) -> Effect {
     Effect::Log(LogEvent { id: Some(id), pid, kind })
 }
 
@@ -75,7 +75,7 @@ impl Machine {
         let mut effects = vec![];
         self.handle(event, Context { now: at(now), view, effects: &mut effects });
         // It has a test of its own.
-        effects.retain(|effect| *effect != Effect::LetGo);
+        effects.retain(|effect| *effect != Effect::ReleaseListeners);
         effects
     }
 
@@ -89,11 +89,11 @@ impl Machine {
         effects
     }
 
-    /// Ends the instance, which leaves no heir.
+    /// Ends the instance, which leaves no daemonized child.
     fn end(&mut self, now: u64, status: ExitStatus, view: &View) -> Vec<Effect> {
         match deeds(self.step(now, Event::Died(status), view)) {
-            search if search == [Effect::FindHeir] => {
-                deeds(self.step(now, Event::Searched(Heir::None), view))
+            search if search == [Effect::FindDaemonizedChild] => {
+                deeds(self.step(now, Event::Searched(DaemonizedChild::None), view))
             }
             effects => effects,
         }
@@ -118,12 +118,17 @@ pub fn deeds(mut effects: Vec<Effect>) -> Vec<Effect> {
 
 #[test]
 fn loss_is_logged_and_cleaned_up_before_the_restart() {
-    let lost =
-        Kind::Lost { status: CRASHED, phase: Phase::Started, reason: None, planned: false, restarts: true };
+    let lost = LogKind::Lost {
+        status: CRASHED,
+        phase: Phase::Started,
+        reason: None,
+        planned: false,
+        restarts: true,
+    };
     let mut machine = machine();
     let effects = machine.step(1050, Event::Died(CRASHED), &started(1001));
     assert_eq!(effects, [vec![log(1, Some(PID), lost), Effect::CleanUp(1)], launch(2)].concat());
-    let restarted = log(2, Some(PID), Kind::Restarted { took: ms(5) });
+    let restarted = log(2, Some(PID), LogKind::Restarted { took: ms(5) });
     assert_eq!(machine.step(1055, Event::Launched(PID), &View::NO_INSTANCE), [restarted]);
 }
 
@@ -141,7 +146,7 @@ fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
         (true, started(1001), EXITED, None, true),
         (true, started(1001), killed_by(Signal::TERM), None, true),
         (true, started(1001), killed_by(Signal::KILL), None, false),
-        (false, unhealthy, EXITED, Some(Reason::Unhealthy), false),
+        (false, unhealthy, EXITED, Some(WarnReason::Unhealthy), false),
         (true, unhealthy, EXITED, None, true),
     ] {
         let mut machine = machine();
@@ -150,7 +155,7 @@ fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
         }
         let effects = machine.step(1050, Event::Died(status), &page);
         let restarts = !told && page.phase == Phase::Started;
-        let lost = Kind::Lost { status, phase: page.phase, reason, planned: expected, restarts };
+        let lost = LogKind::Lost { status, phase: page.phase, reason, planned: expected, restarts };
         assert_eq!(effects[0], log(1, Some(PID), lost), "told to end: {told}");
     }
 }
@@ -211,7 +216,7 @@ fn supervisor_lets_go_of_listening_sockets_once_and_when_no_restart_can_follow()
             machine.handle(event, Context { now: at(1050), view, effects: &mut effects });
             // New clients are refused before the instance closes its own socket.
             let passed_on = effects.iter().position(|effect| matches!(effect, Effect::Forward(_)));
-            let let_go = effects.iter().position(|effect| *effect == Effect::LetGo);
+            let let_go = effects.iter().position(|effect| *effect == Effect::ReleaseListeners);
             assert!(let_go.is_none() || passed_on.is_none_or(|passed_on| let_go < Some(passed_on)));
             let_go.is_some()
         });
@@ -253,7 +258,7 @@ fn launch_that_fails_is_tried_again_with_growing_pauses() {
     machine.step(now, Event::Died(CRASHED), &started(1001));
     for pause in [10, 20, 40, 80, 160, 320, 640, 1000, 1000] {
         let effects = machine.step(now, Event::LaunchFailed(libc::EAGAIN), &View::NO_INSTANCE);
-        assert_eq!(effects, [log(2, None, Kind::LaunchFailed { errno: libc::EAGAIN, pause: ms(pause) })]);
+        assert_eq!(effects, [log(2, None, LogKind::LaunchFailed { errno: libc::EAGAIN, pause: ms(pause) })]);
         assert_eq!(machine.tick(now + pause - 1, &View::NO_INSTANCE), [], "too early");
         now += pause;
         assert_eq!(machine.tick(now, &View::NO_INSTANCE), launch(2));
@@ -270,7 +275,7 @@ fn launch_that_is_impossible_ends_the_supervisor_as_the_last_instance_did() {
     let mut machine = machine();
     machine.step(1050, Event::Died(EXITED), &started(1001));
     let effects = machine.step(1051, Event::LaunchImpossible, &View::NO_INSTANCE);
-    assert_eq!(effects, [log(2, None, Kind::NoMoreProcesses), Effect::Finish(EXITED)]);
+    assert_eq!(effects, [log(2, None, LogKind::NoMoreProcesses), Effect::Finish(EXITED)]);
 }
 
 #[test]
@@ -281,7 +286,7 @@ fn restart_beyond_the_limit_ends_the_supervisor_as_the_instance_did() {
     [1100, 1500, 2100].into_iter().for_each(|now| machine.restart(now));
     let mut stopped = machine.clone();
     let effects = machine.step(2499, Event::Died(EXITED), &started(2200));
-    assert_eq!(effects[2..], [log(4, None, Kind::LimitReached { limit }), Effect::Finish(EXITED)]);
+    assert_eq!(effects[2..], [log(4, None, LogKind::LimitReached { limit }), Effect::Finish(EXITED)]);
     let effects = stopped.step(2499, Event::Died(EXITED), &view(Phase::Stopped, 2200, 2200));
     assert_eq!(effects[2..], [Effect::Finish(EXITED)]);
 }
@@ -302,10 +307,11 @@ fn restart_delay_grows_unless_the_instance_was_well_for_a_while() {
             machine.tick(now, &started(born));
         }
         let effects = machine.step(now, Event::Died(CRASHED), &started(born));
-        assert_eq!(effects[2..], [log(id, None, Kind::Delayed { pause: ms(pause) })]);
+        assert_eq!(effects[2..], [log(id, None, LogKind::Delayed { pause: ms(pause) })]);
         assert_eq!(machine.tick(now + pause - 1, &View::NO_INSTANCE), [], "too early");
 
-        let told = Kind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: Delivery::NoInstance };
+        let told =
+            LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: SignalDelivery::NoInstance };
         let status = ExitStatus::Killed { signal: Signal::TERM, core: false };
         let effects = machine.clone().step(now + 1, TERM, &View::NO_INSTANCE);
         assert_eq!(effects, [log(id, None, told), Effect::Finish(status)]);
@@ -326,7 +332,7 @@ fn crash_loop_is_delayed_unless_each_instance_succeeds() {
             }
             now += 150;
             machine.step(now, Event::Died(status), &started(now - 150));
-            machine.step(now, Event::Searched(Heir::None), &started(now - 150));
+            machine.step(now, Event::Searched(DaemonizedChild::None), &started(now - 150));
             let is_delayed = machine.activity().0 == Activity::Pausing;
             machine.step(now, Event::Launched(PID), &View::NO_INSTANCE);
             is_delayed
@@ -342,7 +348,7 @@ fn crash_loop_is_delayed_unless_each_instance_succeeds() {
 
 #[test]
 fn signal_is_passed_on_unless_the_instance_has_it_already() {
-    use Delivery::{ByTerminal, Forwarded, Withheld};
+    use SignalDelivery::{ByTerminal, Forwarded, Withheld};
     for (withhold_signals, by_kernel, shared, signal, now, delivery) in [
         (false, false, false, Signal::HUP, 1500, Forwarded),
         (false, false, false, Signal::INT, 9000, Forwarded),
@@ -362,7 +368,7 @@ fn signal_is_passed_on_unless_the_instance_has_it_already() {
             expected.push(Effect::Forward(received));
         }
         if received.ends_program {
-            expected.push(log(1, Some(PID), Kind::ToldToEnd { signal, sender: None, delivery }));
+            expected.push(log(1, Some(PID), LogKind::ToldToEnd { signal, sender: None, delivery }));
         }
         assert_eq!(effects, expected, "{signal} at {now}");
         let again = machine.step(now, Event::Signal { received, shared }, &page);
@@ -422,11 +428,11 @@ fn number_that_is_no_signal_leaves_the_warning_signal_as_it_is() {
 fn silence_and_recovery_are_logged_with_their_lengths() {
     let (signal, then) = (Some(Signal::TERM), Signal::KILL);
     let mut machine = machine();
-    let warned = log(1, Some(PID), Kind::Warned { silent: ms(103), limit: INTERVAL, signal, then });
+    let warned = log(1, Some(PID), LogKind::Warned { silent: ms(103), limit: INTERVAL, signal, then });
     assert_eq!(machine.tick(1103, &started(1000)), [warned, Effect::Send(Signal::TERM)]);
-    let killed = log(1, Some(PID), Kind::Killed { silent: ms(204), signal: Signal::KILL, grace: None });
+    let killed = log(1, Some(PID), LogKind::Killed { silent: ms(204), signal: Signal::KILL, grace: None });
     assert_eq!(machine.clone().tick(1204, &started(1000)), [killed, Effect::Send(Signal::KILL)]);
-    let recovered = log(1, Some(PID), Kind::Recovered { silent: ms(107), at: at(1103) });
+    let recovered = log(1, Some(PID), LogKind::Recovered { silent: ms(107), at: at(1103) });
     assert_eq!(machine.tick(1110, &view(Phase::Started, 1000, 1107)), [recovered]);
 }
 
@@ -442,10 +448,10 @@ fn heartbeat_counts_also_if_a_slower_thread_overwrites_it() {
 fn failed_health_check_begins_the_recovery_unless_a_heartbeat_has_followed() {
     let mut machine = machine();
     let page = View { unhealthy: Some(at(1050)), ..started(1060) };
-    assert_eq!(machine.tick(1100, &page), [log(1, Some(PID), Kind::BrieflyUnhealthy)]);
+    assert_eq!(machine.tick(1100, &page), [log(1, Some(PID), LogKind::BrieflyUnhealthy)]);
     assert_eq!(machine.tick(1110, &page), [], "logged once");
     let page = View { unhealthy: Some(at(1120)), ..page };
-    let unhealthy = Kind::Unhealthy { after: ms(90), then: Signal::KILL };
+    let unhealthy = LogKind::Unhealthy { after: ms(90), then: Signal::KILL };
     assert_eq!(machine.tick(1130, &page), [log(1, Some(PID), unhealthy)]);
     assert_eq!(deeds(machine.tick(1220, &page)), [Effect::Send(Signal::KILL)]);
 }
@@ -454,7 +460,7 @@ fn failed_health_check_begins_the_recovery_unless_a_heartbeat_has_followed() {
 fn late_supervisor_puts_a_deadline_off_once() {
     for (late, more) in [(20, 0), (25, 0), (26, 26), (60, 60), (100, 100), (5000, 100)] {
         let mut machine = machine();
-machine.tick(1099, &started(1000));
+        machine.tick(1099, &started(1000));
         let now = 1100 + late;
         let effects = deeds(machine.tick(now, &started(1000)));
         if more == 0 {
@@ -487,7 +493,7 @@ fn refused_kill_is_tried_again_each_second_and_logged_once() {
     let mut machine = machine();
     machine.tick(1100, &started(1000));
     let refused = |signal| Event::Refused(signal, libc::EPERM);
-    let told = log(1, Some(PID), Kind::SignalRefused { signal: Signal::TERM, errno: libc::EPERM });
+    let told = log(1, Some(PID), LogKind::SignalRefused { signal: Signal::TERM, errno: libc::EPERM });
     assert_eq!(machine.step(1100, refused(Signal::TERM), &started(1000)), [told]);
     assert_eq!(machine.wakes_at(), Some(1200), "a warning is not sent twice");
     machine.tick(1200, &started(1000));
@@ -503,10 +509,10 @@ fn refused_kill_is_tried_again_each_second_and_logged_once() {
 fn aborted_instance_gets_sigterm_once_and_sigkill_after_five_seconds() {
     let mut machine = machine();
     let effects = machine.step(1050, Event::Aborted, &started(1040));
-    assert_eq!(effects, [log(1, Some(PID), Kind::Aborted), Effect::Send(Signal::TERM)]);
+    assert_eq!(effects, [log(1, Some(PID), LogKind::Aborted), Effect::Send(Signal::TERM)]);
     // systemd sends the signal once, but any process may repeat it.
     assert_eq!(machine.step(1060, Event::Aborted, &started(1060)), []);
-    let killed = log(1, Some(PID), Kind::KilledAfterAbort { grace: ms(5000) });
+    let killed = log(1, Some(PID), LogKind::KilledAfterAbort { grace: ms(5000) });
     assert_eq!(machine.tick(6050, &started(6050)), [killed, Effect::Send(Signal::KILL)]);
     let stopped = view(Phase::Stopped, 6051, 6050);
     machine.step(6052, Event::Refused(Signal::KILL, libc::EPERM), &stopped);
@@ -520,7 +526,7 @@ pub fn machine_after_hang_signal(rules: Rules) -> Machine {
     let mut machine = machine_of(Rules { settings: Settings { hang_signal, ..rules.settings }, ..rules });
     machine.tick(1100, &started(1000));
     let effects = machine.tick(1200, &started(1000));
-    let killed = Kind::Killed { silent: ms(200), signal: Signal::ABRT, grace: Some(ms(700)) };
+    let killed = LogKind::Killed { silent: ms(200), signal: Signal::ABRT, grace: Some(ms(700)) };
     assert_eq!(effects[..2], [log(1, Some(PID), killed), Effect::Send(Signal::ABRT)]);
     machine
 }
@@ -531,7 +537,7 @@ fn nothing_saves_an_instance_after_the_hang_signal() {
     for page in [started(1299), view(Phase::Stopped, 1299, 1000), view(Phase::Finalized, 1299, 1000)] {
         assert_eq!((machine.tick(1300, &page), machine.wakes_at()), (vec![], Some(1900)));
     }
-    let killed = Kind::KilledAfterHangSignal { hang_signal: Signal::ABRT, after: ms(700) };
+    let killed = LogKind::KilledAfterHangSignal { hang_signal: Signal::ABRT, after: ms(700) };
     let effects = machine.tick(1900, &started(1899));
     assert_eq!(effects, [log(1, Some(PID), killed), Effect::Send(Signal::KILL)]);
 }
@@ -542,16 +548,16 @@ fn crashed_instance_is_not_warned_and_has_time_for_its_core_file() {
     let settings = Settings { core_grace: Some(ms(500)), ..Settings::default() };
     let after_silence = machine_after_hang_signal(rules(Recovery::Restart, settings));
     for (mut machine, now, reason) in
-        [(machine_with(settings), 1100, None), (after_silence, 1900, Some(Reason::Silent))]
+        [(machine_with(settings), 1100, None), (after_silence, 1900, Some(WarnReason::Silent))]
     {
         assert_eq!(machine.step(now, Event::Tick, &page), [Effect::Inspect]);
         let dying = machine.step(now, Event::Inspected { traced: false, dying: Some(CRASHED) }, &page);
-        assert_eq!(dying, [log(1, Some(PID), Kind::Dying { end: CRASHED, grace: ms(500) })]);
+        assert_eq!(dying, [log(1, Some(PID), LogKind::Dying { end: CRASHED, grace: ms(500) })]);
         assert_eq!((machine.activity().0, machine.wakes_at()), (Activity::Dying, Some(now + 500)));
         let lost =
-            Kind::Lost { status: CRASHED, phase: Phase::Started, reason, planned: false, restarts: true };
+            LogKind::Lost { status: CRASHED, phase: Phase::Started, reason, planned: false, restarts: true };
         assert_eq!(machine.clone().step(now + 1, Event::Died(killed), &page)[0], log(1, Some(PID), lost));
-        let late = log(1, Some(PID), Kind::KilledWhileDying);
+        let late = log(1, Some(PID), LogKind::KilledWhileDying);
         assert_eq!(machine.tick(now + 500, &page), [late, Effect::Send(Signal::KILL)]);
     }
 }
@@ -583,7 +589,7 @@ pub fn look(machine: &mut Machine, now: u64, traced: bool, page: &View) -> Vec<E
 #[test]
 fn silence_of_a_traced_instance_begins_when_the_debugger_detaches() {
     let settings = Settings { debug_hold: true, ..Settings::default() };
-    let traced = |traced| log(1, Some(PID), Kind::Traced { traced });
+    let traced = |traced| log(1, Some(PID), LogKind::Traced { traced });
     let page = started(1000);
     let mut machine = machine_with(settings);
     assert_eq!((look(&mut machine, 1000, false, &page), machine.wakes_at()), (vec![], Some(1025)));
@@ -704,47 +710,50 @@ fn look_for_a_crash_precedes_the_deadline_and_is_repeated_by_a_late_supervisor()
 }
 
 #[test]
-fn search_for_an_heir_ends_by_adoption_restart_or_the_end_of_the_supervisor() {
+fn search_for_a_daemonized_child_ends_by_adoption_restart_or_the_end_of_the_supervisor() {
     let (started, registered) = (started(1040), view(Phase::Registered, 0, 0));
     let finish = vec![Effect::Finish(ExitStatus::Exited(0))];
-    let adopt = vec![Effect::Adopt(HEIR)];
-    let silent = Heir::Silent(Some(HEIR));
+    let adopt = vec![Effect::Adopt(DAEMON)];
+    let silent = DaemonizedChild::Silent(Some(DAEMON));
     // The instance exits at 1050 ms. The last column is when the search has its result.
-    for (interval, page, heir, expected, end) in [
-        (Some(INTERVAL), started, Heir::None, launch(2), 1050),
-        (Some(INTERVAL), registered, Heir::None, finish.clone(), 1050),
-        (Some(INTERVAL), started, Heir::Caller(HEIR), adopt.clone(), 1050),
+    for (interval, page, daemon, expected, end) in [
+        (Some(INTERVAL), started, DaemonizedChild::None, launch(2), 1050),
+        (Some(INTERVAL), registered, DaemonizedChild::None, finish.clone(), 1050),
+        (Some(INTERVAL), started, DaemonizedChild::Caller(DAEMON), adopt.clone(), 1050),
         // A heartbeat is due, and does not come.
         (Some(INTERVAL), started, silent, launch(2), 1150),
-        (Some(INTERVAL), started, Heir::OutOfReach, launch(2), 1150),
-        (Some(INTERVAL), view(Phase::Started, 1040, 1060), Heir::OutOfReach, finish.clone(), 1150),
-        // No heartbeat is due. The heir may execute another program for 100 ms.
+        (Some(INTERVAL), started, DaemonizedChild::OutOfReach, launch(2), 1150),
+        (Some(INTERVAL), view(Phase::Started, 1040, 1060), DaemonizedChild::OutOfReach, finish.clone(), 1150),
+        // No heartbeat is due. The daemonized child may execute another program for 100 ms.
         (Some(INTERVAL), registered, silent, adopt.clone(), 1150),
         (None, started, silent, adopt, 1150),
-        (None, started, Heir::OutOfReach, finish, 2050),
+        (None, started, DaemonizedChild::OutOfReach, finish, 2050),
     ] {
         let mut machine = machine_of(Rules { interval, ..rules(Recovery::Restart, Settings::default()) });
-        assert_eq!(machine.step(1050, Event::Died(ExitStatus::Exited(0)), &page), [Effect::FindHeir]);
+        assert_eq!(
+            machine.step(1050, Event::Died(ExitStatus::Exited(0)), &page),
+            [Effect::FindDaemonizedChild]
+        );
         let mut now = 1050;
-        let mut effects = deeds(machine.step(now, Event::Searched(heir), &page));
+        let mut effects = deeds(machine.step(now, Event::Searched(daemon), &page));
         while effects.is_empty() {
             now = machine.wakes_at().expect("the next look");
-            assert_eq!(machine.tick(now, &page), [Effect::FindHeir]);
-            effects = deeds(machine.step(now, Event::Searched(heir), &page));
+            assert_eq!(machine.tick(now, &page), [Effect::FindDaemonizedChild]);
+            effects = deeds(machine.step(now, Event::Searched(daemon), &page));
         }
-        assert_eq!(effects, expected, "{heir:?}, {page:?}");
-        assert!((end..end + 200).contains(&now), "{heir:?} at {now}");
+        assert_eq!(effects, expected, "{daemon:?}, {page:?}");
+        assert!((end..end + 200).contains(&now), "{daemon:?} at {now}");
     }
 }
 
 #[test]
-fn heir_has_the_rest_of_the_interval() {
+fn daemonized_child_has_the_rest_of_the_interval() {
     let mut machine = machine();
     machine.step(1050, Event::Died(ExitStatus::Exited(0)), &started(1040));
-    machine.step(1050, Event::Searched(Heir::Silent(None)), &started(1040));
+    machine.step(1050, Event::Searched(DaemonizedChild::Silent(None)), &started(1040));
     assert_eq!(
-        deeds(machine.step(1120, Event::Searched(Heir::Caller(HEIR)), &started(1040))),
-        [Effect::Adopt(HEIR)]
+        deeds(machine.step(1120, Event::Searched(DaemonizedChild::Caller(DAEMON)), &started(1040))),
+        [Effect::Adopt(DAEMON)]
     );
     assert_eq!(machine.wakes_at(), Some(1139));
 }
@@ -757,9 +766,9 @@ fn exit_with_0_of_a_warned_instance_is_a_loss() {
 }
 
 #[test]
-fn termination_signal_reaches_the_heir_or_ends_the_search_after_a_second() {
+fn termination_signal_reaches_the_daemonized_child_or_ends_the_search_after_a_second() {
     let page = view(Phase::Registered, 0, 0);
-    let told = Kind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: Delivery::Forwarded };
+    let told = LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: SignalDelivery::Forwarded };
     // The signal and the exit may cross.
     for signal_first in [false, true] {
         let mut machine = machine();
@@ -767,15 +776,16 @@ fn termination_signal_reaches_the_heir_or_ends_the_search_after_a_second() {
             machine.step(1040, TERM, &page);
         }
         machine.step(1050, Event::Died(ExitStatus::Exited(0)), &page);
-        machine.step(1051, Event::Searched(Heir::Silent(None)), &page);
+        machine.step(1051, Event::Searched(DaemonizedChild::Silent(None)), &page);
         if !signal_first {
             assert_eq!(machine.step(1052, TERM, &page), []);
         }
-        let effects = deeds(machine.clone().step(2050, Event::Searched(Heir::Silent(None)), &page));
+        let effects =
+            deeds(machine.clone().step(2050, Event::Searched(DaemonizedChild::Silent(None)), &page));
         assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(0))]);
-        let effects = machine.step(1054, Event::Searched(Heir::Caller(HEIR)), &page);
-        let adopted = log(1, Some(HEIR), Kind::Adopted { before: PID });
+        let effects = machine.step(1054, Event::Searched(DaemonizedChild::Caller(DAEMON)), &page);
+        let adopted = log(1, Some(DAEMON), LogKind::Adopted { before: PID });
         let passed_on = Effect::Forward(Received::by_supervisor(Signal::TERM));
-        assert_eq!(effects, [Effect::Adopt(HEIR), adopted, passed_on, log(1, Some(HEIR), told)]);
+        assert_eq!(effects, [Effect::Adopt(DAEMON), adopted, passed_on, log(1, Some(DAEMON), told)]);
     }
 }

@@ -13,7 +13,7 @@ use crate::policy::{Policy, Recovery};
 use crate::settings::{RestartDelay, Rules, Settings};
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::supervisor::machine::{Event, Heir};
+use crate::supervisor::machine::{DaemonizedChild, Event};
 use crate::time;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -63,12 +63,12 @@ const CLUSTER: &[Act] = &[
     Act::Quorum(QuorumState::No),
     Act::CmapShows,
 ];
-const HEIRS: &[Act] = &[
+const DAEMONS: &[Act] = &[
     EXIT,
-    Act::Leave(Heir::Caller(Pid::from_raw(72))),
-    Act::Leave(Heir::Silent(Some(Pid::from_raw(72)))),
-    Act::Leave(Heir::OutOfReach),
-    Act::Leave(Heir::None),
+    Act::Leave(DaemonizedChild::Caller(Pid::from_raw(72))),
+    Act::Leave(DaemonizedChild::Silent(Some(Pid::from_raw(72)))),
+    Act::Leave(DaemonizedChild::OutOfReach),
+    Act::Leave(DaemonizedChild::None),
 ];
 const FORKS: &[Act] = &[Act::Fork(false), Act::Fork(true), Act::Event(Event::SpareLost)];
 
@@ -102,7 +102,7 @@ fn themes() -> Vec<Theme> {
         theme("forged times", &[STOPS, HEALTH, FORGERY], &[plain, clustered(plain)], 6),
         theme("debugger", &[HEALTH, DEBUGGER], &[held, clustered(held)], 8),
         theme("quorum and cmap", &[STOPS, HEALTH, CLUSTER], &[plain, quit, endless].map(clustered), 7),
-        theme("heirs", &[STOPS, HEIRS], &[plain, endless, clustered(plain)], 7),
+        theme("daemons", &[STOPS, DAEMONS], &[plain, endless, clustered(plain)], 7),
         theme("restarts and spares", &[STOPS, FORKS], &[standby(Some(true)), standby(None)], 8),
     ]
 }

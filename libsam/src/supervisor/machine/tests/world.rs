@@ -11,8 +11,8 @@ use crate::policy::Recovery;
 use crate::settings::Rules;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Signal};
-use crate::supervisor::log_event::{Kind, LogEvent};
-use crate::supervisor::machine::{Context, Effect, Event, Heir, MAX_EFFECTS, Machine};
+use crate::supervisor::log_event::{LogEvent, LogKind};
+use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, MAX_EFFECTS, Machine};
 use crate::time::MonotonicTime;
 
 /// What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
@@ -59,8 +59,8 @@ pub enum Act {
     Store(View),
     /// The kernel wakes the supervisor for this event.
     Event(Event),
-    /// From now on, this is the answer to a search for an heir.
-    Leave(Heir),
+    /// From now on, this is the answer to a search for a daemonized child.
+    Leave(DaemonizedChild),
     /// From now on, the kernel forks processes, or refuses to.
     Fork(bool),
     /// From now on, a debugger traces the instance, or none does.
@@ -104,7 +104,7 @@ pub struct World {
     /// The end of the last instance, and whether the log said that it is restarted.
     ended: (ExitStatus, bool),
     is_over: bool,
-    heir: Heir,
+    daemon: DaemonizedChild,
     forks: bool,
     is_traced: bool,
     /// A debugger traced the instance at the last look, and its silence does not count.
@@ -138,7 +138,7 @@ impl World {
             told_to_end: false,
             ended: (ExitStatus::Unknown, false),
             is_over: false,
-            heir: Heir::None,
+            daemon: DaemonizedChild::None,
             forks: true,
             is_traced: false,
             is_held: false,
@@ -178,7 +178,7 @@ impl World {
             }
             Act::Event(event) if self.is_possible(event) => self.wake_up(Some(event)),
             Act::Event(_) => {}
-            Act::Leave(heir) => self.heir = heir,
+            Act::Leave(daemon) => self.daemon = daemon,
             Act::Fork(forks) => self.forks = forks,
             Act::Trace(is_traced) => self.is_traced = is_traced,
             Act::Quorum(quorum) => {
@@ -189,8 +189,10 @@ impl World {
                 self.cmap[1] = self.cmap[0];
                 self.wake_up(None);
             }
-            // What follows is done by the instance, or by a process that may be its heir.
-            _ if self.stage == Stage::Killed || self.is_dying || !self.lives && self.heir == Heir::None => {}
+            // What follows is done by the instance, or by a process that may be its daemonized child.
+            _ if self.stage == Stage::Killed
+                || self.is_dying
+                || !self.lives && self.daemon == DaemonizedChild::None => {}
             Act::Crash => self.is_dying = self.lives,
             Act::Enter(phase, later) => (self.page.phase, self.page.since) = (phase, now + later),
             Act::Heartbeat(later) => self.page.heartbeat = Some(now + later),
@@ -355,7 +357,7 @@ impl World {
                 self.has_spare = self.forks;
                 if self.forks { Event::SpareMade } else { Event::SpareLost }
             }
-            Effect::FindHeir => Event::Searched(self.heir),
+            Effect::FindDaemonizedChild => Event::Searched(self.daemon),
             Effect::Inspect => Event::Inspected {
                 traced: self.is_traced,
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
@@ -383,7 +385,7 @@ impl World {
             Effect::Adopt(_) => {
                 assert!(!self.lives, "{ONE}");
                 self.lives = true;
-                // The silence of the heir begins now if the debugger held the instance.
+                // The silence of the daemonized child begins now if the debugger held the instance.
                 let was_held = std::mem::take(&mut self.is_held);
                 self.look_for_activity(was_held);
             }
@@ -425,30 +427,30 @@ impl World {
     /// Takes the steps of the recovery from the log.
     fn judge(&mut self, event: LogEvent) {
         match event.kind {
-            Kind::Dying { .. } => {
+            LogKind::Dying { .. } => {
                 assert!(self.is_dying, "{DYING}");
                 self.enter(Stage::Dying, self.now);
             }
-            Kind::Warned { .. } => {
+            LogKind::Warned { .. } => {
                 // The look precedes the warning by a moment.
                 let was_alive = self.now <= self.seen_alive + Duration::from_millis(2);
                 assert!(was_alive || !self.is_dying, "{DYING}");
                 assert!(self.stage == Stage::Well && self.is_due(), "{SILENCE}: warned early");
                 self.enter(Stage::Warned, self.now);
             }
-            Kind::Unhealthy { .. } => {
+            LogKind::Unhealthy { .. } => {
                 let failed_at = self.page.unhealthy.filter(|&at| at <= self.now);
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
             }
-            Kind::QuorumWarning { .. } => {
+            LogKind::QuorumWarning { .. } => {
                 assert!(
                     self.lacks_quorum() && self.page.phase == Phase::Started,
                     "{QUORUM}: warned without reason"
                 );
                 self.enter(Stage::LostQuorum, self.now);
             }
-            Kind::Aborted => self.enter(Stage::Aborted, self.now),
-            Kind::Lost { restarts, .. } => {
+            LogKind::Aborted => self.enter(Stage::Aborted, self.now),
+            LogKind::Lost { restarts, .. } => {
                 let failed =
                     self.page.phase == Phase::Started && !self.told_to_end && !self.page.marked_failed;
                 let expected = failed && self.machine.rules.policy.recovery == Recovery::Restart;
