@@ -25,10 +25,12 @@ use nix::{
     unistd::{mkfifo, pipe, pipe2},
 };
 
-use super::{
-    Daemon, Folder, STORM, fails_at_once, notes::message_id, program, signal, start_storm, wait_for,
-};
+use super::{Daemon, Folder, STORM, fails_at_once, program, signal, start_storm, wait_for};
 use crate::common::{Ended::Exit, PATIENCE, Program, log::step};
+
+fn message_id(step: &str) -> &'static str {
+    &include_str!("../../docs/log.md").split_once(&format!("| `{step}` | ")).expect(step).1[..32]
+}
 
 /// Returns the priority and the step of a line for syslog: `<PRIORITY>Nov 22 04:05:06 steps[PID]: sam: ..`
 fn parse(record: &str, supervisor: u32) -> (u32, &'static str) {

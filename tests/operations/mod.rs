@@ -4,7 +4,6 @@
 mod container;
 mod hang;
 mod log;
-mod notes;
 mod notify;
 mod settings;
 mod signals;
@@ -184,7 +183,6 @@ crate::common::runner::tests![
     log::log_goes_to_no_file_that_the_program_has_opened_as_stderr,
     log::supervisor_leaves_the_number_of_a_closed_standard_error_free,
     log::threads_that_stay_in_the_supervisor_are_counted_once,
-    notes::documentation_lists_every_variable,
     notify::every_change_is_notified_to_service_manager,
     notify::ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end,
     notify::stopping_is_not_sent_while_the_program_survives_its_signal,

@@ -233,7 +233,7 @@ impl Supervisor {
                     events.push_back(Event::Corosync(helper.report()));
                 }
             }
-            (Effect::Log(event), _) => self.reporter.note(event),
+            (Effect::Log(event), _) => self.log(event),
             (Effect::Finish(status), _) => {
                 self.finish();
                 return Some(Role::Supervisor(status));
@@ -273,16 +273,21 @@ impl Supervisor {
         }
     }
 
+    /// Completes an event by what only the control page tells, and hands it to the reporter.
+    fn log(&mut self, mut event: LogEvent) {
+        event.worker = self.children.living().and_then(|instance| instance.control_page.silent_worker());
+        let below = |wrapper| event.below(wrapper, self.children.view().program.map(Pid::from_raw));
+        if let Some(event) = self.machine.rules.settings.wrapper.map_or(Some(event), below) {
+            self.reporter.note(event);
+        }
+    }
+
     fn kill_orphans(&mut self, id: u32) {
         let mut others = self.other_children();
         let (ended, left) = orphans::end_all(&mut others);
         self.children.leave_alone(&others[others.len().saturating_sub(left)..]);
         if (ended, left) != (0, 0) {
-            self.reporter.note(LogEvent {
-                id: Some(id),
-                pid: None,
-                kind: LogKind::GroupEnded { ended, left },
-            });
+            self.log(LogEvent::of(id, None, LogKind::GroupEnded { ended, left }));
         }
     }
 
@@ -354,7 +359,7 @@ impl Supervisor {
             }
             events.push_back(Event::Corosync(helper.report()));
             if let Some(event) = helper.check() {
-                self.reporter.note(event);
+                self.log(event);
             }
         }
         events.push_back(Event::Tick);

@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use super::log_event::{LogEvent, LogKind};
+use super::log_event::{InstanceLabel, LogEvent, LogKind};
 use crate::shared::status_page::RecentRestarts;
-use crate::signal::Pid;
 use crate::time::MonotonicTime;
 
 /// The latest events of each sort, with their times since boot.
@@ -38,10 +37,10 @@ impl History {
         }
     }
 
-    /// Returns the line that `systemctl status` shows. `instance` is the id and the pid of the living instance.
-    pub fn line(&self, instance: Option<(u32, Pid)>, restarts: u64) -> String {
+    /// Returns the line that `systemctl status` shows.
+    pub fn line(&self, instance: Option<InstanceLabel>, restarts: u64) -> String {
         let mut line = match (instance, self.awaited) {
-            (Some((id, pid)), _) => format!("instance {id} (pid {pid})"),
+            (Some(instance), _) => instance.to_string(),
             (None, Some(awaited)) => awaited.to_string(),
             (None, None) => "no instance".to_owned(),
         };
@@ -57,13 +56,14 @@ impl History {
 mod tests {
     use super::*;
     use crate::shared::control_page::Phase;
-    use crate::signal::ExitStatus;
+    use crate::signal::{ExitStatus, Pid};
 
     #[test]
     fn history_names_the_instance_the_restarts_and_the_last_event() {
         let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
+        let label = |id, number| Some(InstanceLabel(Some(id), Some(pid(number))));
         let mut history = History::default();
-        assert_eq!(history.line(Some((1, pid(70))), 0), "instance 1 (pid 70), 0 restarts");
+        assert_eq!(history.line(label(1, 70), 0), "instance 1 (pid 70), 0 restarts");
         let lost = LogKind::Lost {
             status: ExitStatus::Exited(3),
             phase: Phase::Started,
@@ -71,7 +71,7 @@ mod tests {
             planned: false,
             restarts: true,
         };
-        history.note(LogEvent { id: Some(1), pid: Some(pid(70)), kind: lost }, now, Duration::ZERO);
+        history.note(LogEvent::of(1, Some(pid(70)), lost), now, Duration::ZERO);
         let last = "last: instance 1 (pid 70) exited 3 and is restarted";
         assert_eq!(
             history.line(None, 0),
@@ -79,11 +79,11 @@ mod tests {
             "while the next is made"
         );
         let delayed = LogKind::Delayed { pause: Duration::from_millis(250) };
-        history.note(LogEvent { id: Some(2), pid: None, kind: delayed }, now, Duration::ZERO);
+        history.note(LogEvent::of(2, None, delayed), now, Duration::ZERO);
         let waits = "instance 2 is started in 250 ms (restart delay)";
         assert_eq!(history.line(None, 0), format!("{waits}, 0 restarts, {last}"));
         let restarted = LogKind::Restarted { took: Duration::from_nanos(1) };
-        history.note(LogEvent { id: Some(2), pid: Some(pid(71)), kind: restarted }, now, Duration::ZERO);
-        assert_eq!(history.line(Some((2, pid(71))), 1), format!("instance 2 (pid 71), 1 restart, {last}"));
+        history.note(LogEvent::of(2, Some(pid(71)), restarted), now, Duration::ZERO);
+        assert_eq!(history.line(label(2, 71), 1), format!("instance 2 (pid 71), 1 restart, {last}"));
     }
 }

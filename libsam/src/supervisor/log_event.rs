@@ -10,8 +10,8 @@ use crate::error::describe;
 use crate::log::Priority::{self, Error, Info, Notice, Warning};
 use crate::log::{Entry, LogId};
 use crate::policy::Recovery;
-use crate::settings::{RestartLimit, Rules};
-use crate::shared::control_page::Phase;
+use crate::settings::{RestartLimit, Rules, Wrapper};
+use crate::shared::control_page::{Phase, WorkerName};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
 
@@ -49,6 +49,8 @@ pub struct LogEvent {
     pub id: Option<u32>,
     pub pid: Option<Pid>,
     pub kind: LogKind,
+    /// The worker thread of a Rust program that has been silent for the longest time.
+    pub worker: Option<WorkerName>,
 }
 
 /// The kinds of log events. The text in [`LogEvent::line`] explains each of them.
@@ -101,7 +103,11 @@ macro_rules! line {
 impl LogEvent {
     /// Makes an event about corosync, quorum or the service manager, which belongs to no single instance.
     pub const fn of_no_instance(kind: LogKind) -> LogEvent {
-        LogEvent { id: None, pid: None, kind }
+        LogEvent { id: None, pid: None, kind, worker: None }
+    }
+
+    pub const fn of(id: u32, pid: Option<Pid>, kind: LogKind) -> LogEvent {
+        LogEvent { id: Some(id), pid, kind, worker: None }
     }
 
     /// Returns the reason for the end of an instance, as the journal field SAM_REASON has it.
@@ -117,7 +123,8 @@ impl LogEvent {
         let it = InstanceLabel(self.id, self.pid);
         match self.kind {
             LogKind::Warned { silent, limit, signal, then } => line! { Warning Warned Some("silent"), signal,
-            "{it} silent for {} ms (limit {}), {}", ms(silent), ms(limit),
+            "{it} silent for {} ms (limit {}){}, {}", ms(silent), ms(limit),
+            optional(self.worker, |name| format!(" in worker \"{name}\"")),
             warning(signal, then, limit, "without a heartbeat") },
             LogKind::Unhealthy { after, then } => line! { Warning Warned Some("unhealthy"), None,
             "{it} failed its health check, {then} follows in {} ms unless it recovers", ms(after) },
@@ -194,7 +201,7 @@ impl LogEvent {
             LogKind::NoMoreProcesses => line! { Error GaveUp Some("pid-namespace"), None,
             "{it} cannot be started: process 1 of its PID namespace has ended, the supervisor ends" },
             LogKind::QuorumLost => line! { Warning QuorumLost None, None,
-            "quorum lost: a started instance has to stop, and sam_start waits until quorum is regained" },
+            "quorum lost: a started instance has to stop, and the next one waits until quorum is regained" },
             LogKind::QuorumBack => {
                 line! { Notice QuorumBack None, None, "quorum regained: instances may start" }
             }
@@ -209,6 +216,25 @@ impl LogEvent {
             LogKind::CorosyncStalled { silent } => line! { Warning CorosyncLost None, None,
             "no answer from corosync for {} ms, connecting again, supervision goes on", ms(silent) },
         }
+    }
+
+    /// Returns the event in the terms of the program below a wrapper such as sam-run: with its pid and its warning signal,
+    /// and without calls that only the wrapper makes. `None` if the event is about the wrapper alone.
+    pub fn below(mut self, wrapper: Wrapper, program: Option<Pid>) -> Option<LogEvent> {
+        self.pid = self.pid.and(program);
+        match &mut self.kind {
+            LogKind::Warned { signal, .. }
+            | LogKind::QuorumWarning { signal, .. }
+            | LogKind::KilledForQuorum { warned_by: signal, .. } => *signal = wrapper.warn_signal,
+            LogKind::Lost { phase: phase @ (Phase::Registered | Phase::Waiting), .. } => {
+                *phase = Phase::Waiting
+            }
+            LogKind::Lost { phase, .. } => *phase = Phase::Started,
+            LogKind::Restarted { .. } => self.pid = None,
+            LogKind::GroupEnded { left: 0, .. } => return None,
+            _ => {}
+        }
+        Some(self)
     }
 
     pub fn entry(&self) -> Entry {
@@ -262,7 +288,8 @@ fn circumstance(phase: Phase, reason: Option<WarnReason>, planned: bool) -> &'st
         (Some(WarnReason::NoQuorum), _) => " after the loss of quorum",
         (Some(WarnReason::Aborted), _) => " after SIGABRT of the service manager",
         (Some(WarnReason::Unhealthy), _) => " after it failed its health check",
-        (None, Phase::Registered | Phase::Waiting) => " before sam_start",
+        (None, Phase::Registered) => " before sam_start",
+        (None, Phase::Waiting) => " before it was ready",
         (None, Phase::Stopped) if !planned => " after sam_stop",
         (None, Phase::Finalized) if !planned => " after sam_finalize",
         (None, _) => "",
@@ -318,7 +345,7 @@ impl fmt::Display for LogEvent {
 }
 
 /// The instance that a log line is about, by its id and pid. Shown as `instance 4 (pid 456)`.
-struct InstanceLabel(Option<u32>, Option<Pid>);
+pub struct InstanceLabel(pub Option<u32>, pub Option<Pid>);
 
 impl fmt::Display for InstanceLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -330,7 +357,8 @@ impl fmt::Display for InstanceLabel {
 /// Returns the first log line of a supervisor, with its policy and settings. `pid` is the first instance.
 pub fn started(rules: &Rules, pid: Pid) -> Entry {
     let Rules { policy, interval, settings } = *rules;
-    let mut text = format!("supervising {}: policy {policy}, ", InstanceLabel(Some(1), Some(pid)));
+    let pid = settings.wrapper.is_none().then_some(pid);
+    let mut text = format!("supervising {}: policy {policy}, ", InstanceLabel(Some(1), pid));
     text += &match interval {
         Some(interval) => format!("interval {} ms", interval.as_millis()),
         None => "no interval".to_owned(),
@@ -347,13 +375,13 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
         }
     }
     text += &format!(", libsam-rs {VERSION}");
-    let fields = vec![
-        ("INSTANCE", "1".to_owned()),
-        ("PID", pid.to_string()),
+    let mut fields = vec![("INSTANCE", "1".to_owned())];
+    fields.extend(pid.map(|pid| ("PID", pid.to_string())));
+    fields.extend([
         ("POLICY", policy.to_string()),
         ("INTERVAL_MS", interval.unwrap_or_default().as_millis().to_string()),
         ("VERSION", VERSION.to_owned()),
-    ];
+    ]);
     Entry { priority: Info, id: LogId::Started, text, fields }
 }
 

@@ -341,7 +341,7 @@ impl Machine {
 
     /// Requests a log line about the instance. `pid` is `None` if there is no instance.
     fn log(&self, pid: Option<Pid>, kind: LogKind, cx: &mut Context<'_>) {
-        cx.ask_for(Effect::Log(LogEvent { id: Some(self.id), pid, kind }));
+        cx.ask_for(Effect::Log(LogEvent::of(self.id, pid, kind)));
     }
 
     fn launch(&mut self, cx: &mut Context<'_>) {

@@ -6,7 +6,7 @@ use std::fmt::Display;
 
 use super::children::Children;
 use super::history::History;
-use super::log_event::{LogEvent, LogKind};
+use super::log_event::{InstanceLabel, LogEvent, LogKind};
 use super::machine::Machine;
 use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
 use crate::error::Result;
@@ -94,7 +94,9 @@ impl Reporter {
         };
         let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
-        let status = self.history.line(instance.map(|it| (machine.id(), it.pid)), machine.restarted());
+        let program = machine.rules.settings.wrapper.map(|_| view.program.map(Pid::from_raw));
+        let label = instance.map(|it| InstanceLabel(Some(machine.id()), program.unwrap_or(Some(it.pid))));
+        let status = self.history.line(label, machine.restarted());
         if let Err(error) = manager.tell(now, &ServiceStatus { status, stage, last_heartbeat }) {
             let errno = error.raw_os_error().unwrap_or(0);
             self.log.write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());

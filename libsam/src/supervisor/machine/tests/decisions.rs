@@ -45,7 +45,7 @@ pub const fn signal(signal: Signal) -> Event {
 }
 
 pub fn log(id: u32, pid: Option<Pid>, kind: LogKind) -> Effect {
-    Effect::Log(LogEvent { id: Some(id), pid, kind })
+    Effect::Log(LogEvent::of(id, pid, kind))
 }
 
 pub fn launch(id: u32) -> Vec<Effect> {
