@@ -18,7 +18,7 @@ const MAX_BYTES: usize = 1024;
 /// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name by which the program was
 /// called, without directories, or that of its script. Control characters become `?`.
 pub fn name() -> String {
-    if let Some(chosen) = variable("SAM_NAME").filter(|chosen| !chosen.is_empty()) {
+    if let Some(chosen) = super::application::setting("SAM_NAME").filter(|chosen| !chosen.is_empty()) {
         return in_one_line(&chosen);
     }
     // SAFETY: the C library sets the pointer to a C string before main (program_invocation_name(3)). A program that
