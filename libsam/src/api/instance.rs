@@ -3,8 +3,8 @@ use std::ffi::c_int;
 use std::fmt;
 use std::marker::PhantomData;
 use std::os::fd::AsFd;
-use std::panic::catch_unwind;
-use std::sync::{Mutex, PoisonError};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::wait::{self, Heartbeat};
@@ -85,7 +85,7 @@ impl Instance<Stopped> {
                 "a health check needs an interval, see Supervisor::new".into(),
             ));
         }
-        *HEALTH_CHECK.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(is_healthy));
+        *health_check() = Some(Box::new(is_healthy));
         let check = application::health_check(run_health_check);
         self.session
             .register_callback(Some(check))
@@ -94,12 +94,19 @@ impl Instance<Stopped> {
     }
 }
 
-static HEALTH_CHECK: Mutex<Option<Box<dyn FnMut() -> bool + Send>>> = Mutex::new(None);
+type HealthCheck = Box<dyn FnMut() -> bool + Send>;
+
+fn health_check() -> MutexGuard<'static, Option<HealthCheck>> {
+    static CURRENT: Mutex<Option<HealthCheck>> = Mutex::new(None);
+    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 extern "C-unwind" fn run_health_check() -> c_int {
-    let is_healthy =
-        || HEALTH_CHECK.lock().unwrap_or_else(PoisonError::into_inner).as_mut().is_none_or(|check| check());
-    c_int::from(!catch_unwind(is_healthy).unwrap_or(false))
+    // The check runs without the lock. If it hung with it, the next `start_with` would wait unsupervised.
+    let Some(mut check) = health_check().take() else { return 0 };
+    let is_healthy = catch_unwind(AssertUnwindSafe(&mut check)).unwrap_or(false);
+    health_check().get_or_insert(check);
+    c_int::from(!is_healthy)
 }
 
 impl Instance<Started> {
