@@ -1,4 +1,4 @@
-//! The errors of the library's calls. `src/capi.rs` converts them to `cs_error_t`, the error codes for C programs.
+//! The errors of the engine. The C functions convert them to `cs_error_t`, and the Rust interface to its own type.
 
 #![forbid(unsafe_code)]
 
@@ -78,13 +78,11 @@ fn cs_error(code: i32) -> (&'static str, &'static str) {
         6 => ("CS_ERR_TRY_AGAIN", ": it is starting, or not running"),
         8 => ("CS_ERR_NO_MEMORY", ": this machine has too little memory"),
         10 => ("CS_ERR_BUSY", ""),
-        11 | 100 => (
-            if code == 11 { "CS_ERR_ACCESS" } else { "CS_ERR_SECURITY" },
-            ": allow this user in uidgid of corosync.conf(5)",
-        ),
+        11 => ("CS_ERR_ACCESS", ": allow this user in uidgid of corosync.conf(5)"),
         12 => ("CS_ERR_NOT_EXIST", ": it is not running, or runs without this service"),
         18 => ("CS_ERR_NO_RESOURCES", ": a limit of this process or of corosync is too low"),
         19 => ("CS_ERR_NOT_SUPPORTED", ": it runs without this service"),
+        100 => ("CS_ERR_SECURITY", ": allow this user in uidgid of corosync.conf(5)"),
         _ => ("an error that has no name in <corosync/corotypes.h>", ""),
     }
 }

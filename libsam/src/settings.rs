@@ -46,19 +46,14 @@ pub struct RestartDelay {
     pub only_loops: bool,
 }
 
-impl RestartDelay {
-    const RESET: Duration = Duration::from_secs(10);
+const RESET: Duration = Duration::from_secs(10);
 
-    /// Restarts follow at once, for ever.
-    pub const NONE: RestartDelay = RestartDelay {
-        first: Duration::ZERO,
-        last: Duration::ZERO,
-        reset: RestartDelay::RESET,
-        only_loops: false,
-    };
+impl RestartDelay {
+    pub const NONE: RestartDelay =
+        RestartDelay { first: Duration::ZERO, last: Duration::ZERO, reset: RESET, only_loops: false };
 
     pub fn between(first: Duration, last: Duration) -> RestartDelay {
-        RestartDelay { first, last, reset: RestartDelay::RESET.max(last), only_loops: false }
+        RestartDelay { first, last, reset: last.max(RESET), only_loops: false }
     }
 }
 
@@ -77,10 +72,8 @@ pub struct HangSignal {
     pub timeout: Duration,
 }
 
-impl HangSignal {
-    /// The default of `timeout`, enough for a core file of some GB.
-    const TIMEOUT: Duration = Duration::from_secs(10);
-}
+/// Enough for a core file of some GB.
+const HANG_GRACE: Duration = Duration::from_secs(10);
 
 /// The messages that the supervisor sends to systemd, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
@@ -102,7 +95,7 @@ pub struct Settings {
     pub restart_delay: RestartDelay,
     pub restart_early: bool,
     /// `true`: the supervisor always keeps a spare, which is the next instance, forked in advance. `false`: it never
-    /// has one. `None`: it forks one only when it warns an instance.
+    /// has one. `None`: the supervisor decides.
     pub standby: Option<bool>,
     /// The number of the warning signal, 0 for no warning. `None`: the program chooses the signal.
     pub warn_signal: Option<i32>,
@@ -187,7 +180,7 @@ const TABLE: [Variable; 16] = [
         Ok(Settings { warn_signal: Some(number), ..to })
     }),
     Variable("SAM_HANG_SIGNAL", |to, text| {
-        let hang_signal = HangSignal { signal: values::signal(text)?, timeout: HangSignal::TIMEOUT };
+        let hang_signal = HangSignal { signal: values::signal(text)?, timeout: HANG_GRACE };
         Ok(Settings { hang_signal: Some(hang_signal), ..to })
     }),
     Variable("SAM_HANG_GRACE", |to, text| {
@@ -202,7 +195,6 @@ const TABLE: [Variable; 16] = [
     Variable("SAM_NOTIFY", |to, text| Ok(Settings { notify: notify(text)?, ..to })),
 ];
 
-/// Returns the names of all SAM_ variables of this library.
 pub fn variables() -> impl Iterator<Item = &'static str> {
     TABLE.iter().map(|variable| variable.0)
 }
@@ -222,7 +214,7 @@ impl Unknown {
         if !name.starts_with("SAM_") || variables().any(|known| known == name) {
             return None;
         }
-        let (distance, nearest) = variables().map(|known| (distance(name, known), known)).min()?;
+        let (distance, nearest) = variables().map(|known| (edit_distance(name, known), known)).min()?;
         // A third of the letters: SAM_HOME and the like belong to other programs.
         let is_near = 3 * distance <= name.len() - "SAM_".len();
         Some(Unknown { name: name.to_owned(), nearest, is_near })
@@ -237,8 +229,7 @@ impl fmt::Display for Unknown {
     }
 }
 
-/// Returns the number of letters that have to be changed, added or removed to turn `a` into `b`.
-fn distance(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     // The distances between the beginning of `a` and each beginning of `b`.
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.bytes().enumerate() {
@@ -254,9 +245,6 @@ fn distance(a: &str, b: &str) -> usize {
 
 impl Settings {
     /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable is not set.
-    ///
-    /// # Errors
-    /// Returns the first variable whose value is invalid.
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
         let mut settings = Settings::default();
         for Variable(variable, set) in TABLE {
@@ -294,120 +282,61 @@ fn notify(text: &str) -> Parsed<Notify> {
 mod tests {
     use super::*;
 
-    fn read(variables: &[(&str, &[u8])]) -> Result<Settings, Malformed> {
-        Settings::read(|name| {
-            variables.iter().find(|(variable, _)| *variable == name).map(|(_, value)| value.to_vec())
-        })
-    }
-
-    fn read_one(name: &str, value: &str) -> Result<Settings, Malformed> {
-        read(&[(name, value.as_bytes())])
+    /// Reads an environment such as `SAM_LOG=off SAM_NOTIFY=1`.
+    fn read(environment: &str) -> Result<Settings, Malformed> {
+        let variables = || environment.split(' ').filter_map(|variable| variable.split_once('='));
+        Settings::read(|name| variables().find(|variable| variable.0 == name).map(|(_, value)| value.into()))
     }
 
     #[test]
-    fn without_variables_the_log_goes_where_it_is_read_and_there_are_no_limits() {
-        let settings = read(&[]).unwrap();
-        let expected = Settings {
-            log: Route::Auto,
-            restart_limit: None,
-            restart_delay: RestartDelay::default(),
-            hang_signal: None,
-            core_grace: None,
-            warn_signal: None,
-            debug_hold: false,
-            kill_group: false,
-            notify: Notify::Nothing,
-            restart_early: false,
-            standby: None,
-            withhold_signals: false,
-            wrapper: None,
-        };
-        assert_eq!(settings, expected);
-    }
-
-    #[test]
-    fn sam_log_has_five_routes() {
-        for (value, route) in [
-            ("auto", Route::Auto),
-            ("syslog", Route::Syslog),
-            ("journal", Route::Journal),
-            ("stderr", Route::Stderr),
-            ("off", Route::Off),
+    fn variable_changes_its_setting_and_no_other() {
+        let unset = Settings::default();
+        let ms = Duration::from_millis;
+        let abort = |timeout| Some(HangSignal { signal: Signal::ABRT, timeout });
+        for (environment, expected) in [
+            ("", Settings { log: Route::Auto, notify: Notify::Nothing, ..unset }),
+            ("SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250", unset),
+            ("SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0", unset),
+            ("SAM_LOG=syslog", Settings { log: Route::Syslog, ..unset }),
+            ("SAM_LOG=journal", Settings { log: Route::Journal, ..unset }),
+            ("SAM_LOG=stderr", Settings { log: Route::Stderr, ..unset }),
+            ("SAM_LOG=off", Settings { log: Route::Off, ..unset }),
+            ("SAM_HANG_SIGNAL=6", Settings { hang_signal: abort(ms(10_000)), ..unset }),
+            ("SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250", Settings { hang_signal: abort(ms(250)), ..unset }),
+            ("SAM_CORE_GRACE=2s", Settings { core_grace: Some(ms(2000)), ..unset }),
+            ("SAM_DEBUG_HOLD=1", Settings { debug_hold: true, ..unset }),
+            ("SAM_KILL_GROUP=1", Settings { kill_group: true, ..unset }),
+            ("SAM_RESTART_EARLY=1", Settings { restart_early: true, ..unset }),
+            ("SAM_STANDBY=0", Settings { standby: Some(false), ..unset }),
+            ("SAM_STANDBY=1", Settings { standby: Some(true), ..unset }),
+            ("SAM_WARN_SIGNAL=KILL", Settings { warn_signal: Some(9), ..unset }),
+            ("SAM_WARN_SIGNAL=64", Settings { warn_signal: Some(64), ..unset }),
+            ("SAM_WARN_SIGNAL=0", Settings { warn_signal: Some(0), ..unset }),
+            ("SAM_WARN_SIGNAL=none", Settings { warn_signal: Some(0), ..unset }),
+            ("SAM_NOTIFY=on", Settings { notify: Notify::State, ..unset }),
+            ("SAM_NOTIFY=Ready", Settings { notify: Notify::Readiness, ..unset }),
+            ("SAM_FORWARD_SIGNALS=0", Settings { withhold_signals: true, ..unset }),
         ] {
-            assert_eq!(read_one("SAM_LOG", value).unwrap().log, route);
+            assert_eq!(read(environment), Ok(expected), "{environment}");
         }
     }
 
     #[test]
-    fn crash_loop_is_delayed_unless_a_limit_ends_it_or_the_delay_is_set() {
-        let delay = |variables: &[(&str, &[u8])]| read(variables).unwrap().restart_delay;
-        let limit: (&str, &[u8]) = ("SAM_RESTART_LIMIT", b"5/60");
-        assert!(delay(&[]).only_loops);
-        assert_eq!(delay(&[limit]), RestartDelay::NONE);
-        assert_eq!(delay(&[("SAM_RESTART_DELAY", b"0")]), RestartDelay::NONE);
-        let set = RestartDelay::between(Duration::from_millis(100), Duration::from_millis(100));
-        assert_eq!(delay(&[limit, ("SAM_RESTART_DELAY", b"100")]), set);
-        assert_eq!(delay(&[("SAM_RESTART_RESET", b"60000")]).reset, Duration::from_secs(60));
-    }
-
-    #[test]
-    fn restart_delay_is_reset_after_ten_seconds_or_as_set_but_not_before_the_longest_delay() {
-        let reset = |delay: &str, reset: &str| {
-            let delay = ("SAM_RESTART_DELAY", delay.as_bytes());
-            let settings = match reset {
-                "" => read(&[delay]),
-                reset => read(&[delay, ("SAM_RESTART_RESET", reset.as_bytes())]),
-            };
-            settings.unwrap().restart_delay.reset.as_millis()
-        };
-        assert_eq!([reset("1..500", ""), reset("1..60000", "")], [10_000, 60_000]);
-        assert_eq!([reset("1..500", "2000"), reset("1..500", "100")], [2000, 500]);
-    }
-
-    #[test]
-    fn hang_signal_has_a_grace() {
-        let alone = read_one("SAM_HANG_SIGNAL", "6").unwrap().hang_signal;
-        assert_eq!(alone, Some(HangSignal { signal: Signal::ABRT, timeout: Duration::from_secs(10) }));
-        let both = read(&[("SAM_HANG_SIGNAL", b"ABRT"), ("SAM_HANG_GRACE", b"250")]).unwrap();
-        let expected = HangSignal { signal: Signal::ABRT, timeout: Duration::from_millis(250) };
-        assert_eq!(both.hang_signal, Some(expected));
-        assert_eq!(read_one("SAM_HANG_GRACE", "250").unwrap().hang_signal, None);
-    }
-
-    #[test]
-    fn switch_is_on_or_off() {
-        let variables = ["SAM_DEBUG_HOLD", "SAM_KILL_GROUP", "SAM_RESTART_EARLY"];
-        let switched = |variable, value| {
-            let settings = read_one(variable, value).unwrap();
-            [settings.debug_hold, settings.kill_group, settings.restart_early]
-        };
-        for variable in variables {
-            assert_eq!(switched(variable, "1"), variables.map(|other| other == variable), "{variable}");
-            assert_eq!(switched(variable, "0"), [false; 3], "{variable}");
+    fn restart_delay_follows_from_limit_delay_and_reset() {
+        for (environment, expected) in [
+            ("", ([10, 1000, 10_000], true)),
+            ("SAM_RESTART_RESET=60000", ([10, 1000, 60_000], true)),
+            ("SAM_RESTART_LIMIT=5/60", ([0, 0, 10_000], false)),
+            ("SAM_RESTART_LIMIT=5/60 SAM_RESTART_DELAY=100", ([100, 100, 10_000], false)),
+            ("SAM_RESTART_DELAY=0", ([0, 0, 10_000], false)),
+            ("SAM_RESTART_DELAY=1..60000", ([1, 60_000, 60_000], false)),
+            ("SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=2000", ([1, 500, 2000], false)),
+            ("SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100", ([1, 500, 500], false)),
+        ] {
+            let RestartDelay { first, last, reset, only_loops } = read(environment).unwrap().restart_delay;
+            let times_ms = [first, last, reset].map(|time| time.as_millis());
+            assert_eq!((times_ms, only_loops), expected, "{environment}");
         }
-        for (value, standby) in [("0", Some(false)), ("1", Some(true))] {
-            assert_eq!(read_one("SAM_STANDBY", value).unwrap().standby, standby);
-        }
-    }
-
-    #[test]
-    fn warn_signal_has_a_name_or_a_number_or_is_none() {
-        for (value, number) in [("USR1", 10), ("KILL", 9), ("64", 64), ("0", 0), ("none", 0)] {
-            assert_eq!(read_one("SAM_WARN_SIGNAL", value).unwrap().warn_signal, Some(number), "{value}");
-        }
-    }
-
-    #[test]
-    fn notify_is_off_or_state_or_readiness() {
-        for (value, notify) in [("0", Notify::Nothing), ("on", Notify::State), ("Ready", Notify::Readiness)] {
-            assert_eq!(read_one("SAM_NOTIFY", value).unwrap().notify, notify);
-        }
-    }
-
-    #[test]
-    fn forward_signals_0_withholds_signals() {
-        assert!(read_one("SAM_FORWARD_SIGNALS", "0").unwrap().withhold_signals);
-        assert!(!read_one("SAM_FORWARD_SIGNALS", "1").unwrap().withhold_signals);
     }
 
     #[test]
@@ -446,7 +375,7 @@ mod tests {
             ("SAM_FORWARD_SIGNALS", "2", "1, yes, true or on"),
         ] {
             for value in [value, ""] {
-                let error = read_one(variable, value).expect_err(value);
+                let error = read(&format!("{variable}={value}")).expect_err(value);
                 assert_eq!((error.variable, error.value.as_str()), (variable, value));
                 assert!(error.expected.contains(accepted), "{error}");
             }
@@ -455,26 +384,26 @@ mod tests {
 
     #[test]
     fn value_that_is_not_utf8_is_refused() {
-        let error = read(&[("SAM_LOG", b"off\xff")]).unwrap_err();
+        let error = Settings::read(|_| Some(b"off\xff".into())).unwrap_err();
         assert_eq!(error.value, "off\u{fffd}");
     }
 
     #[test]
     fn complaint_names_variable_value_and_accepted_forms_on_one_short_line() {
-        let error = read(&[("SAM_RESTART_DELAY", b"1\n\x1b[2J")]).unwrap_err();
+        let error = read("SAM_RESTART_DELAY=1\n\x1b[2J").unwrap_err();
         assert_eq!(
             error.to_string(),
             "SAM_RESTART_DELAY is \"1\\n\\u{1b}[2J\", expected TIME or MIN..MAX, such as 500 or 100ms..5s, from 1ms to 24h, \
              or 0 for no delay"
         );
-        let long = read_one("SAM_LOG", &"x".repeat(100_000)).unwrap_err();
+        let long = read(&format!("SAM_LOG={}", "x".repeat(100_000))).unwrap_err();
         assert!(long.to_string().len() < 220, "{long}");
     }
 
     #[test]
     fn complaint_goes_to_the_route_of_the_log() {
-        let error = read(&[("SAM_LOG", b"stderr"), ("SAM_RESTART_DELAY", b"")]).unwrap_err();
+        let error = read("SAM_LOG=stderr SAM_RESTART_DELAY=").unwrap_err();
         assert_eq!(error.log, Route::Stderr);
-        assert_eq!(read_one("SAM_LOG", "stdout").unwrap_err().log, Route::Auto);
+        assert_eq!(read("SAM_LOG=stdout").unwrap_err().log, Route::Auto);
     }
 }

@@ -103,7 +103,6 @@ impl fmt::Display for Signal {
     }
 }
 
-/// A signal that the supervisor has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Received {
     pub signal: Signal,
@@ -125,14 +124,14 @@ impl Received {
     }
 }
 
-/// The way in which a process has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ExitStatus {
-    /// The process exited with this code, 0 to 255.
     Exited(i32),
     /// This signal killed the process. `core` is `true` if the kernel says that it has written a core file.
-    #[allow(missing_docs)]
-    Killed { signal: Signal, core: bool },
+    Killed {
+        signal: Signal,
+        core: bool,
+    },
     /// The exit status is lost, because another thread of the program has reaped the process.
     Unknown,
 }
@@ -182,10 +181,8 @@ mod tests {
         {
             assert_eq!(number(name), None, "{name}");
         }
-        assert!(
-            (1..=64)
-                .filter(|number| ![32, 33].contains(number))
-                .all(|number| { Signal::from_name(&Signal(number).to_string()) == Some(Signal(number)) })
-        );
+        for signal in (1..=31).chain(34..=64).map(Signal) {
+            assert_eq!(Signal::from_name(&signal.to_string()), Some(signal));
+        }
     }
 }

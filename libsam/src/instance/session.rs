@@ -29,6 +29,7 @@ use crate::sys::wake::EventCount;
 use crate::sys::{clock, fork, priority, process, program, signals, thread};
 use crate::time::MonotonicTime;
 
+use self::CallState::{Finalized, Initialized, Registered, Started, Stopped};
 use self::callback_thread::Callback;
 
 /// The session of this process, empty before `sam_initialize`. Its type must never wait for another thread: a process
@@ -52,40 +53,31 @@ pub struct Session {
     /// `true` also with a negative interval, with which a callback is never called.
     accepts_callbacks: bool,
     call_state: AtomicU8,
-    /// The memory that this instance shares with its supervisor. Empty until `sam_register` returns.
     control_page: OnceBox<InstanceSide>,
-    /// The counter by which this instance wakes the cluster helper. Empty before `sam_register`, and with a policy
-    /// that does not use corosync.
+    /// Wakes the cluster helper, if the policy needs one.
     doorbell: OnceBox<Doorbell>,
     /// The number of the warning signal for the first instance, 0 for none. An instance uses the number on its control
     /// page instead.
     warn_signal: AtomicI32,
-    /// The number of calls that the callback thread has to notice, such as `sam_start` and `sam_stop`. The thread
-    /// sleeps until the number changes.
+    /// The event count on which the callback thread sleeps.
     changes: AtomicU32,
-    /// The process that has a callback thread, by its [`fork::generation`]. A forked process has no such thread at
-    /// first.
-    has_thread: AtomicU32,
+    /// The [`fork::generation`] of the process that has the callback thread, which a fork does not copy.
+    thread_generation: AtomicU32,
     data: DataStore,
-    registered: Lock<Registered>,
+    lock: Lock<CallbackSlot>,
 }
 
 #[derive(Debug, Default)]
-struct Registered {
+struct CallbackSlot {
     callback: Option<Callback>,
-    /// `true` once a callback was registered. Before that, a call that removes the callback is refused.
-    ever: bool,
+    /// Until then a call that removes the callback is refused, as in corosync's libsam.
+    was_ever_set: bool,
 }
 
-/// Returns the session of this process, or `None` before `sam_initialize`.
 pub fn current() -> Option<&'static Session> {
     SESSION.get()
 }
 
-/// Returns the session of this process.
-///
-/// # Errors
-/// `WrongState` before `sam_initialize`.
 #[inline]
 pub fn get() -> Result<&'static Session> {
     SESSION.get().ok_or(Error::WrongState)
@@ -113,14 +105,14 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     let session = Session {
         rules,
         accepts_callbacks,
-        call_state: AtomicU8::new(CallState::Initialized as u8),
+        call_state: AtomicU8::new(Initialized as u8),
         control_page: OnceBox::new(),
         doorbell: OnceBox::new(),
         warn_signal: AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM)),
         changes: AtomicU32::new(0),
-        has_thread: AtomicU32::new(0),
+        thread_generation: AtomicU32::new(0),
         data: DataStore::empty(),
-        registered: Lock::new(Registered::default()),
+        lock: Lock::new(CallbackSlot::default()),
     };
     fork::become_instance();
     // Another thread may have been faster.
@@ -128,21 +120,10 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     get()
 }
 
-/// Opens the log for lines of this process.
 pub fn open_log() -> Log {
     let route = current().map_or_else(Route::default, |session| session.rules.settings.log);
-    let is_supervisor = current().is_some_and(|session| session.registered.is_closed());
+    let is_supervisor = current().is_some_and(|session| session.lock.is_closed());
     if is_supervisor { Log::open(route) } else { Log::of_program(route) }
-}
-
-/// Clears the parent-death signal of the calling thread, and returns `true` if there was one. The callback thread gets
-/// one instead. With two, the application would receive SIGTERM twice when the supervisor ends.
-fn hand_over_parent_death_signal() -> bool {
-    let had_one = process::signal_on_death_of_parent_now() == Some(Signal::TERM);
-    if had_one {
-        process::signal_on_death_of_parent(None);
-    }
-    had_one
 }
 
 impl Session {
@@ -151,7 +132,7 @@ impl Session {
     }
 
     pub(crate) fn is_registered(&self) -> bool {
-        self.call_state() != CallState::Initialized
+        self.call_state() != Initialized
     }
 
     /// Blocks all signals, and takes the lock of the session's state. Waits while another thread holds the lock.
@@ -159,19 +140,19 @@ impl Session {
     /// # Errors
     /// `WrongState` once the session is over. In a supervisor the session is over and the lock is closed, so a thread
     /// that the application started before `sam_register` does not wait there.
-    fn lock(&self) -> Result<Locked<'_, Registered>> {
-        let locked = self.registered.lock().ok_or(Error::WrongState)?;
+    fn lock(&self) -> Result<Locked<'_, CallbackSlot>> {
+        let locked = self.lock.lock().ok_or(Error::WrongState)?;
         if self.is_over() { Err(Error::WrongState) } else { Ok(locked) }
     }
 
     #[inline]
     fn call_state(&self) -> CallState {
         match self.call_state.load(Ordering::Acquire) {
-            0 => CallState::Initialized,
-            1 => CallState::Registered,
-            2 => CallState::Started,
-            3 => CallState::Stopped,
-            _ => CallState::Finalized,
+            0 => Initialized,
+            1 => Registered,
+            2 => Started,
+            3 => Stopped,
+            _ => Finalized,
         }
     }
 
@@ -180,9 +161,6 @@ impl Session {
     }
 
     /// Returns the control page, for a call that is legal only in the states `call_state`.
-    ///
-    /// # Errors
-    /// `WrongState` in other states, `SupervisorLost` if the supervisor has ended.
     #[inline]
     fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceSide> {
         if !call_state.contains(&self.call_state()) {
@@ -194,17 +172,9 @@ impl Session {
 
     /// Returns the control page, or `None` before `sam_register`. For calls that are legal in every state before
     /// `sam_finalize`.
-    ///
-    /// # Errors
-    /// `WrongState` once the session is over, `SupervisorLost` if the supervisor has ended.
     #[inline]
     pub(crate) fn control_page(&self) -> Result<Option<&InstanceSide>> {
-        match self.call_state() {
-            CallState::Initialized => Ok(None),
-            _ => self
-                .control_page_in(&[CallState::Registered, CallState::Started, CallState::Stopped])
-                .map(Some),
-        }
+        self.is_registered().then(|| self.control_page_in(&[Registered, Started, Stopped])).transpose()
     }
 
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
@@ -226,7 +196,7 @@ impl Session {
         slots.close();
         let become_supervisor = || {
             // Other threads of the application remain in this process. Their calls fail from now on.
-            self.set_call_state(CallState::Finalized);
+            self.set_call_state(Finalized);
             slots.clear();
         };
         let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
@@ -239,7 +209,7 @@ impl Session {
                     self.doorbell.set(Box::new(doorbell)).map_err(|_| Error::Internal)?;
                 }
                 slots.adopt(&mut shared_slots);
-                self.set_call_state(CallState::Registered);
+                self.set_call_state(Registered);
                 Ok(id)
             }
             Role::Supervisor(status) => {
@@ -255,21 +225,19 @@ impl Session {
         if self.rules.policy.quorum {
             self.wait_for_quorum()?;
         }
-        let since = {
-            let locked = self.lock()?;
-            let control_page = self.startable()?;
-            self.raise_supervisor(control_page);
-            if locked.callback.is_some() {
-                // A process that was forked from the instance has no callback thread yet.
-                self.provide_thread()?;
-            }
-            let now = clock::now();
-            control_page.heartbeat(now);
-            self.enter(control_page, Phase::Started, now);
-            self.set_call_state(CallState::Started);
-            now
-        };
-        self.wait_until_published(since);
+        let locked = self.lock()?;
+        let control_page = self.prepare_start()?;
+        self.raise_supervisor(control_page);
+        if locked.callback.is_some() {
+            // A process that was forked from the instance has no callback thread yet.
+            self.ensure_callback_thread()?;
+        }
+        let now = clock::now();
+        control_page.heartbeat(now);
+        self.enter(control_page, Phase::Started, now);
+        self.set_call_state(Started);
+        drop(locked);
+        self.wait_until_published(now);
         Ok(())
     }
 
@@ -285,23 +253,18 @@ impl Session {
         }
     }
 
-    /// Returns the control page for a call that starts health checking. In a process that the instance has forked,
-    /// also offers this process as the successor of the instance, as daemon(3) needs it.
-    ///
-    /// # Errors
-    /// `WrongState` if health checking cannot be started now, `SupervisorLost` if the supervisor has ended.
-    fn startable(&self) -> Result<&InstanceSide> {
-        let control_page = self.control_page_in(&[CallState::Registered, CallState::Stopped])?;
-        /// The longest wait of a process that daemon(3) has forked for the exit of its parent.
+    fn prepare_start(&self) -> Result<&InstanceSide> {
+        let control_page = self.control_page_in(&[Registered, Stopped])?;
+        /// The longest wait of a daemonized child for the exit of its parent.
         const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
         if fork::is_forked() {
-            // Only an orphan gets the SIGTERM that tells of the end of the supervisor, see claim(). The program may
+            // Only an orphan gets the SIGTERM that tells of the end of the supervisor. The program may
             // call no further function at which that could be made up for.
             let deadline = clock::now() + DAEMON_EXIT_TIMEOUT;
             while process::parent().is_some() && !fork::is_orphan() && clock::now() < deadline {
                 std::thread::sleep(Duration::from_millis(1));
             }
-            self.claim(control_page);
+            self.request_adoption(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
             self.arm_parent_death_signal();
@@ -310,7 +273,7 @@ impl Session {
     }
 
     fn has_thread(&self) -> bool {
-        self.has_thread.load(Ordering::Relaxed) == fork::generation()
+        self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
 
     /// Has the kernel send SIGTERM to this process when its parent, the supervisor, ends. Does nothing if there is a
@@ -321,9 +284,8 @@ impl Session {
         }
     }
 
-    /// Offers this process, which the instance has forked, to the supervisor as the successor of the instance. If the
-    /// supervisor has already accepted, this process becomes the instance.
-    fn claim(&self, control_page: &InstanceSide) {
+    /// Asks the supervisor to adopt this forked process as a daemonized child, or becomes the instance if it has.
+    fn request_adoption(&self, control_page: &InstanceSide) {
         let own = process::own_pid();
         let is_adopted = control_page.is_adopted(own.as_raw());
         if is_adopted || fork::is_orphan() {
@@ -342,15 +304,12 @@ impl Session {
         let since = clock::now();
         {
             let _locked = self.lock()?;
-            self.enter(self.startable()?, Phase::Waiting, since);
+            self.enter(self.prepare_start()?, Phase::Waiting, since);
         }
         /// The time after which a waiting `sam_start` checks again whether the supervisor lives. The end of the
         /// supervisor wakes nobody.
         const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
-        while !self
-            .control_page_in(&[CallState::Registered, CallState::Stopped])?
-            .wait_for_start_grant(since, SUPERVISOR_POLL)
-        {}
+        while !self.control_page_in(&[Registered, Stopped])?.wait_for_start_grant(since, SUPERVISOR_POLL) {}
         Ok(())
     }
 
@@ -385,17 +344,15 @@ impl Session {
     }
 
     pub fn stop(&self) -> Result<()> {
-        let now = {
-            let _locked = self.lock()?;
-            let control_page = self.control_page_in(&[CallState::Started])?;
-            if fork::is_forked() {
-                self.claim(control_page);
-            }
-            let now = clock::now();
-            self.set_call_state(CallState::Stopped);
-            self.enter(control_page, Phase::Stopped, now);
-            now
-        };
+        let locked = self.lock()?;
+        let control_page = self.control_page_in(&[Started])?;
+        if fork::is_forked() {
+            self.request_adoption(control_page);
+        }
+        let now = clock::now();
+        self.set_call_state(Stopped);
+        self.enter(control_page, Phase::Stopped, now);
+        drop(locked);
         self.wait_until_published(now);
         Ok(())
     }
@@ -403,16 +360,14 @@ impl Session {
     /// Ends the session. Returns when the supervisor has let go of the listening sockets, so that the program can open them
     /// again, also after it has executed a new version of itself.
     pub fn finalize(&self) -> Result<()> {
-        let now = {
-            let _locked = self.lock()?;
-            self.set_call_state(CallState::Finalized);
-            let now = clock::now();
-            match self.control_page.get() {
-                Some(control_page) => self.enter(control_page, Phase::Finalized, now),
-                None => self.notify_thread(),
-            }
-            now
-        };
+        let locked = self.lock()?;
+        self.set_call_state(Finalized);
+        let now = clock::now();
+        match self.control_page.get() {
+            Some(control_page) => self.enter(control_page, Phase::Finalized, now),
+            None => self.notify_thread(),
+        }
+        drop(locked);
         if self.rules.policy.cmap || self.wake_supervisor() {
             self.wait_until_published(now);
         }
@@ -429,7 +384,7 @@ impl Session {
 
     #[inline]
     pub fn heartbeat(&self) -> Result<()> {
-        self.control_page_in(&[CallState::Started])?.heartbeat(clock::now());
+        self.control_page_in(&[Started])?.heartbeat(clock::now());
         Ok(())
     }
 
@@ -446,39 +401,41 @@ impl Session {
         }
     }
 
-    /// Sends a heartbeat from a process that the instance has forked, and offers this process as its successor.
+    /// Sends a heartbeat from a process that the instance has forked, which may be a daemonized child.
     pub fn heartbeat_of_forked(&self) -> Result<()> {
-        self.claim(self.control_page_in(&[CallState::Started])?);
+        self.request_adoption(self.control_page_in(&[Started])?);
         self.heartbeat()
     }
 
-    /// Registers the application's health check function in place of an earlier one. `None` removes the earlier one.
     pub fn register_callback(&self, health_check: Option<HealthCheck>) -> Result<()> {
         let mut locked = self.lock()?;
-        self.control_page_in(&[CallState::Registered, CallState::Stopped])?;
-        if !self.accepts_callbacks || (health_check.is_none() && !locked.ever) {
+        self.control_page_in(&[Registered, Stopped])?;
+        if !self.accepts_callbacks || (health_check.is_none() && !locked.was_ever_set) {
             return Err(Error::InvalidArgument);
         }
-        self.provide_thread()?;
+        self.ensure_callback_thread()?;
         let mask = locked.mask_before();
         let callback = health_check.map(|health_check| Callback { health_check, mask });
-        *locked = Registered { callback, ever: true };
+        *locked = CallbackSlot { callback, was_ever_set: true };
         Ok(())
     }
 
-    /// Starts the thread that calls the health check function, unless it exists or the interval is not positive.
-    fn provide_thread(&self) -> Result<()> {
+    fn ensure_callback_thread(&self) -> Result<()> {
         if self.rules.interval.is_none() || self.has_thread() {
             return Ok(());
         }
-        let is_handed_over = hand_over_parent_death_signal();
+        // The thread takes over the parent-death signal. With two, the application would receive SIGTERM twice.
+        let is_handed_over = process::signal_on_death_of_parent_now() == Some(Signal::TERM);
+        if is_handed_over {
+            process::signal_on_death_of_parent(None);
+        }
         thread::spawn_detached(callback_thread::run).map_err(|errno| {
             if is_handed_over {
                 process::signal_on_death_of_parent(Some(Signal::TERM));
             }
             Error::System(errno)
         })?;
-        self.has_thread.store(fork::generation(), Ordering::Relaxed);
+        self.thread_generation.store(fork::generation(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -490,7 +447,6 @@ impl Session {
             return Err(Error::InvalidArgument);
         }
         if self.rules.settings.warn_signal.is_some() {
-            // The administrator has chosen, because the program cannot be changed.
             return Ok(());
         }
         self.warn_signal.store(number, Ordering::Relaxed);
@@ -500,12 +456,10 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the number of bytes in the data store. Works also after the end of the supervisor.
     pub fn stored_size(&self) -> Result<usize> {
         self.data()?.size()
     }
 
-    /// Copies the data in the data store to `to`. Works also after the end of the supervisor.
     pub fn restore(&self, to: OutBuf<'_>) -> Result<()> {
         self.data()?.restore(to)
     }
@@ -515,6 +469,7 @@ impl Session {
         self.data.store(data)
     }
 
+    /// Returns the data store, which can be read also after the end of the supervisor.
     pub(crate) fn data(&self) -> Result<&DataStore> {
         if self.is_over() { Err(Error::WrongState) } else { Ok(&self.data) }
     }
@@ -522,8 +477,7 @@ impl Session {
     /// Marks this instance as failed, and kills it. No restart follows.
     pub fn mark_failed(&self) -> Result<()> {
         let _locked = self.lock()?;
-        let control_page =
-            self.control_page_in(&[CallState::Registered, CallState::Started, CallState::Stopped])?;
+        let control_page = self.control_page_in(&[Registered, Started, Stopped])?;
         if !self.rules.policy.cmap {
             return Err(Error::InvalidArgument);
         }
@@ -539,6 +493,6 @@ impl Session {
     }
 
     fn is_over(&self) -> bool {
-        self.call_state() == CallState::Finalized
+        self.call_state() == Finalized
     }
 }

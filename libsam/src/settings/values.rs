@@ -144,7 +144,8 @@ fn multiple(decimal: &str, unit: u64) -> Option<u64> {
     number(whole)?.checked_mul(unit)?.checked_add(part)
 }
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use proptest::prelude::*;

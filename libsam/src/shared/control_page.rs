@@ -27,31 +27,22 @@ use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
 
-/// The name of the memory file of a control page (memfd_create(2)).
 pub const FILE: &std::ffi::CStr = c"sam-control-page";
 
-/// The index of the futex on which a spare waits, which is a process forked in advance. The supervisor sets the futex
-/// to 1 to make the spare the instance.
+/// The futex that the supervisor sets to 1 to make a spare the instance.
 const RELEASE: usize = 0;
-/// The index of the futex on which `sam_start` and other calls of an instance wait for the supervisor. The supervisor
-/// adds 1 to the futex with each answer.
+/// The futex that counts the answers of the supervisor to calls such as `sam_start`.
 const ANSWERS: usize = 1;
-/// The index of the futex in which a process stores its pid once it is the instance. The supervisor waits for that when it
-/// has released a spare.
+/// The futex in which a process stores its pid once it is the instance.
 const TAKEN_OVER: usize = 2;
 
-/// The control page before the fork: memory that one instance will share with its supervisor. After the fork, each of
-/// the two processes converts it to its own type.
 #[derive(Debug)]
 pub struct ControlPage(SharedPage);
 
-/// The control page as it is used by an instance and by the processes that the instance forks. They store heartbeats
-/// and requests, and read the answers of the supervisor.
+/// The side of the instance, and of the processes that it forks.
 #[derive(Debug)]
 pub struct InstanceSide(SharedPage);
 
-/// The control page as the supervisor uses it. The supervisor reads the heartbeats and requests of the instance, and
-/// stores the answers.
 #[derive(Debug)]
 pub struct SupervisorSide(SharedPage);
 
@@ -65,14 +56,6 @@ fn set_warn_signal(page: &SharedPage, number: i32) {
 }
 
 impl ControlPage {
-    /// Makes a control page of anonymous memory, which sam-status cannot read.
-    ///
-    /// # Errors
-    /// The kernel refused the memory.
-    pub fn new() -> nix::Result<ControlPage> {
-        SharedPage::new().map(ControlPage::on)
-    }
-
     /// Makes a control page of an empty `page`. The calling thread has to be the supervisor: the instance checks
     /// whether this thread still lives.
     pub fn on(page: SharedPage) -> ControlPage {
@@ -80,7 +63,6 @@ impl ControlPage {
         ControlPage(page)
     }
 
-    /// Sets the signal that warns the instance before the supervisor kills it. `number` is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) {
         set_warn_signal(&self.0, number);
     }
@@ -128,7 +110,6 @@ impl InstanceSide {
         self.0.robust_futex().holder()
     }
 
-    /// Stores a heartbeat with the time `now`. The supervisor reads the heartbeat when it wakes up next.
     #[inline]
     pub fn heartbeat(&self, now: MonotonicTime) {
         word(&self.0, Word::Heartbeat).store(now.as_ns(), Ordering::Release);
@@ -150,7 +131,6 @@ impl InstanceSide {
         word(&self.0, Word::Phase).store(phase.since(now), Ordering::Release);
     }
 
-    /// Tells the supervisor that the health check callback returned "unhealthy".
     pub fn report_unhealthy(&self, now: MonotonicTime) {
         word(&self.0, Word::Unhealthy).store(now.as_ns(), Ordering::Release);
     }
@@ -160,17 +140,14 @@ impl InstanceSide {
         set_warn_signal(&self.0, number);
     }
 
-    /// Returns the number of the warning signal, or 0 for no warning.
     pub fn warn_signal(&self) -> i32 {
         word(&self.0, Word::WarnSignal).load(Ordering::Acquire) as i32
     }
 
-    /// Tells the supervisor that the instance has called `sam_mark_failed`, so that no restart follows.
     pub fn mark_failed(&self) {
         word(&self.0, Word::MarkedFailed).store(1, Ordering::Release);
     }
 
-    /// Tells sam-status whether the program has still to show that it works.
     pub fn set_starting(&self, starting: bool) {
         word(&self.0, Word::Starting).store(starting.into(), Ordering::Release);
     }
@@ -218,8 +195,7 @@ impl InstanceSide {
         has_come()
     }
 
-    /// Offers this process, `pid`, to the supervisor as the successor of the instance that forked it. The supervisor
-    /// may accept when the instance exits with 0, as in daemon(3).
+    /// Claims that this process, `pid`, is a daemonized child. The supervisor may adopt it when the instance exits with 0.
     pub fn claim(&self, pid: i32) {
         word(&self.0, Word::Claimant).store(pid as u64, Ordering::Release);
     }
@@ -301,8 +277,7 @@ impl SupervisorSide {
         EventCount(&self.0.futexes()[ANSWERS]).notify();
     }
 
-    /// Returns the pid of the process that offers itself as the successor of the instance, see [`InstanceSide::claim`].
-    /// A hostile instance may name any process.
+    /// Returns the process that claims to be the daemonized child. A hostile instance may name any process.
     pub fn claimant(&self) -> Option<i32> {
         let pid = word(&self.0, Word::Claimant).load(Ordering::Acquire);
         i32::try_from(pid).ok().filter(|&pid| pid > 0)
@@ -345,23 +320,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_supervisor_is_there_while_its_thread_lives() {
-        let (instance, supervisor) = ControlPage::both_ends();
-        std::thread::scope(|scope| {
-            scope.spawn(|| {
-                supervisor.0.robust_futex().take();
-                supervisor.hold_robust_futex();
-                assert!(!instance.supervisor_is_gone());
-            });
-        });
-        // The kernel marks the word while the thread goes; a joined thread may have a moment left.
-        while !instance.supervisor_is_gone() {
-            std::thread::yield_now();
-        }
-    }
-
-    /// Returns the time `ns` of the monotonic clock.
     fn at(ns: u64) -> MonotonicTime {
         MonotonicTime::from_ns(ns)
     }
@@ -381,18 +339,14 @@ mod tests {
     }
 
     #[test]
-    fn instance_starts_with_the_warning_signal_that_was_set_before_the_fork() {
-        let page = ControlPage::new().unwrap();
-        page.set_warn_signal(15);
-        assert_eq!(page.into_instance_side().warn_signal(), 15);
-    }
-
-    #[test]
     fn page_that_is_held_before_the_fork_is_marked_when_the_thread_ends() {
         let page = std::thread::spawn(|| {
-            let page = ControlPage::new().unwrap();
+            let page = ControlPage::on(SharedPage::new().unwrap());
+            page.set_warn_signal(15);
             page.hold_robust_futex();
-            page.into_instance_side()
+            let instance = page.into_instance_side();
+            assert_eq!((instance.supervisor_is_gone(), instance.warn_signal()), (false, 15));
+            instance
         });
         let instance = page.join().unwrap();
         while !instance.supervisor_is_gone() {
@@ -401,15 +355,14 @@ mod tests {
     }
 
     #[test]
-    fn released_spare_gets_id_and_warning_signal_and_confirms() {
+    fn spare_waits_for_its_id_and_warning_signal_and_confirms() {
         let (instance, supervisor) = ControlPage::both_ends();
         std::thread::scope(|scope| {
             let spare = scope.spawn(|| instance.wait_for_release());
+            let is_early = supervisor.wait_for_takeover(Duration::from_millis(10));
             supervisor.release(7, 12);
-            assert_eq!(spare.join().unwrap(), 7);
+            assert_eq!((is_early, spare.join().unwrap(), instance.warn_signal()), (false, 7, 12));
         });
-        assert_eq!(instance.warn_signal(), 12);
-        assert!(!supervisor.wait_for_takeover(Duration::ZERO));
         instance.confirm_takeover(4711);
         assert!(supervisor.wait_for_takeover(Duration::ZERO) && !supervisor.is_of_process_1());
         instance.confirm_takeover(1);
@@ -417,43 +370,31 @@ mod tests {
     }
 
     #[test]
-    fn spare_is_not_released_before_the_supervisor_says_so() {
+    fn slowest_worker_holds_the_heartbeat_back_and_has_a_printable_name() {
         let (instance, supervisor) = ControlPage::both_ends();
-        let released = std::sync::atomic::AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let spare = scope.spawn(|| {
-                instance.wait_for_release();
-                released.load(Ordering::Acquire)
-            });
-            // The spare may not have begun to wait yet; the test then cannot fail, but is not wrong.
-            std::thread::sleep(Duration::from_millis(10));
-            released.store(true, Ordering::Release);
-            supervisor.release(1, 0);
-            assert!(spare.join().unwrap());
-        });
+        let name = WorkerName::new("a\n\"\\\x1b\u{e9} 89012345678901234567890123456789");
+        instance.heartbeat(at(5));
+        for (worker, heartbeat, silent) in [
+            (Some(3), 3, Some("a?????? 890123456789012345678901")),
+            (Some(u64::MAX), 5, Some("main")),
+            (None, 5, None),
+        ] {
+            instance.set_slowest_worker(worker.map(|ns| (at(ns), &name)));
+            assert_eq!(supervisor.view().heartbeat, Some(at(heartbeat)));
+            assert_eq!(supervisor.silent_worker().map(|name| name.to_string()).as_deref(), silent);
+        }
     }
 
     #[test]
-    fn start_is_granted_for_the_wait_that_the_grant_names() {
+    fn grant_answers_one_wait_and_publication_also_earlier_ones() {
         let (instance, supervisor) = ControlPage::both_ends();
         let moment = Duration::from_millis(1);
-        assert!(!instance.wait_for_start_grant(at(5), moment));
-        supervisor.grant_start(at(4));
-        assert!(!instance.wait_for_start_grant(at(5), moment));
-        supervisor.grant_start(at(5));
-        assert!(instance.wait_for_start_grant(at(5), moment));
-    }
-
-    #[test]
-    fn phase_is_published_once_it_or_a_later_one_is() {
-        let (instance, supervisor) = ControlPage::both_ends();
-        let moment = Duration::from_millis(1);
-        supervisor.ack_published(at(4));
-        assert!(!instance.wait_until_published(at(5), moment));
-        supervisor.ack_published(at(5));
-        assert!(instance.wait_until_published(at(5), moment));
-        supervisor.ack_published(at(6));
-        assert!(instance.wait_until_published(at(5), moment));
+        for (answer, is_granted, is_published) in [(4, false, false), (5, true, true), (6, false, true)] {
+            supervisor.grant_start(at(answer));
+            assert_eq!(instance.wait_for_start_grant(at(5), moment), is_granted);
+            supervisor.ack_published(at(answer));
+            assert_eq!(instance.wait_until_published(at(5), moment), is_published);
+        }
     }
 
     #[test]

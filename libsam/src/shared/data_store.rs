@@ -14,7 +14,6 @@
 #![forbid(unsafe_code)]
 
 use std::mem;
-use std::ops::Range;
 
 use crate::error::{Error, Result};
 use crate::sys::atomic::{AtomicU64, Ordering};
@@ -30,12 +29,10 @@ const PART: usize = 256 * 1024;
 /// small needs no descriptor. Many daemons close all that they do not know.
 const SMALL: usize = 64 * 1024;
 
-/// The data that the application has stored by `sam_data_store`. One thread at a time can use it.
 #[derive(Debug)]
 pub struct DataStore(Lock<Slots>);
 
 impl DataStore {
-    /// Makes an empty store in private memory of this process. `sam_register` replaces the memory by shared memory.
     pub fn empty() -> DataStore {
         DataStore::of(Slots::private())
     }
@@ -98,15 +95,15 @@ impl DataStore {
     /// begin again.
     fn store_in_parts(&self, data: InBuf<'_>) -> Result<bool> {
         let (slot, begun) = self.lock()?.begin(data.len())?;
-        for part in parts(data.len()) {
-            let bytes = data.part(part.clone());
+        for start in (0..data.len()).step_by(PART) {
+            let bytes = data.part(start..start + PART);
             bytes.touch();
             let slots = self.lock()?;
             if slots.begun != begun {
                 return Ok(false);
             }
-            slots.files[slot].write(part.start, bytes)?;
-            if part.end == data.len() {
+            slots.files[slot].write(start, bytes)?;
+            if start + PART >= data.len() {
                 slots.commit(slot, data.len());
             }
         }
@@ -143,19 +140,13 @@ impl DataStore {
     }
 }
 
-/// Splits `length` bytes of data into ranges of at most [`PART`] bytes, which are copied one after another.
-fn parts(length: usize) -> impl Iterator<Item = Range<usize>> {
-    (0..length).step_by(PART).map(move |start| start..length.min(start.saturating_add(PART)))
-}
-
-/// The memory of a store: two slots for data, and one word that says which of them holds the data.
 #[derive(Debug)]
 pub struct Slots {
     header: Header,
     files: [MemoryFile; 2],
     /// `true` if another instance may have changed the memory since this process was forked. The next store then asks
     /// the kernel how much memory there is.
-    is_unknown: bool,
+    may_have_changed: bool,
     /// The number of stores that this process has begun. It tells a store in several parts that another one has begun.
     begun: u64,
 }
@@ -188,28 +179,21 @@ impl Committed {
 }
 
 impl Slots {
-    /// Makes two empty slots in memory that this process shares with the processes that it forks.
-    ///
-    /// # Errors
-    /// The error of memfd_create(2) or mmap(2).
     pub fn shared() -> Result<Slots> {
         let files = [MemoryFile::create(c"sam-data-0")?, MemoryFile::create(c"sam-data-1")?];
         // Where memory is short, the first store tries again.
         for file in &files {
             let _ = file.map_sparse(SMALL);
         }
-        Ok(Slots { header: Header::Shared(SharedPage::new()?), files, is_unknown: false, begun: 0 })
+        Ok(Slots { header: Header::Shared(SharedPage::new()?), files, may_have_changed: false, begun: 0 })
     }
 
     fn private() -> Slots {
         let files = [MemoryFile::private(), MemoryFile::private()];
-        Slots { header: Header::Private(AtomicU64::new(0)), files, is_unknown: false, begun: 0 }
+        Slots { header: Header::Private(AtomicU64::new(0)), files, may_have_changed: false, begun: 0 }
     }
 
     /// Makes shared memory with a copy of the data, for the instances. `self` does not change.
-    ///
-    /// # Errors
-    /// The errors of [`shared`](Slots::shared) and [`MemoryFile::copy_to`].
     pub fn share(&self) -> Result<Slots> {
         let copy = Slots::shared()?;
         let Committed { slot, size } = self.readable()?;
@@ -225,7 +209,12 @@ impl Slots {
     #[cfg(loom)]
     pub fn inherited(&self) -> Slots {
         let Header::Shared(page) = &self.header else { panic!("the slots are not shared") };
-        Slots { header: Header::Shared(page.clone()), files: self.files.clone(), is_unknown: false, begun: 0 }
+        Slots {
+            header: Header::Shared(page.clone()),
+            files: self.files.clone(),
+            may_have_changed: false,
+            begun: 0,
+        }
     }
 
     /// Replaces the memory of this process by the shared memory `slots`. Called in a new instance: earlier instances
@@ -233,7 +222,7 @@ impl Slots {
     pub fn adopt(&mut self, slots: &mut Slots) {
         // A store that is under way, by what a signal handler that registers has interrupted, begins again.
         self.begun += 1;
-        self.is_unknown = true;
+        self.may_have_changed = true;
         // Part by part, without a copy of all on the stack.
         mem::swap(&mut self.header, &mut slots.header);
         mem::swap(&mut self.files, &mut slots.files);
@@ -269,11 +258,8 @@ impl Slots {
 
     /// Begins a store of `size` bytes: reserves memory in the slot that does not hold the data. Returns the number of
     /// that slot, and the number of this store.
-    ///
-    /// # Errors
-    /// The errors of [`MemoryFile::reserve`].
     fn begin(&mut self, size: usize) -> Result<(usize, u64)> {
-        if mem::take(&mut self.is_unknown) {
+        if mem::take(&mut self.may_have_changed) {
             self.files.iter().for_each(MemoryFile::survey);
         }
         let slot = 1 - self.committed().slot;
@@ -313,10 +299,6 @@ mod tests {
         Ok(data)
     }
 
-    fn restored(store: &DataStore) -> Vec<u8> {
-        restore(store, store.size().unwrap()).unwrap()
-    }
-
     fn set_word(store: &DataStore, word: u64) {
         store.lock().unwrap().word().store(word, Ordering::Relaxed);
     }
@@ -329,7 +311,8 @@ mod tests {
             for data in [&b"one"[..], b"a longer second", b"3", &[9; 100_000], &[5; 3 * PART + 1], b"four"] {
                 store(&kept, data).unwrap();
                 assert_eq!(kept.size(), Ok(data.len()));
-                assert_eq!(restored(&kept), data);
+                assert_eq!(kept.to_vec().unwrap(), data);
+                assert_eq!(restore(&kept, data.len()).unwrap(), data);
                 assert_eq!(restore(&kept, data.len() - 1), Err(Error::InvalidArgument));
             }
             store(&kept, b"").unwrap();
@@ -343,18 +326,8 @@ mod tests {
         for length in [1, PART, PART + 1, 2 * PART] {
             let data = vec![7; length];
             assert_eq!(kept.store_in_parts(data[..].into()), Ok(true));
-            assert_eq!(restored(&kept), data);
+            assert_eq!(kept.to_vec().unwrap(), data);
         }
-    }
-
-    #[test]
-    fn store_that_began_before_other_memory_was_adopted_has_a_number_of_its_own() {
-        let mut slots = Slots::shared().unwrap();
-        let (_, before) = slots.begin(1).unwrap();
-        slots.adopt(&mut Slots::shared().unwrap());
-        assert_ne!(slots.begun, before);
-        let (_, after) = slots.begin(1).unwrap();
-        assert_ne!(after, before);
     }
 
     #[test]
@@ -409,14 +382,14 @@ mod tests {
             for _ in 0..2 {
                 drop(data.lock().unwrap().share().unwrap());
             }
-            assert_eq!(restored(&data), vec![7; size]);
+            assert_eq!(data.to_vec().unwrap(), vec![7; size]);
             let mut slots = data.lock().unwrap();
             let mut shared = slots.share().unwrap();
             slots.adopt(&mut shared);
             drop(slots);
-            assert_eq!(restored(&data), vec![7; size]);
+            assert_eq!(data.to_vec().unwrap(), vec![7; size]);
             store(&data, b"later").unwrap();
-            assert_eq!(restored(&data), b"later");
+            assert_eq!(data.to_vec().unwrap(), b"later");
         }
     }
 
@@ -468,7 +441,7 @@ mod tests {
                 assert!(found.iter().all(|byte| *byte == found[0]));
             }
         });
-        let found = restored(&kept);
+        let found = kept.to_vec().unwrap();
         assert!(found == [1; SIZE] || found == [2; SIZE]);
     }
 

@@ -32,7 +32,6 @@ macro_rules! status {
             }
         }
 
-        /// Formats the status as the lines of the page, one for each fact.
         impl<Text: Display> Display for Status<Text> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 $(if let Some(value) = &self.$key {
@@ -67,7 +66,6 @@ status! {
     policy: Text,
     /// The longest allowed silence between two heartbeats of the instance. `None`: no limit.
     interval_ms: u64,
-    /// The present activity of the supervisor, such as a pause before a restart.
     activity: Activity,
     /// The time of CLOCK_MONOTONIC at which the supervisor kills the instance, or launches the next one.
     until_ns: u64,
@@ -89,9 +87,7 @@ status! {
     end_is_final: bool,
     /// `true` if the supervisor goes on with another one, its instance's, when its instance is killed after `sam_finalize`.
     takes_successor: bool,
-    /// The number of restarts since the first instance.
     restarts: u64,
-    /// The restarts of the last five minutes.
     recent_restarts: RecentRestarts,
     /// The id of the instance that ended last.
     end_instance: u32,
@@ -160,7 +156,6 @@ pub enum Activity {
     Over,
 }
 
-/// The activities with their names on the page.
 const ACTIVITIES: &[(Activity, &str)] = &[
     (Activity::Launching, "launching"),
     (Activity::Watched, "watched"),
@@ -187,7 +182,6 @@ impl FromStr for Activity {
     }
 }
 
-/// The number of half minutes for which restarts are counted.
 const HALF_MINUTES: usize = 10;
 
 /// The numbers of restarts in the last five minutes, for each half minute. The supervisor counts them, and sam-status
@@ -201,13 +195,11 @@ pub struct RecentRestarts {
 }
 
 impl RecentRestarts {
-    /// Counts a restart at `now`.
     pub fn count(&mut self, now: MonotonicTime) {
         *self = self.at(now);
         self.restarts[0] = self.restarts[0].saturating_add(1);
     }
 
-    /// Returns the number of restarts in the last five minutes before `now`.
     pub fn number_at(&self, now: MonotonicTime) -> u64 {
         self.at(now).restarts.into_iter().map(u64::from).sum()
     }
@@ -274,7 +266,6 @@ last instance 3 (pid 455) died of SIGABRT (core requested)
 program daemon
 ";
 
-    /// Returns the contents of a page to which this status was written.
     fn written(status: &Status<String>) -> Vec<u8> {
         let page = [const { AtomicU64::new(u64::MAX) }; 512];
         status.write(&page);

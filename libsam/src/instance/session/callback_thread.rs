@@ -28,7 +28,6 @@ pub struct Callback {
     pub mask: Mask,
 }
 
-/// Does the work of the callback thread, until the session ends.
 pub fn run() {
     let Some(session) = current() else { return };
     signals::unblock_faults();

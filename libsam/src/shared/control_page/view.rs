@@ -5,11 +5,8 @@ use crate::time::MonotonicTime;
 /// The phase of health checking that the instance last entered by a call of the library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// The instance is registered, and has not started health checking yet.
     Registered = 0,
-    /// The instance has started health checking.
     Started = 1,
-    /// The instance has stopped health checking.
     Stopped = 2,
     /// The instance has called `sam_finalize`: the supervisor does not restart it.
     Finalized = 3,
@@ -41,7 +38,6 @@ impl Phase {
 }
 
 /// The index of each 64-bit word on the control page. The heartbeats have a cache line of their own.
-#[allow(missing_docs)] // the methods of both ends explain the words
 #[derive(Clone, Copy)]
 pub enum Word {
     Heartbeat = 0,
@@ -66,7 +62,6 @@ pub enum Word {
 /// may store any values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct View {
-    /// The phase of health checking that the instance entered last, such as started or stopped.
     pub phase: Phase,
     /// The time at which the instance entered `phase`. 0 ns on a page on which the instance has stored nothing.
     pub since: MonotonicTime,
@@ -74,8 +69,7 @@ pub struct View {
     pub heartbeat: Option<MonotonicTime>,
     /// The time at which the instance's health check callback last returned "unhealthy". `None`: it never has.
     pub unhealthy: Option<MonotonicTime>,
-    /// The number of the signal that warns the instance before it is killed, 0 for no warning. A hostile instance may
-    /// store any number.
+    /// 0 for no warning.
     pub warn_signal: i32,
     /// `true` if the instance called `sam_mark_failed`, so that it is not restarted.
     pub marked_failed: bool,
@@ -101,8 +95,6 @@ impl View {
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
     pub const WORDS: usize = 16;
 
-    /// Reads the values of an instance from the words of its control page. `word` returns the word with the given
-    /// index.
     pub fn of(word: impl Fn(usize) -> u64) -> View {
         let word = |place: Word| word(place as usize);
         let time = |place| MonotonicTime::from_word(word(place));
