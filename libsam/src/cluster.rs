@@ -61,7 +61,7 @@ impl Channels {
 
 /// The facts about a supervisor that never change and that its keys in cmap show.
 #[derive(Debug, Clone, Copy)]
-pub struct Subject {
+pub struct SupervisorInfo {
     pub policy: Policy,
     pub interval: Option<Duration>,
     /// The pid of the supervisor. The names of its keys contain it.

@@ -5,7 +5,7 @@ use libsam::engine::{Error, Log, LogId, Priority, Result, Settings, variable};
 /// Reads the settings of the library from the environment. Logs which variable is invalid.
 pub(super) fn settings() -> Result<Settings> {
     Settings::read(variable).map_err(|malformed| {
-        let line = format_args!("sam_initialize failed (CS_ERR_INVALID_PARAM): {malformed}");
+        let line = format!("sam_initialize failed (CS_ERR_INVALID_PARAM): {malformed}");
         Log::of_program(malformed.log).insist(Priority::Error, LogId::Setting, &line);
         Error::InvalidArgument
     })

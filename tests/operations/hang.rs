@@ -39,15 +39,16 @@ pub fn hang_signal_is_sent_to_hung_instance() {
     }
 }
 
-pub fn warned_instance_with_much_memory_has_a_spare_until_it_recovers() {
+pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
     // The spare is made only if a fork takes long, and is yet over long before the kill.
     let program = Program::steps(&[
         "memory 512; on TERM set A; initialize 4000; register; start",
-        "children 1; await A; children 2; beat; sleep 5000; children 1; silence; await A; children 2; hang",
-        "children 1; stop",
+        "children 1; await A; children 2; hang",
+        "children 2; raise SEGV",
+        "children 2; kill supervisor TERM; children 1; stop",
     ]);
     // The writer of standard error would be a further child.
-    program.with(&[("SAM_LOG", "off")]).run().expect(Exit(0), &["instance 1", "instance 2"]);
+    program.with(&[("SAM_LOG", "off")]).run().expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
 }
 
 pub fn hang_signal_abrt_leaves_core_file() {

@@ -160,7 +160,7 @@ crate::common::runner::tests![
     container::exit_with_0_after_a_fork_is_a_loss_also_without_proc,
     container::hang_is_noticed_where_proc_shows_another_pid_namespace,
     hang::hang_signal_is_sent_to_hung_instance,
-    hang::warned_instance_with_much_memory_has_a_spare_until_it_recovers,
+    hang::large_program_has_a_spare_from_its_first_warning_until_sigterm,
     hang::hang_signal_abrt_leaves_core_file,
     hang::instance_that_ignores_hang_signal_is_killed_after_grace,
     hang::core_dump_has_its_own_time_and_is_cut_short_after_it,

@@ -14,7 +14,7 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::keys::CmapKeys;
-use super::{Channels, Subject};
+use super::{Channels, SupervisorInfo};
 use crate::cluster::mailbox::{HelperSide, QuorumState};
 use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
@@ -36,10 +36,10 @@ pub fn probe(channels: &Channels) {
 
 /// Runs the cluster helper, and ends its process when the supervisor has ended. The process exits at once with code 1
 /// if the helper panics or cannot start its second thread.
-pub fn serve(channels: &Channels, supervisor: Pid, subject: Subject) {
+pub fn serve(channels: &Channels, supervisor: Pid, info: SupervisorInfo) {
     thread::scope(|scope| {
         let listener = thread::Builder::new().spawn_scoped(scope, || listen(channels));
-        let talk = || talk(channels, supervisor, subject);
+        let talk = || talk(channels, supervisor, info);
         let done = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
         // The end of the scope would wait for the listener, which has none.
         process::exit_now((!done).into());
@@ -59,22 +59,21 @@ fn listen(channels: &Channels) {
 
 /// Stores the state of quorum in the mailbox, and writes to cmap what the supervisor requests in the mailbox. Returns
 /// after the supervisor has ended.
-fn talk(channels: &Channels, supervisor: Pid, subject: Subject) {
-    let mailbox = channels.mailbox.helper_side();
+fn talk(channels: &Channels, supervisor: Pid, info: SupervisorInfo) {
+    let mailbox = &channels.mailbox;
     let mut quorum: Option<Quorum> = None;
-    let mut cmap = CmapPublisher { connection: None, refused: false, keys: CmapKeys::new(subject, mailbox) };
+    let mut cmap = CmapPublisher { connection: None, refused: false, keys: CmapKeys::new(info, mailbox) };
     loop {
         mailbox.record_sign_of_life();
         let was_lost = mailbox.report().lost;
-        let quorum_is_done = !subject.policy.quorum || update_quorum(&mut quorum, channels);
-        let cmap_is_done = !subject.policy.cmap || cmap.update(channels);
-        let lost =
-            subject.policy.quorum && quorum.is_none() || subject.policy.cmap && cmap.connection.is_none();
+        let quorum_is_done = !info.policy.quorum || update_quorum(&mut quorum, channels);
+        let cmap_is_done = !info.policy.cmap || cmap.update(channels);
+        let lost = info.policy.quorum && quorum.is_none() || info.policy.cmap && cmap.connection.is_none();
         if lost != was_lost {
-            mailbox.set_lost(lost);
+            mailbox.helper_side().set_lost(lost);
             channels.supervisor_waker.wake();
         }
-        let can_publish = subject.policy.cmap && !cmap.refused;
+        let can_publish = info.policy.cmap && !cmap.refused;
         if process::parent() != Some(supervisor) && !(can_publish && mailbox.owes_final_state()) {
             return;
         }
@@ -93,7 +92,7 @@ fn connected<C>(connection: &mut Option<C>, connect: fn() -> Result<C, Refusal>)
 /// Stores in the mailbox whether the cluster partition is quorate. Returns `false` if corosync has to be asked again
 /// soon, because it was busy or could not be reached.
 fn update_quorum(connection: &mut Option<Quorum>, channels: &Channels) -> bool {
-    let quorum = match connected(connection, Quorum::connect).and_then(Quorum::news) {
+    let quorum = match connected(connection, Quorum::connect).and_then(Quorum::is_quorate) {
         Ok(Some(true)) => QuorumState::Yes,
         Ok(Some(false)) => QuorumState::No,
         Ok(None) => return true,
@@ -126,7 +125,7 @@ impl CmapPublisher {
         let mailbox = channels.mailbox.helper_side();
         let connection = connected(&mut self.connection, Cmap::connect);
         self.refused = connection.as_ref().is_err_and(|refusal| *refusal != TRY_AGAIN);
-        match connection.and_then(|cmap| self.keys.publish(cmap, mailbox)) {
+        match connection.and_then(|cmap| self.keys.publish(cmap, &channels.mailbox)) {
             Ok(changed) => {
                 mailbox.set_connection_result(Ok(()));
                 if changed {
@@ -155,9 +154,9 @@ impl CmapPublisher {
 /// most, because corosync has to be asked again.
 fn sleep(channels: &Channels, quorum: &Option<Quorum>, cmap: &mut CmapPublisher, done: bool) {
     let mut fds = vec![PollFd::new(channels.helper_waker.as_fd(), PollFlags::POLLIN)];
-    fds.extend(quorum.as_ref().map(|quorum| PollFd::new(quorum.fd(), PollFlags::POLLIN)));
+    fds.extend(quorum.as_ref().map(|quorum| PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN)));
     // cmap sends nothing. The descriptor tells of the end of the connection alone.
-    fds.extend(cmap.connection.as_ref().map(|cmap| PollFd::new(cmap.fd(), PollFlags::empty())));
+    fds.extend(cmap.connection.as_ref().map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())));
     let _ = poll(&mut fds, PollTimeout::from(if done { SIGN_OF_LIFE_PERIOD_MS } else { RETRY_PAUSE_MS }));
     let hung_up = cmap.connection.is_some() && fds.last().and_then(PollFd::any).unwrap_or(false);
     channels.helper_waker.drain();

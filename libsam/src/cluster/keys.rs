@@ -6,29 +6,19 @@
 
 #![forbid(unsafe_code)]
 
-use std::ffi::{CStr, CString};
+use std::ffi::CString;
 
-use super::Subject;
-use crate::cluster::mailbox::HelperSide;
+use super::SupervisorInfo;
+use crate::cluster::mailbox::Mailbox;
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::sys::corosync::{Cmap, Refusal};
 use crate::time::MonotonicTime;
 
-/// The names of the four keys, such as `resources.process.4711.state` for the supervisor with the pid 4711.
-#[derive(Debug)]
-struct Names {
-    recovery: CString,
-    poll_period: CString,
-    last_updated: CString,
-    state: CString,
-}
-
 /// The keys of one supervisor in cmap, and the values that they have there.
 #[derive(Debug)]
 pub struct CmapKeys {
-    names: Names,
-    subject: Subject,
+    info: SupervisorInfo,
     /// The facts that the keys show. `None` if keys are missing or may be: before the first write, after the end of
     /// corosync, and when a deletion was cut off. No other process changes the keys.
     written: Option<CmapRecord>,
@@ -37,17 +27,8 @@ pub struct CmapKeys {
 }
 
 impl CmapKeys {
-    /// Makes the names of the keys. Writes nothing to cmap yet.
-    pub fn new(subject: Subject, mailbox: HelperSide<'_>) -> CmapKeys {
-        let name =
-            |key: &str| CString::new(format!("resources.process.{}.{key}", subject.pid)).unwrap_or_default();
-        let names = Names {
-            recovery: name("recovery"),
-            poll_period: name("poll_period"),
-            last_updated: name("last_updated"),
-            state: name("state"),
-        };
-        CmapKeys { names, subject, written: None, may_be_foreign: mailbox.report().published.is_none() }
+    pub fn new(info: SupervisorInfo, mailbox: &Mailbox) -> CmapKeys {
+        CmapKeys { info, written: None, may_be_foreign: mailbox.report().published.is_none() }
     }
 
     /// Notes that corosync has ended, and cmap with it. The next call of `publish` writes all keys again.
@@ -60,93 +41,53 @@ impl CmapKeys {
     ///
     /// # Errors
     /// The error of corosync's client library. In this case some keys may be written and others not.
-    pub fn publish(&mut self, cmap: &Cmap, mailbox: HelperSide<'_>) -> Result<bool, Refusal> {
+    pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<bool, Refusal> {
         let Some(requested) = mailbox.requested() else { return Ok(false) };
         let is_published = mailbox.report().published == Some(requested.state);
         if is_published && self.written.is_some_and(|written| written.state == requested.state) {
             return self.write(cmap, requested).map(|()| false);
         }
-        mailbox.set_published(None);
+        mailbox.helper_side().set_published(None);
         let Some(requested) = mailbox.requested() else { return Ok(true) };
-        if self.written.is_none() {
-            self.write_all(cmap, requested)?;
-        } else {
-            self.write(cmap, requested)?;
-        }
-        mailbox.set_published(Some(requested.state));
+        self.write(cmap, requested)?;
+        mailbox.helper_side().set_published(Some(requested.state));
         Ok(true)
     }
 
-    /// Writes all four keys, `state` last, because corosync's watchdog service reads the others once `state` exists.
-    /// Deletes all for [`CmapState::Gone`].
-    fn write_all(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
+    /// Writes the keys that are missing or have changed, or deletes all for [`CmapState::Gone`].
+    fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
+        let SupervisorInfo { pid, policy, interval } = self.info;
+        let key = |name: &str| CString::new(format!("resources.process.{pid}.{name}")).unwrap_or_default();
+        if self.written == Some(requested) {
+            return Ok(());
+        }
+        // After an error, the next call writes everything.
+        let written = self.written.take();
         if self.may_be_foreign || requested.state == CmapState::Gone {
-            self.delete(cmap)?;
+            for name in ["state", "last_updated", "poll_period", "recovery"] {
+                cmap.delete(&key(name))?;
+            }
             self.may_be_foreign = false;
         }
-        if requested.state == CmapState::Gone {
-            self.written = Some(requested);
-            return Ok(());
-        }
-        let found = cmap.string(&self.names.state)?;
-        cmap.set_string(&self.names.recovery, recovery_name(self.subject.policy.recovery))?;
-        cmap.set_uint64(
-            &self.names.poll_period,
-            self.subject.interval.map_or(0, |interval| interval.as_millis() as u64),
-        )?;
-        cmap.set_uint64(&self.names.last_updated, last_updated(requested))?;
-        self.write_state(cmap, found.as_deref(), requested.state)?;
-        self.written = Some(requested);
-        Ok(())
-    }
-
-    fn write_state(&self, cmap: &Cmap, found: Option<&CStr>, state: CmapState) -> Result<(), Refusal> {
-        match state.name() {
-            Some(name) if found != Some(name) => cmap.set_string(&self.names.state, name),
-            _ => Ok(()),
-        }
-    }
-
-    /// Writes the keys that have changed, or deletes all for [`CmapState::Gone`]. Does nothing before
-    /// [`write_all`](CmapKeys::write_all).
-    fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
-        let Some(written) = self.written else { return Ok(()) };
-        if requested.state == CmapState::Gone {
-            if written.state != CmapState::Gone {
-                self.delete(cmap)?;
-                self.written = Some(requested);
+        if let Some(state) = requested.state.name() {
+            let mut is_shown = written.is_some_and(|written| written.state == requested.state);
+            if written.is_none() {
+                is_shown = cmap.has_string(&key("state"), state)?;
+                let recovery = if policy.recovery == Recovery::Quit { c"quit" } else { c"restart" };
+                cmap.set_string(&key("recovery"), recovery)?;
+                cmap.set_uint64(&key("poll_period"), interval.unwrap_or_default().as_millis() as u64)?;
             }
-            return Ok(());
+            if written.is_none_or(|written| written.last_updated != requested.last_updated) {
+                cmap.set_uint64(
+                    &key("last_updated"),
+                    requested.last_updated.map_or(0, MonotonicTime::as_ns),
+                )?;
+            }
+            if !is_shown {
+                cmap.set_string(&key("state"), state)?;
+            }
         }
-        if requested.last_updated != written.last_updated {
-            cmap.set_uint64(&self.names.last_updated, last_updated(requested))?;
-        }
-        self.written = Some(CmapRecord { last_updated: requested.last_updated, ..written });
-        self.write_state(cmap, written.state.name(), requested.state)?;
         self.written = Some(requested);
         Ok(())
-    }
-
-    fn delete(&mut self, cmap: &Cmap) -> Result<(), Refusal> {
-        self.written = None;
-        for key in
-            [&self.names.state, &self.names.last_updated, &self.names.poll_period, &self.names.recovery]
-        {
-            cmap.delete(key)?;
-        }
-        Ok(())
-    }
-}
-
-/// Returns the value of the key `last_updated`: the last heartbeat in ns of CLOCK_MONOTONIC, or 0 for none.
-fn last_updated(record: CmapRecord) -> u64 {
-    record.last_updated.map_or(0, MonotonicTime::as_ns)
-}
-
-/// Returns the value of the key `recovery`, the name of the recovery policy.
-fn recovery_name(recovery: Recovery) -> &'static CStr {
-    match recovery {
-        Recovery::Quit => c"quit",
-        Recovery::Restart => c"restart",
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::record::{CmapRecord, CmapState};
 use crate::sys::corosync::Refusal;
 use crate::sys::shared_page::SharedPage;
+use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
 
@@ -78,7 +79,7 @@ impl Mailbox {
         &self.0.words()[word as usize]
     }
 
-    fn requested(&self) -> Option<CmapRecord> {
+    pub fn requested(&self) -> Option<CmapRecord> {
         CmapRecord::from_word(self.word(Word::Requested).load(SeqCst))
     }
 
@@ -101,7 +102,8 @@ impl Mailbox {
         }
     }
 
-    fn record_sign_of_life(&self) {
+    /// Stores a sign of life of the helper. The supervisor stores the first one, or it could take a new helper for blocked.
+    pub fn record_sign_of_life(&self) {
         self.word(Word::SignOfLife).store(clock::now().as_ns(), SeqCst);
     }
 }
@@ -109,12 +111,6 @@ impl Mailbox {
 impl SupervisorSide<'_> {
     pub fn request(self, record: CmapRecord) {
         self.0.word(Word::Requested).store(record.to_word(), SeqCst);
-    }
-
-    /// Stores a sign of life for a cluster helper that is about to be forked. Otherwise the supervisor could take the
-    /// new helper for blocked.
-    pub fn expect_new_helper(self) {
-        self.0.record_sign_of_life();
     }
 
     /// Returns the time at which the cluster helper last gave a sign of life.
@@ -125,34 +121,16 @@ impl SupervisorSide<'_> {
     /// Waits for the result of the first connection to corosync. Returns `None` if there is no result after `timeout`.
     pub fn wait_for_connection(self, timeout: Duration) -> Option<Result<(), Refusal>> {
         let result = &self.0.0.futexes()[0];
-        let deadline = clock::now() + timeout;
-        loop {
-            let left = deadline.saturating_since(clock::now());
-            match result.load(SeqCst) {
-                PENDING if left.is_zero() => return None,
-                PENDING => futex::wait(result, PENDING, Some(left)),
-                CONNECTED => return Some(Ok(())),
-                LIBRARY_MISSING => return Some(Err(Refusal::Missing)),
-                code => return Some(Err(Refusal::Code(code as i32))),
-            }
-        }
+        let has_come = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
+        has_come.then(|| match result.load(SeqCst) {
+            CONNECTED => Ok(()),
+            LIBRARY_MISSING => Err(Refusal::Missing),
+            code => Err(Refusal::Code(code as i32)),
+        })
     }
 }
 
 impl HelperSide<'_> {
-    pub fn requested(self) -> Option<CmapRecord> {
-        self.0.requested()
-    }
-
-    pub fn owes_final_state(self) -> bool {
-        self.0.owes_final_state()
-    }
-
-    /// Returns the last report of this cluster helper, or of an earlier one that this one has replaced.
-    pub fn report(self) -> ClusterReport {
-        self.0.report()
-    }
-
     pub fn set_quorum(self, quorum: QuorumState) {
         self.0.word(Word::Quorum).store(quorum as u64, SeqCst);
     }
@@ -161,10 +139,6 @@ impl HelperSide<'_> {
     /// cmap. So if the supervisor stores a request and then reads the same state here, cmap shows it.
     pub fn set_published(self, state: Option<CmapState>) {
         self.0.word(Word::Published).store(state.map_or(0, |state| state as u64), SeqCst);
-    }
-
-    pub fn record_sign_of_life(self) {
-        self.0.record_sign_of_life();
     }
 
     pub fn set_lost(self, lost: bool) {

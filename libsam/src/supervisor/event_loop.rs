@@ -98,7 +98,7 @@ pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &
         }
         // No error may reach the caller in the supervisor: the application must not go on in this process.
         let _ = supervisor.children.living().map(|child| child.send(Signal::KILL));
-        let text = format_args!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
+        let text = format!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
         supervisor.reporter.log.say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
         Ok(Role::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
@@ -328,8 +328,8 @@ impl Supervisor {
         let timeout =
             if self.is_behind { Some(Duration::ZERO) } else { wake_at.map(|at| at.saturating_since(now)) };
 
-        let urgent = self.signals.urgent_fd();
-        let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.signals.others_fd());
+        let urgent = self.signals.urgent.as_fd();
+        let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.signals.others.as_fd());
         let ending = pidfd.map(AsFd::as_fd);
         let helper = self.helper.as_ref().map(ClusterHelper::fd);
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
@@ -358,8 +358,8 @@ impl Supervisor {
                 helper.ended(pid);
             }
             events.push_back(Event::Corosync(helper.report()));
-            if let Some(event) = helper.check() {
-                self.log(event);
+            if let Some(kind) = helper.check() {
+                self.log(LogEvent::of_no_instance(kind));
             }
         }
         events.push_back(Event::Tick);

@@ -7,10 +7,10 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::log_event::{LogEvent, LogKind};
+use super::log_event::LogKind;
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
-use crate::cluster::{Channels, Doorbell, Subject, helper};
+use crate::cluster::{Channels, Doorbell, SupervisorInfo, helper};
 use crate::error::{Error, Result};
 use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
@@ -48,7 +48,7 @@ enum HelperState {
 #[derive(Debug)]
 pub struct ClusterHelper {
     channels: Channels,
-    subject: Subject,
+    info: SupervisorInfo,
     state: HelperState,
     backoff: Backoff,
     corosync_was_lost: bool,
@@ -85,7 +85,7 @@ fn refuse_new_namespace() -> Result<()> {
 
 /// Runs `body` in a new process, which has no descriptors of the application. Passes the pid of the caller to `body`.
 fn fork(channels: &Channels, body: impl FnOnce(&Channels, Pid)) -> nix::Result<Pid> {
-    channels.mailbox.supervisor_side().expect_new_helper();
+    channels.mailbox.record_sign_of_life();
     let supervisor = process::own_pid();
     let kept = [channels.supervisor_waker.number(), channels.helper_waker.number()];
     process::fork_helper(c"sam-corosync", kept, || body(channels, supervisor))
@@ -109,16 +109,16 @@ impl ClusterHelper {
         refuse_new_namespace()?;
         let Rules { policy, interval, .. } = rules;
         let cmap = policy.cmap;
-        let subject = Subject { policy, interval, pid: process::own_pid() };
+        let info = SupervisorInfo { policy, interval, pid: process::own_pid() };
         let channels = Channels::new()?;
         if cmap {
             let first = CmapRecord { state: CmapState::Stopped, last_updated: None };
             channels.mailbox.supervisor_side().request(first);
         }
-        let pid = fork(&channels, |channels, supervisor| helper::serve(channels, supervisor, subject))?;
+        let pid = fork(&channels, |channels, supervisor| helper::serve(channels, supervisor, info))?;
         let state = HelperState::Running { pid, check_at: clock::now() + STALL_TIMEOUT };
         let handle =
-            ClusterHelper { channels, subject, state, backoff: RESTART_BACKOFF, corosync_was_lost: false };
+            ClusterHelper { channels, info, state, backoff: RESTART_BACKOFF, corosync_was_lost: false };
         if !cmap {
             return Ok(handle);
         }
@@ -142,7 +142,7 @@ impl ClusterHelper {
 
     /// Removes the keys of the program from cmap, and kills the cluster helper. To be called if `sam_register` fails.
     pub fn withdraw(self) {
-        if self.subject.policy.cmap {
+        if self.info.policy.cmap {
             self.publish(CmapRecord { state: CmapState::Gone, last_updated: None });
             let deadline = clock::now() + WITHDRAW_TIMEOUT;
             while self.channels.mailbox.owes_final_state() && clock::now() < deadline {
@@ -180,11 +180,8 @@ impl ClusterHelper {
 
     /// Plans another cluster helper if `pid` is that of the present one. To be called for each child that has ended.
     pub fn ended(&mut self, pid: Pid) {
-        match self.state {
-            HelperState::Running { pid: ours, .. } | HelperState::Killed { pid: ours } if ours == pid => {
-                self.state = HelperState::Pausing { until: clock::now() + self.backoff.advance() };
-            }
-            _ => {}
+        if self.pid() == Some(pid) {
+            self.state = HelperState::Pausing { until: clock::now() + self.backoff.advance() };
         }
     }
 
@@ -206,7 +203,7 @@ impl ClusterHelper {
 
     /// Kills the cluster helper if corosync blocks it, and starts the next one if it has ended. Returns the event to
     /// log, such as a lost connection to corosync, if there is one.
-    pub fn check(&mut self) -> Option<LogEvent> {
+    pub fn check(&mut self) -> Option<LogKind> {
         let now = clock::now();
         match self.state {
             HelperState::Running { pid, check_at } if now >= check_at => {
@@ -215,14 +212,14 @@ impl ClusterHelper {
                     let _ = signals::kill(pid, Signal::KILL);
                     self.state = HelperState::Killed { pid };
                     let silent = now.saturating_since(last_sign);
-                    return Some(LogEvent::of_no_instance(LogKind::CorosyncStalled { silent }));
+                    return Some(LogKind::CorosyncStalled { silent });
                 }
                 self.backoff.reset();
                 self.state = HelperState::Running { pid, check_at: last_sign.min(now) + STALL_TIMEOUT };
             }
             HelperState::Pausing { until } if now >= until => {
-                let subject = self.subject;
-                let serve = |channels: &_, supervisor| helper::serve(channels, supervisor, subject);
+                let info = self.info;
+                let serve = |channels: &_, supervisor| helper::serve(channels, supervisor, info);
                 self.state = match fork(&self.channels, serve) {
                     Ok(pid) => HelperState::Running { pid, check_at: now + STALL_TIMEOUT },
                     Err(_) => HelperState::Pausing { until: now + self.backoff.pause() },
@@ -231,15 +228,8 @@ impl ClusterHelper {
             _ => {}
         }
         let ClusterReport { quorum, lost, .. } = self.channels.mailbox.report();
-        if lost == self.corosync_was_lost {
-            return None;
-        }
-        self.corosync_was_lost = lost;
         let loses_quorum = quorum == QuorumState::Gone;
-        Some(LogEvent::of_no_instance(if lost {
-            LogKind::CorosyncLost { loses_quorum }
-        } else {
-            LogKind::CorosyncBack
-        }))
+        let kind = if lost { LogKind::CorosyncLost { loses_quorum } } else { LogKind::CorosyncBack };
+        (std::mem::replace(&mut self.corosync_was_lost, lost) != lost).then_some(kind)
     }
 }

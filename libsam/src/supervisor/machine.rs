@@ -392,10 +392,7 @@ impl Machine {
             _ => status,
         };
         self.last_status = status;
-        // The log tells of the end alone, and not of what the instance did since the last look.
-        let logged = cx.effects.len();
-        self.catch_up(&mut watch, cx);
-        cx.effects.truncate(logged);
+        self.catch_up_quietly(&mut watch, cx);
 
         let phase = watch.phase(view);
         // A restart would not help a program whose first instance ends early, for example because of its configuration.
@@ -447,6 +444,13 @@ impl Machine {
                 self.close(if is_aborted { ABORTED } else { status }, state, cx);
             }
         }
+    }
+
+    /// Catches up with an instance that has ended. The log tells of the end alone, not of what it did since the last look.
+    fn catch_up_quietly(&self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
+        let logged = cx.effects.len();
+        self.catch_up(watch, cx);
+        cx.effects.truncate(logged);
     }
 
     /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.

@@ -4,8 +4,8 @@
 //! Only the cluster helper and the probe of `sam_initialize` load them. A recovery policy without QUORUM and CMAP works on a
 //! machine where these libraries are not installed. Every call may block for an unlimited time if corosync does not answer.
 
-use std::ffi::{CStr, CString, c_char, c_int, c_uint, c_void};
-use std::os::fd::BorrowedFd;
+use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::ptr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -43,7 +43,10 @@ fn open(name: &str) -> Result<Library, Refusal> {
 /// Calls a function of a client library, and converts its result: 1 is `CS_OK`. The types of the arguments must be
 /// those of its header. C passes its enums as int.
 macro_rules! call {
-    ($library:expr, $name:literal, $($argument:expr => $type:ty),+) => {
+    (on $connection:expr, $name:expr, $($rest:tt)+) => {
+        call!($connection.library, $name, $connection.handle => u64, $($rest)+)
+    };
+    ($library:expr, $name:expr, $($argument:expr => $type:ty),+) => {
         match $library.get::<unsafe extern "C" fn($($type),+) -> c_int>($name.to_bytes_with_nul()) {
             Ok(function) => match function($($argument),+) {
                 1 => Ok(()),
@@ -67,12 +70,30 @@ extern "C" fn notify(_handle: u64, quorate: u32, _ring: u64, _entries: u32, _mem
     LAST_NOTIFICATION.store(1 + u32::from(quorate != 0), Ordering::Relaxed);
 }
 
-#[derive(Debug)]
-pub struct Quorum {
+/// A connection to a service of corosync. Its descriptor is readable when corosync has sent a notification, and reports
+/// `POLLHUP` when corosync has ended.
+pub struct Connection {
     library: Library,
     handle: u64,
     fd: c_int,
+    finalize: &'static CStr,
 }
+
+impl AsFd for Connection {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the library keeps the descriptor open until `drop`.
+        unsafe { BorrowedFd::borrow_raw(self.fd) }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // SAFETY: the function takes the handle, which is open, and no call can use it after `drop`.
+        let _ = unsafe { call!(self.library, self.finalize, self.handle => u64) };
+    }
+}
+
+pub struct Quorum(pub Connection);
 
 impl Quorum {
     /// Connects to the quorum service of corosync, and subscribes to the present state and all changes.
@@ -86,31 +107,22 @@ impl Quorum {
             call!(library, c"quorum_initialize", &mut handle => *mut u64, &mut callbacks => *mut Callbacks,
                 &mut provider => *mut u32)?;
         }
-        let mut quorum = Quorum { library, handle, fd: -1 };
+        let mut quorum = Connection { library, handle, fd: -1, finalize: c"quorum_finalize" };
         // SAFETY: the handle is open, and the pointer is valid during the call, which writes the descriptor there.
         unsafe {
             call!(quorum.library, c"quorum_fd_get", handle => u64, &mut quorum.fd => *mut c_int)?;
             call!(quorum.library, c"quorum_trackstart", handle => u64, CS_TRACK_CURRENT_AND_CHANGES => c_uint)?;
         }
-        Ok(quorum)
-    }
-
-    /// Returns a descriptor that is readable when corosync has sent a notification, which [`news`](Quorum::news) reads.
-    pub fn fd(&self) -> BorrowedFd<'_> {
-        // SAFETY: the library keeps the descriptor open until `drop`.
-        unsafe { BorrowedFd::borrow_raw(self.fd) }
+        Ok(Quorum(quorum))
     }
 
     /// Returns `true` if the cluster partition of this machine has quorum, or `None` if corosync has not reported it
     /// yet. After an error the connection is lost.
-    pub fn news(&self) -> Result<Option<bool>, Refusal> {
+    pub fn is_quorate(&self) -> Result<Option<bool>, Refusal> {
         const CS_DISPATCH_ONE_NONBLOCKING: c_int = 4;
         loop {
             // SAFETY: the handle is open. The library calls `notify`, whose type is quorum_notification_fn_t.
-            let dispatched = unsafe {
-                call!(self.library, c"quorum_dispatch", self.handle => u64, CS_DISPATCH_ONE_NONBLOCKING => c_int)
-            };
-            match dispatched {
+            match unsafe { call!(on self.0, c"quorum_dispatch", CS_DISPATCH_ONE_NONBLOCKING => c_int) } {
                 Ok(()) => {}
                 Err(TRY_AGAIN) => break,
                 Err(refusal) => return Err(refusal),
@@ -121,19 +133,7 @@ impl Quorum {
     }
 }
 
-impl Drop for Quorum {
-    fn drop(&mut self) {
-        // SAFETY: the handle is open, and no call can use it after `drop`.
-        let _ = unsafe { call!(self.library, c"quorum_finalize", self.handle => u64) };
-    }
-}
-
-#[derive(Debug)]
-pub struct Cmap {
-    library: Library,
-    handle: u64,
-    fd: c_int,
-}
+pub struct Cmap(pub Connection);
 
 impl Cmap {
     pub fn connect() -> Result<Cmap, Refusal> {
@@ -141,69 +141,49 @@ impl Cmap {
         let mut handle = 0;
         // SAFETY: the pointer is valid during the call, which writes the handle there.
         unsafe { call!(library, c"cmap_initialize", &mut handle => *mut u64)? };
-        let mut cmap = Cmap { library, handle, fd: -1 };
+        let mut cmap = Connection { library, handle, fd: -1, finalize: c"cmap_finalize" };
         // SAFETY: the handle is open, and the pointer is valid during the call, which writes the descriptor there.
         unsafe { call!(cmap.library, c"cmap_fd_get", handle => u64, &mut cmap.fd => *mut c_int)? };
-        Ok(cmap)
-    }
-
-    /// Returns the descriptor of the connection. poll(2) reports `POLLHUP` on it when corosync has ended.
-    pub fn fd(&self) -> BorrowedFd<'_> {
-        // SAFETY: the library keeps the descriptor open until `drop`.
-        unsafe { BorrowedFd::borrow_raw(self.fd) }
+        Ok(Cmap(cmap))
     }
 
     pub fn set_string(&self, key: &CStr, value: &CStr) -> Result<(), Refusal> {
         // SAFETY: the handle is open, and both pointers are C strings that are valid during the call.
         unsafe {
-            call!(self.library, c"cmap_set_string", self.handle => u64, key.as_ptr() => *const c_char,
+            call!(on self.0, c"cmap_set_string", key.as_ptr() => *const c_char,
                 value.as_ptr() => *const c_char)
         }
     }
 
     pub fn set_uint64(&self, key: &CStr, value: u64) -> Result<(), Refusal> {
         // SAFETY: the handle is open, and the key is a C string that is valid during the call.
-        unsafe {
-            call!(self.library, c"cmap_set_uint64", self.handle => u64, key.as_ptr() => *const c_char, value => u64)
-        }
+        unsafe { call!(on self.0, c"cmap_set_uint64", key.as_ptr() => *const c_char, value => u64) }
     }
 
-    /// Returns the value of a key, or `None` if the key is not set. A value of more than 63 bytes, which this library
-    /// never writes, is returned as an empty string.
-    pub fn string(&self, key: &CStr) -> Result<Option<CString>, Refusal> {
+    /// Returns `true` if the key has this value, which is shorter than 64 bytes.
+    pub fn has_string(&self, key: &CStr, expected: &CStr) -> Result<bool, Refusal> {
         let mut value = [0_u8; 64];
         let mut size = value.len();
         // SAFETY: the handle is open, and all pointers are valid during the call. cmap_get writes at most `size` bytes
         // to `value`, and `size` is its length. It accepts NULL for the type (cmap_get(3)).
         let got = unsafe {
-            call!(self.library, c"cmap_get", self.handle => u64, key.as_ptr() => *const c_char,
+            call!(on self.0, c"cmap_get", key.as_ptr() => *const c_char,
                 value.as_mut_ptr().cast() => *mut c_void, &mut size => *mut usize, ptr::null_mut() => *mut c_int)
         };
         match got {
-            Ok(()) => Ok(CStr::from_bytes_until_nul(&value).ok().map(CStr::to_owned)),
-            Err(NOT_EXIST) => Ok(None),
-            // The value does not fit.
-            Err(INVALID_PARAM) => Ok(Some(CString::default())),
-            Err(refusal) => Err(refusal),
+            // With the second error, the value does not fit.
+            Err(NOT_EXIST | INVALID_PARAM) => Ok(false),
+            got => got.map(|()| value.starts_with(expected.to_bytes_with_nul())),
         }
     }
 
     /// Deletes a key. Succeeds also if the key is not set.
     pub fn delete(&self, key: &CStr) -> Result<(), Refusal> {
         // SAFETY: the handle is open, and the key is a C string that is valid during the call.
-        match unsafe {
-            call!(self.library, c"cmap_delete", self.handle => u64, key.as_ptr() => *const c_char)
-        } {
+        match unsafe { call!(on self.0, c"cmap_delete", key.as_ptr() => *const c_char) } {
             Err(NOT_EXIST) => Ok(()),
             answer => answer,
         }
-    }
-}
-
-impl Drop for Cmap {
-    fn drop(&mut self) {
-        // SAFETY: the handle is open, and no call can use it after `drop`.
-        let _ = unsafe { call!(self.library, c"cmap_finalize", self.handle => u64) };
     }
 }
 

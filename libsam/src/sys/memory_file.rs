@@ -192,7 +192,10 @@ impl MemoryFile {
         }
         let (file, _) = self.file.ok_or(Error::Internal)?.checked()?;
         large_file::set_length(&file, length as u64)?;
-        map(Some(&file), length).map(|mapping| self.replace_mapping(mapping, length))
+        // Only if some address space remains (RLIMIT_AS): supervision needs it more.
+        self.replace_mapping(map(Some(&file), length + KEPT)?, length + KEPT);
+        self.unmap_from(length);
+        Ok(())
     }
 
     fn replace_mapping(&self, mapping: NonNull<u8>, length: usize) {

@@ -1,7 +1,7 @@
 //! Signals: blocking them in the library, and receiving and sending them in the supervisor.
 
 use std::marker::PhantomData;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::{iter, ptr};
 
 use nix::errno::Errno;
@@ -99,8 +99,8 @@ const URGENT: [signal::Signal; 9] = {
 /// here, see signalfd(2).
 #[derive(Debug)]
 pub struct SignalQueue {
-    urgent: OwnedFd,
-    others: OwnedFd,
+    pub urgent: OwnedFd,
+    pub others: OwnedFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
 }
@@ -118,14 +118,6 @@ impl SignalQueue {
             others: open(&others)?,
             ignored: Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal)),
         })
-    }
-
-    pub fn urgent_fd(&self) -> BorrowedFd<'_> {
-        self.urgent.as_fd()
-    }
-
-    pub fn others_fd(&self) -> BorrowedFd<'_> {
-        self.others.as_fd()
     }
 
     /// Reads the urgent signals that have arrived, but leaves out SIGCHLD, which only wakes the supervisor.

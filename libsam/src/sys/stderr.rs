@@ -4,7 +4,7 @@
 //! library cannot set `O_NONBLOCK`.
 
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::OnceLock;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -13,15 +13,11 @@ use super::large_file::Attributes;
 use super::{process, signals};
 use crate::signal::{Pid, Signal};
 
-/// The device and the inode number of the file that was standard error when the library was loaded. 0 if there was
-/// none.
-static AT_START: [AtomicU64; 2] = [AtomicU64::new(0), AtomicU64::new(0)];
+/// The device and the inode number of the file that was standard error when the library was loaded.
+static AT_START: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
 pub(super) fn remember() {
-    if let Some((device, inode)) = identity() {
-        AT_START[0].store(device, Relaxed);
-        AT_START[1].store(inode, Relaxed);
-    }
+    AT_START.get_or_init(identity);
 }
 
 fn identity() -> Option<(u64, u64)> {
@@ -40,7 +36,7 @@ pub fn is(file: Option<(u64, u64)>) -> bool {
 /// Returns `true` if standard error is the same file as when the library was loaded. Returns `false` if the program has
 /// opened a file of its own in its place.
 pub fn is_as_at_start() -> bool {
-    is(Some((AT_START[0].load(Relaxed), AT_START[1].load(Relaxed))))
+    is(AT_START.get().copied().flatten())
 }
 
 /// The length of the longest log line, in bytes. A pipe takes so many in one piece (`PIPE_BUF` in pipe(7)).

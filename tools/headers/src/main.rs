@@ -1,70 +1,23 @@
 //! Writes the C headers that cbindgen makes of `src/capi.rs` and `src/capi/corotypes.rs` to `include/corosync`
 //! (`make header`). With `--check` it compares them with the files there instead.
 
-use std::{env, error::Error, fs, path::PathBuf, process::ExitCode};
+use std::{env, error::Error, fs};
 
-/// A header, and what it is made of.
-struct Header {
-    name: &'static str,
-    source: &'static str,
-    style: &'static str,
-}
-
-const HEADERS: [Header; 2] = [
-    Header { name: "sam.h", source: "src/capi.rs", style: "include/sam.toml" },
-    Header { name: "corotypes.h", source: "src/capi/corotypes.rs", style: "include/corotypes.toml" },
-];
-
-fn main() -> Result<ExitCode, Box<dyn Error>> {
-    match env::args().nth(1).as_deref() {
-        None => {
-            for header in &HEADERS {
-                fs::write(header.path(), header.generate()?)?;
-            }
-            Ok(ExitCode::SUCCESS)
-        }
-        Some("--check") => {
-            let stale = stale()?;
-            for path in &stale {
-                eprintln!("{} is out of date: run `make header`", path.display());
-            }
-            Ok(ExitCode::from(u8::from(!stale.is_empty())))
-        }
-        Some(_) => Err("usage: headers [--check]".into()),
-    }
-}
-
-/// Returns the committed headers that differ from the generated ones.
-fn stale() -> Result<Vec<PathBuf>, Box<dyn Error>> {
-    let mut stale = Vec::new();
-    for header in &HEADERS {
-        if fs::read_to_string(header.path()).unwrap_or_default() != header.generate()? {
-            stale.push(header.path());
-        }
-    }
-    Ok(stale)
-}
-
-/// The folder of the project.
-fn project() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", ".."].iter().collect()
-}
-
-impl Header {
-    /// Returns the place of the committed file.
-    fn path(&self) -> PathBuf {
-        project().join("include/corosync").join(self.name)
-    }
-
-    fn generate(&self) -> Result<String, Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn Error>> {
+    env::set_current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))?;
+    for (name, source) in [("sam", "src/capi.rs"), ("corotypes", "src/capi/corotypes.rs")] {
+        let style = cbindgen::Config::from_file(format!("include/{name}.toml"))?;
         let mut text = Vec::new();
-        cbindgen::Builder::new()
-            .with_src(project().join(self.source))
-            .with_config(cbindgen::Config::from_file(project().join(self.style))?)
-            .generate()?
-            .write(&mut text);
-        Ok(polished(&String::from_utf8(text)?))
+        cbindgen::Builder::new().with_src(source).with_config(style).generate()?.write(&mut text);
+        let (path, text) = (format!("include/corosync/{name}.h"), polished(&String::from_utf8(text)?));
+        match env::args().nth(1).as_deref() {
+            None => fs::write(path, text)?,
+            Some("--check") if fs::read_to_string(&path).is_ok_and(|committed| committed == text) => {}
+            Some("--check") => return Err(format!("{path} is out of date: run `make header`").into()),
+            Some(_) => return Err("usage: headers [--check]".into()),
+        }
     }
+    Ok(())
 }
 
 /// Makes cbindgen's text fit for C89 and C++98, and short.

@@ -84,9 +84,7 @@ impl Machine {
     /// instance was warned before or had stopped health checking.
     pub(super) fn begin_search(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
         let phase = watch.phase(cx.view);
-        let logged = cx.effects.len();
-        self.catch_up(&mut watch, cx);
-        cx.effects.truncate(logged);
+        self.catch_up_quietly(&mut watch, cx);
         let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
         if has_finished || watch.reason.is_some() || watch.health != Health::Healthy {
             return self.died(watch, ExitStatus::Exited(0), cx);
