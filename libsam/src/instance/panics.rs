@@ -22,9 +22,12 @@ pub fn log_panics() {
         }
         let place = info.location().map(|place| format!(" at {place}")).unwrap_or_default();
         let text = text_of_panic(info.payload());
-        let line = format_args!("internal error{place}: {text} (a bug of this library, please report it)");
         let mut log = session::open_log();
-        log.say(Priority::Error, LogId::Internal, &line);
+        log.say(
+            Priority::Error,
+            LogId::Internal,
+            &format_args!("internal error{place}: {text} (a bug of this library, please report it)"),
+        );
         log.finish();
     }));
 }
