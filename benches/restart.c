@@ -5,6 +5,7 @@
 int main(int argc, char **argv)
 {
 	unsigned long restarts = argument(argc, argv, 1);
+	uint64_t lifetime = argument(argc, argv, 2) * MS;
 	size_t size = (argument(argc, argv, 3) << 20) + 1;
 	uint64_t *took = shared((restarts + 1) * sizeof(*took));
 	char *volatile memory = malloc(size); /* or the compiler leaves out what fills it */
@@ -24,7 +25,7 @@ int main(int argc, char **argv)
 		}
 		end_supervised();
 	}
-	sleep_ns(argument(argc, argv, 2) * MS);
+	sleep_ns(lifetime);
 	took[id] = now();
 	kill(getpid(), SIGKILL);
 	return 1;

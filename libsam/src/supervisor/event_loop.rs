@@ -32,7 +32,7 @@ use crate::time::MonotonicTime;
 
 /// The most signals or ended children that the supervisor takes from one of the kernel's queues before it checks its
 /// deadlines again. An instance may cause them faster than the supervisor can handle them.
-const BATCH: usize = 32;
+const BATCH: usize = 8;
 
 /// The capacity of the event queue: a batch of each kind of signals, one of ended children, and the results of effects.
 const MAX_EVENTS: usize = 3 * BATCH + machine::MAX_EFFECTS;
@@ -127,6 +127,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
+    #[inline(never)] // its frame would stay on the stack, whose pages each fork copies
     fn new(mut rules: Rules, warn_signal: Option<Signal>) -> Result<Supervisor> {
         if rules.settings.standby.is_none() && proc::memory_is_accounted_strictly() {
             // All private memory of a spare would count.
@@ -168,8 +169,6 @@ impl Supervisor {
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
             self.wait();
-            // The queue begins at its first place again, so that most of its memory is never written.
-            events.clear();
             self.collect(&mut events);
         }
     }

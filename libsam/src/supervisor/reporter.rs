@@ -20,7 +20,7 @@ use crate::sys::{clock, heap, process, program};
 use crate::time::{self, MonotonicTime};
 
 /// The most log lines that wait while the supervisor has more urgent work. If there are more, it writes them at once.
-const MAX_PENDING_LOG: usize = 8;
+const MAX_PENDING_LOG: usize = 4;
 
 pub struct Reporter {
     pub log: Log,

@@ -7,15 +7,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 
-/// The size and the number of the blocks of each class: for most values, for log lines, and for lists of the supervisor.
-const CLASSES: [(usize, usize); 4] = [(128, 16), (512, 64), (2048, 32), (16_384, 16)];
-const BYTES: usize = 128 * 16 + 512 * 64 + 2048 * 32 + 16_384 * 16;
+/// The number of arenas. Each has 64 blocks, and an allocation takes the first free run of blocks that is long enough.
+const ARENAS: usize = 4;
+const BYTES: usize = 64 * (block_size(0) + block_size(1) + block_size(2) + block_size(3));
 
-/// The allocator. What it writes most lies together, because each page that is written after a fork has to be copied.
+const fn block_size(arena: usize) -> usize {
+    64 << (2 * arena)
+}
+
+/// The allocator. It packs allocations closely, because each page that is written after a fork has to be copied.
 #[repr(C)]
 pub struct Heap {
-    /// A word for each class, with a bit for each block that is in use.
-    used: [AtomicU64; CLASSES.len()],
+    /// A word for each arena, with a bit for each block that is in use.
+    used: [AtomicU64; ARENAS],
     memory: Memory,
 }
 
@@ -28,7 +32,7 @@ unsafe impl Sync for Heap {}
 #[allow(clippy::new_without_default)] // it is for a static variable
 impl Heap {
     pub const fn new() -> Heap {
-        Heap { used: [const { AtomicU64::new(0) }; 4], memory: Memory(UnsafeCell::new([0; BYTES])) }
+        Heap { used: [const { AtomicU64::new(0) }; ARENAS], memory: Memory(UnsafeCell::new([0; BYTES])) }
     }
 }
 
@@ -38,13 +42,16 @@ unsafe impl GlobalAlloc for Heap {
     #[inline(never)] // a call of it is shorter
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let mut start = self.memory.0.get().cast::<u8>();
-        for ((size, count), used) in CLASSES.into_iter().zip(&self.used) {
-            let fits = layout.size() <= size && layout.align() <= align_of::<Memory>();
-            let take = |used: u64| (fits && used.trailing_ones() < count as u32).then(|| used | (used + 1));
-            if let Ok(before) = used.fetch_update(Ordering::Acquire, Ordering::Relaxed, take) {
-                return start.wrapping_add(before.trailing_ones() as usize * size);
+        for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
+            let (blocks, mut first) = (layout.size().div_ceil(size), 0);
+            let take = |used: u64| {
+                first = (0..=64_usize.checked_sub(blocks)?).find(|&at| used & bits(at, blocks) == 0)?;
+                (layout.align() <= align_of::<Memory>()).then(|| used | bits(first, blocks))
+            };
+            if used.fetch_update(Ordering::Acquire, Ordering::Relaxed, take).is_ok() {
+                return start.wrapping_add(first * size);
             }
-            start = start.wrapping_add(size * count);
+            start = start.wrapping_add(64 * size);
         }
         // SAFETY: the caller's promises are the same.
         unsafe { System.alloc(layout) }
@@ -53,16 +60,21 @@ unsafe impl GlobalAlloc for Heap {
     #[inline(never)]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         let mut offset = block.addr().wrapping_sub(self.memory.0.get().addr());
-        for ((size, count), used) in CLASSES.into_iter().zip(&self.used) {
-            if offset < size * count {
-                used.fetch_and(!(1 << (offset / size)), Ordering::Release);
+        for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
+            if offset < 64 * size {
+                used.fetch_and(!bits(offset / size, layout.size().div_ceil(size)), Ordering::Release);
                 return;
             }
-            offset -= size * count;
+            offset -= 64 * size;
         }
         // SAFETY: as above.
         unsafe { System.dealloc(block, layout) };
     }
+}
+
+/// Returns the bits of a run of 1 to 64 blocks.
+fn bits(first: usize, blocks: usize) -> u64 {
+    (u64::MAX >> (64 - blocks)) << first
 }
 
 /// Returns an empty list with memory for `count` items.
@@ -95,7 +107,7 @@ mod tests {
     fn each_allocation_has_a_block_of_its_own_that_fits_and_is_free_again_afterwards() {
         static HEAP: Heap = Heap::new();
         let heap = &HEAP;
-        let sizes = [1, 128, 129, 2048, 2049, 16_384, 16_385].into_iter().cycle().take(700);
+        let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145].into_iter().cycle().take(700);
         let mut blocks: Vec<(usize, Layout)> = vec![];
         for size in sizes {
             let layout = Layout::from_size_align(size, 64).unwrap();
@@ -110,8 +122,7 @@ mod tests {
         }
         let used =
             |heap: &Heap| heap.used.each_ref().map(|used| used.load(Ordering::Relaxed).count_ones() as usize);
-        assert_eq!(used(heap), CLASSES.map(|(_, count)| count));
-        assert_eq!(CLASSES.iter().map(|(size, count)| size * count).sum::<usize>(), BYTES);
+        assert_eq!(used(heap), [64; 4]);
         for (block, layout) in blocks {
             // SAFETY: allocated above, with this layout.
             unsafe { heap.dealloc(block as *mut u8, layout) };
