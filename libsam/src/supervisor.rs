@@ -5,8 +5,8 @@
 
 pub mod backoff;
 pub mod children;
+pub mod cluster_helper;
 pub mod event_loop;
-pub mod helper_handle;
 pub mod history;
 pub mod log_event;
 pub mod machine;

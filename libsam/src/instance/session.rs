@@ -20,8 +20,8 @@ use crate::settings::{HEARTBEATS_PER_INTERVAL, Route, Rules, Settings, Unknown};
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
-use crate::supervisor::event_loop::{self, Role};
-use crate::supervisor::{helper_handle, log_event};
+use crate::supervisor::event_loop::{self, ProcessRole};
+use crate::supervisor::{cluster_helper, log_event};
 use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
 pub use crate::sys::fork::is_forked;
 use crate::sys::lock::{Lock, Locked};
@@ -100,7 +100,7 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
         Log::of_program(rules.settings.log).say(priority, LogId::Setting, &unknown);
     }
     if rules.policy.quorum {
-        helper_handle::probe()?;
+        cluster_helper::probe()?;
     }
     let session = Session {
         rules,
@@ -201,7 +201,7 @@ impl Session {
         };
         let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
         match event_loop::supervise(self.rules, warn_signal, &become_supervisor)? {
-            Role::Child(forked) => {
+            ProcessRole::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
                 self.control_page.set(Box::new(forked.control_page)).map_err(|_| Error::Internal)?;
@@ -212,7 +212,7 @@ impl Session {
                 self.set_call_state(Registered);
                 Ok(id)
             }
-            Role::Supervisor(status) => {
+            ProcessRole::Supervisor(status) => {
                 // exit(3) runs the application's exit handlers in this process, and these may call the library.
                 drop(slots);
                 drop(locked);
@@ -260,10 +260,7 @@ impl Session {
         if fork::is_forked() {
             // Only an orphan gets the SIGTERM that tells of the end of the supervisor. The program may
             // call no further function at which that could be made up for.
-            let deadline = clock::now() + DAEMON_EXIT_TIMEOUT;
-            while process::parent().is_some() && !fork::is_orphan() && clock::now() < deadline {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            clock::poll_until(DAEMON_EXIT_TIMEOUT, || process::parent().is_none() || fork::is_orphan());
             self.request_adoption(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.

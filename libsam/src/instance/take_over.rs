@@ -3,13 +3,13 @@
 #![forbid(unsafe_code)]
 
 use crate::signal::Signal;
-use crate::supervisor::event_loop::Forked;
+use crate::supervisor::event_loop::ForkedInstance;
 use crate::sys::{process, signals};
 
 /// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,
 /// which was forked in advance, waits here until the supervisor needs it.
-pub fn take_over(forked: &Forked) -> u32 {
-    let Forked { supervisor, id, control_page, .. } = forked;
+pub fn take_over(forked: &ForkedInstance) -> u32 {
+    let ForkedInstance { supervisor, id, control_page, .. } = forked;
     let id = id.unwrap_or_else(|| {
         // The kernel kills the spare when the supervisor ends. The supervisor may have ended before this line.
         process::signal_on_death_of_parent(Some(Signal::KILL));

@@ -181,12 +181,8 @@ impl Committed {
 impl Slots {
     pub fn shared() -> Result<Slots> {
         let files = [MemoryFile::create(c"sam-data-0")?, MemoryFile::create(c"sam-data-1")?];
-        // These mappings are optional: the first store tries again. So they must leave address space for the pages
-        // without which `sam_register` fails.
-        let headroom = MemoryFile::private();
-        let _ =
-            headroom.reserve(SMALL).and_then(|()| files.iter().try_for_each(|file| file.map_sparse(SMALL)));
-        drop(headroom);
+        // Where memory is short, the first store tries again.
+        let _ = files.iter().try_for_each(|file| file.map_sparse(SMALL));
         Ok(Slots { header: Header::Shared(SharedPage::new()?), files, may_have_changed: false, begun: 0 })
     }
 

@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 
 use super::children::{Children, ForkResult};
-use super::helper_handle::ClusterHelper;
+use super::cluster_helper::ClusterHelper;
 use super::log_event::{self, LogEvent, LogKind};
 use super::machine::{self, Context, Effect, Event, Machine};
 use super::reporter::Reporter;
@@ -46,9 +46,9 @@ const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
 /// The role in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
 #[derive(Debug)]
-pub enum Role {
+pub enum ProcessRole {
     /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
-    Child(Forked),
+    Child(ForkedInstance),
     /// The supervisor, after its program has ended. The caller has to end this process with the same status.
     Supervisor(ExitStatus),
 }
@@ -59,7 +59,11 @@ pub enum Role {
 ///
 /// # Errors
 /// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.
-pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &dyn Fn()) -> Result<Role> {
+pub fn supervise(
+    rules: Rules,
+    warn_signal: Option<Signal>,
+    become_supervisor: &dyn Fn(),
+) -> Result<ProcessRole> {
     let mut supervisor = Supervisor::new(rules, warn_signal)?;
     upgrade::end_needless_supervisor();
     let robust_list = RobustList::current();
@@ -101,13 +105,13 @@ pub fn supervise(rules: Rules, warn_signal: Option<Signal>, become_supervisor: &
         let text = format!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
         supervisor.reporter.log.say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
-        Ok(Role::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
+        Ok(ProcessRole::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
     })
 }
 
 /// The facts and the memory that a newly forked process needs to become an instance.
 #[derive(Debug)]
-pub struct Forked {
+pub struct ForkedInstance {
     pub supervisor: Pid,
     /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
     pub id: Option<u32>,
@@ -145,12 +149,12 @@ impl Supervisor {
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
-    fn run(&mut self, first: Pid) -> Role {
+    fn run(&mut self, first: Pid) -> ProcessRole {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
         let (Ok(events), Ok(mut effects)) = (heap::reserve(MAX_EVENTS), heap::reserve(machine::MAX_EFFECTS))
         else {
-            return Role::Supervisor(ExitStatus::Unknown);
+            return ProcessRole::Supervisor(ExitStatus::Unknown);
         };
         let mut events = VecDeque::from(events);
         events.push_back(Event::Launched(first));
@@ -175,7 +179,7 @@ impl Supervisor {
 
     /// Carries out an effect of the state machine. A result, such as the pid of a new instance, becomes the next event.
     /// Returns a role in a new process, and at the end of the supervisor.
-    fn apply(&mut self, effect: Effect, events: &mut VecDeque<Event>) -> Option<Role> {
+    fn apply(&mut self, effect: Effect, events: &mut VecDeque<Event>) -> Option<ProcessRole> {
         match (effect, &self.children.instance) {
             (Effect::Launch { id, warn_signal }, _) => {
                 events.push_front(match self.launch(id, warn_signal) {
@@ -235,7 +239,7 @@ impl Supervisor {
             (Effect::Log(event), _) => self.log(event),
             (Effect::Finish(status), _) => {
                 self.finish();
-                return Some(Role::Supervisor(status));
+                return Some(ProcessRole::Supervisor(status));
             }
             // The loop begins after the fork of the first instance.
             (_, None) => {}
@@ -255,9 +259,9 @@ impl Supervisor {
         }
     }
 
-    fn child_role(&mut self, id: Option<u32>, control_page: InstanceSide) -> Role {
+    fn child_role(&mut self, id: Option<u32>, control_page: InstanceSide) -> ProcessRole {
         let doorbell = self.helper.take().map(ClusterHelper::into_doorbell);
-        Role::Child(Forked { supervisor: self.pid, id, control_page, doorbell })
+        ProcessRole::Child(ForkedInstance { supervisor: self.pid, id, control_page, doorbell })
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about

@@ -26,10 +26,7 @@ pub fn end_needless_supervisor() {
     // The end of the parent is not that of the program.
     process::signal_on_death_of_parent(None);
     if signals::kill(between, Signal::KILL).is_ok() {
-        let deadline = clock::now() + TIMEOUT;
-        while finalized(first, process::own_pid()).is_none() && clock::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        clock::poll_until(TIMEOUT, || finalized(first, process::own_pid()).is_some());
     }
     process::signal_on_death_of_parent(Some(Signal::TERM));
     if process::parent().is_none_or(|parent| ![first, between].contains(&parent)) {

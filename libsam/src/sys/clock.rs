@@ -20,6 +20,14 @@ pub fn since_boot() -> Duration {
     Duration::from_nanos(read(libc::CLOCK_BOOTTIME))
 }
 
+/// Waits for a condition that wakes nobody: checks it every millisecond, until `timeout` at most.
+pub fn poll_until(timeout: Duration, mut holds: impl FnMut() -> bool) {
+    let deadline = now() + timeout;
+    while !holds() && now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 /// Returns the processor time of the calling thread.
 pub fn processor_time() -> Duration {
     Duration::from_nanos(read(libc::CLOCK_THREAD_CPUTIME_ID))

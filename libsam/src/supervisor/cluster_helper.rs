@@ -144,10 +144,7 @@ impl ClusterHelper {
     pub fn withdraw(self) {
         if self.info.policy.cmap {
             self.publish(CmapRecord { state: CmapState::Gone, last_updated: None });
-            let deadline = clock::now() + WITHDRAW_TIMEOUT;
-            while self.channels.mailbox.owes_final_state() && clock::now() < deadline {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            clock::poll_until(WITHDRAW_TIMEOUT, || !self.channels.mailbox.owes_final_state());
         }
         self.end_helper();
     }
