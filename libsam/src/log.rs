@@ -12,7 +12,7 @@ mod stderr_writer;
 use std::any::Any;
 use std::ffi::{CStr, OsStr};
 use std::fmt::{Display, Write as _};
-use std::io;
+use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -24,7 +24,7 @@ use nix::unistd::Pid;
 
 pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
-use crate::settings::Route;
+use crate::settings::{Route, values};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
 
@@ -64,6 +64,8 @@ pub struct Log {
     route: Route,
     /// `true` if the journal reads standard error, and SAM_LOG allows lines for the journal.
     stderr_is_journal: bool,
+    /// SAM_LOG_TIME. Without it, lines on standard error begin with the time only on a terminal.
+    shows_time: Option<bool>,
     program: String,
     /// The process that lines are said to be of.
     pub pid: Pid,
@@ -95,6 +97,8 @@ impl Log {
         Log {
             route,
             stderr_is_journal,
+            shows_time: program::variable("SAM_LOG_TIME")
+                .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok()),
             program: program::name(),
             pid: process::own_pid(),
             socket,
@@ -235,7 +239,9 @@ impl Log {
     }
 
     fn write_to_stderr(&mut self, text: &str) -> io::Result<()> {
-        self.write_line(&format!("sam[{}]: {text}\n", self.pid))
+        let shows_time = *self.shows_time.get_or_insert_with(|| io::stderr().is_terminal());
+        let time = if shows_time { clock::local_date() + " " } else { String::new() };
+        self.write_line(&format!("{time}sam[{}]: {text}\n", self.pid))
     }
 
     /// Writes a line to standard error, which the journal reads. The journal takes the number at the beginning for the

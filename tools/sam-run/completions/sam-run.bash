@@ -1,122 +1,34 @@
-_sam__run() {
-    local i cur prev opts cmd
-    COMPREPLY=()
-    if [[ "${BASH_VERSINFO[0]}" -ge 4 ]]; then
-        cur="$2"
-    else
-        cur="${COMP_WORDS[COMP_CWORD]}"
-    fi
-    prev="$3"
-    cmd=""
-    opts=""
+# shellcheck shell=bash
+# Completion of sam-run(1), with the functions of bash-completion.
 
-    for i in "${COMP_WORDS[@]:0:COMP_CWORD}"
-    do
-        case "${cmd},${i}" in
-            ",$1")
-                cmd="sam__run"
-                ;;
-            *)
-                ;;
+_sam_run() {
+    # shellcheck disable=SC2034 # _init_completion sets them
+    local cur prev words cword split
+    _init_completion -s || return
+
+    # The program begins after --, or at the first word that is neither an option nor a value. bash splits words at = and :.
+    local i flags='@(--watchdog|--ready|--quorum|--cmap|--kill-group|-[in]?*)'
+    for ((i = 1; i <= COMP_CWORD; i++)); do
+        # shellcheck disable=SC2254 # a pattern
+        case ${COMP_WORDS[i - 1]} in
+        --) ;;
+        !($flags|[!-]*) | *[=:]) continue ;;
+        *) [[ ${COMP_WORDS[i]} == [-=:]* ]] && continue ;;
         esac
+        _command_offset "$i"
+        return
     done
 
-    case "${cmd}" in
-        sam__run)
-            opts="-n -i -h -V --name --interval --watchdog --check --check-every --check-timeout --check-start --notify-access --ready --start-timeout --listen --socket-mode --quorum --cmap --restart --restart-limit --restart-delay --stop-signal --end-signal --warn-signal --hang-signal --kill-group --help --version"
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
-                --name)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                -n)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --interval)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                -i)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --check)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --check-every)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --check-timeout)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --check-start)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --notify-access)
-                    COMPREPLY=($(compgen -W "main all" -- "${cur}"))
-                    return 0
-                    ;;
-                --start-timeout)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --listen)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --socket-mode)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --restart)
-                    COMPREPLY=($(compgen -W "always on-failure never" -- "${cur}"))
-                    return 0
-                    ;;
-                --restart-limit)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --restart-delay)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --stop-signal)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --end-signal)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --warn-signal)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --hang-signal)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
+    local choices=
+    case $prev in
+    --restart) choices='always on-failure never' ;;
+    --notify-access) choices='main all' ;;
+    --*-signal)
+        choices=$(compgen -A signal SIG | grep -v JUNK)
+        [[ $cur == SIG* ]] || choices=${choices//SIG/}
+        [[ $prev == --warn-signal ]] && choices+=' none'
+        ;;
+    *) [[ $cur == -* ]] && choices=$("$1" -h | grep -o -e '--[a-z][a-z-]*' | sort -u) ;;
     esac
-}
-
-if [[ "${BASH_VERSINFO[0]}" -eq 4 && "${BASH_VERSINFO[1]}" -ge 4 || "${BASH_VERSINFO[0]}" -gt 4 ]]; then
-    complete -F _sam__run -o nosort -o bashdefault -o default sam-run
-else
-    complete -F _sam__run -o bashdefault -o default sam-run
-fi
+    mapfile -t COMPREPLY < <(compgen -W "$choices" -- "$cur")
+} && complete -F _sam_run sam-run

@@ -1,27 +1,48 @@
-complete -c sam-run -s n -l name -d 'Name in sam-status and the log [default: the name of the program]' -r
-complete -c sam-run -s i -l interval -d 'Longest silence allowed between two heartbeats, such as 10s [default: 30s with --watchdog or --check]' -r
-complete -c sam-run -l check -d 'Take exit status 0 of this shell command as a heartbeat' -r
-complete -c sam-run -l check-every -d 'Time between two starts of the check [default: a third of the interval]' -r
-complete -c sam-run -l check-timeout -d 'Time after which a check is killed [default: half the interval]' -r
-complete -c sam-run -l check-start -d 'Time after a start in which the check may fail until it has succeeded once' -r
-complete -c sam-run -l notify-access -d 'Processes whose messages count: the main process and others of its user, or all of the program' -r -f -a "main\t'The main process of the program, and its descendants that run as the same user'
-all\t'All processes of the program'"
-complete -c sam-run -l start-timeout -d 'Longest time until READY=1 [default: 90s], and from STOPPING=1 to the end [default: no limit]' -r
-complete -c sam-run -l listen -d 'Open a socket and pass it to every instance: ADDR:PORT or unix:PATH, after NAME= if it has a name; repeatable' -r
-complete -c sam-run -l socket-mode -d 'Mode of the Unix sockets of --listen: by default every user can connect' -r
-complete -c sam-run -l restart -d 'Ends after which the program is started again' -r -f -a "always\t'After each end'
-on-failure\t'After each end but an exit with status 0'
-never\t'After none'"
-complete -c sam-run -l restart-limit -d 'Give up after more than N restarts in TIME' -r
-complete -c sam-run -l restart-delay -d 'Wait before a restart, twice as long each time [default: 1ms..10s]' -r
-complete -c sam-run -l stop-signal -d 'Signal that replaces SIGTERM for the program' -r
-complete -c sam-run -l end-signal -d 'Signal that ends the program for good, as TERM, INT and QUIT do; repeatable' -r
-complete -c sam-run -l warn-signal -d 'Signal that warns a silent program, or none [default: TERM]' -r
-complete -c sam-run -l hang-signal -d 'Signal for a hung program before SIGKILL, such as ABRT' -r
-complete -c sam-run -l watchdog -d 'Take the program\'s WATCHDOG=1 messages as heartbeats'
-complete -c sam-run -l ready -d 'Begin supervision with the program\'s READY=1'
-complete -c sam-run -l quorum -d 'Run the program only while the cluster partition is quorate'
-complete -c sam-run -l cmap -d 'Show the state to corosync\'s watchdog'
-complete -c sam-run -l kill-group -d 'Kill the processes that the program leaves behind. This is always so, and the option is accepted for scripts'
-complete -c sam-run -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c sam-run -s V -l version -d 'Print version'
+# Prints the finished words of the program. Fails if the cursor is before the program.
+function __sam_run_command
+    set words (commandline -opc)[2..-1]
+    while set -q words[1]
+        if test "$words[1]" = -- ; or not string match -q -- '-*' $words[1]
+            test "$words[1]" = -- ; and set -e words[1]
+            string escape -- $words
+            return 0
+        end
+        string match -qr -- '=|^-[in].|^-+(watchdog|ready|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
+        set -e words[1]
+    end
+    return 1
+end
+
+function __sam_run_takes_options
+    not __sam_run_command >/dev/null
+end
+
+function __sam_run_signals
+    __fish_make_completion_signals
+    string replace -r '^\d+ ' '' $__kill_signals
+end
+
+complete -c sam-run -f -a '(complete -C (string join -- " " (__sam_run_command) (commandline -ct)))'
+complete -c sam-run -n __sam_run_takes_options -s n -l name -x -d 'Name in sam-status and the log'
+complete -c sam-run -n __sam_run_takes_options -s i -l interval -x -d 'Longest silence between two heartbeats'
+complete -c sam-run -n __sam_run_takes_options -l watchdog -d 'Take WATCHDOG=1 as a heartbeat'
+complete -c sam-run -n __sam_run_takes_options -l check -x -d 'Take the success of a command as a heartbeat'
+complete -c sam-run -n __sam_run_takes_options -l check-every -x -d 'Time between two checks'
+complete -c sam-run -n __sam_run_takes_options -l check-timeout -x -d 'Time after which a check is killed'
+complete -c sam-run -n __sam_run_takes_options -l check-start -x -d 'Time after a start in which the check may fail'
+complete -c sam-run -n __sam_run_takes_options -l notify-access -x -a 'main all' -d 'Processes whose messages count'
+complete -c sam-run -n __sam_run_takes_options -l ready -d 'Begin supervision with READY=1'
+complete -c sam-run -n __sam_run_takes_options -l start-timeout -x -d 'Longest time until READY=1'
+complete -c sam-run -n __sam_run_takes_options -l listen -x -d 'Pass a socket to every instance'
+complete -c sam-run -n __sam_run_takes_options -l socket-mode -x -d 'Mode of Unix sockets'
+complete -c sam-run -n __sam_run_takes_options -l quorum -d 'Run only with quorum'
+complete -c sam-run -n __sam_run_takes_options -l cmap -d 'Show the state to the watchdog of corosync'
+complete -c sam-run -n __sam_run_takes_options -l restart -x -a 'always on-failure never' -d 'Ends that a restart follows'
+complete -c sam-run -n __sam_run_takes_options -l restart-limit -x -d 'Give up after N restarts in TIME'
+complete -c sam-run -n __sam_run_takes_options -l restart-delay -x -d 'Wait before a restart'
+complete -c sam-run -n __sam_run_takes_options -l stop-signal -x -a '(__sam_run_signals)' -d 'Signal in place of SIGTERM'
+complete -c sam-run -n __sam_run_takes_options -l end-signal -x -a '(__sam_run_signals)' -d 'Signal that ends the program for good'
+complete -c sam-run -n __sam_run_takes_options -l warn-signal -x -a '(__sam_run_signals)' -d 'Signal that warns a silent program'
+complete -c sam-run -n __sam_run_takes_options -l hang-signal -x -a '(__sam_run_signals)' -d 'Signal for a hung program before SIGKILL'
+complete -c sam-run -n __sam_run_takes_options -s h -l help -d 'Print help'
+complete -c sam-run -n __sam_run_takes_options -s V -l version -d 'Print the version'

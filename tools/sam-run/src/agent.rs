@@ -6,34 +6,30 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine;
+use libsam::engine::{self, ChildChange, ExitStatus, Signal, exit_now, next_change};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
-use nix::sys::signal::{Signal, kill, killpg};
+use nix::sys::signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::{Pid, getpgid, getpgrp, getpid, getppid, setpgid};
 use sam_run::message::{Message, Statement};
 use sam_run::options::{NotifyAccess, Restart};
 use sam_run::state::{Effect, Event, Rules, State};
-use sam_run::values::Signal as AnySignal;
 
 use crate::check::Check;
 use crate::log::Log;
 use crate::notify::{Received, ServiceManager};
-use crate::process::{self, Change, End, Watched};
+use crate::process::{self, Watched};
 use crate::program::{self, Setup};
-use crate::{files, warning};
+use crate::warning;
 
 /// A function of libsam that the agent calls by way of the guard. In libsam, a call of a process that the instance has
 /// forked means that the instance goes on there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Call {
-    /// sam_start.
     Start,
-    /// sam_stop.
     Stop,
-    /// sam_hc_send.
     Beat,
     /// The program works, as sam-status shows.
     Works,
@@ -62,7 +58,7 @@ const CORE_GRACE: Duration = Duration::from_secs(30);
 
 /// The time in which a process that the program leaves behind may turn out to be the program in the background. daemon(3)
 /// needs some 100 us from the end of the first process to the new session.
-const SUCCESSION: Duration = Duration::from_secs(1);
+const DAEMONIZE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A clock that stands still while the agent is stopped: by a signal, by the freezer of a control group, or with the
 /// machine.
@@ -79,25 +75,24 @@ impl Clock {
 
 /// A main process that has exited with 0, and may go on in another one.
 #[derive(Debug)]
-struct Succession {
-    /// The name of the process.
+struct Daemonizing {
     name: String,
     until: Instant,
 }
 
 /// Runs the program, and ends as it ends. `channel` leads to the guard.
-pub fn run(setup: &'static Setup, rules: Rules, channel: UnixStream, signals: SignalFd) -> ! {
-    let give_up = |code, error: String| -> ! {
+pub fn run(setup: &'static Setup, instance: u32, rules: Rules, channel: UnixStream, signals: SignalFd) -> ! {
+    let give_up = |log, (code, error): (i32, String)| -> ! {
         if rules.is_first {
             let _ = (&channel).write(&[Call::Stop as u8]);
         }
-        program::give_up(setup, rules.is_first, code, &error)
+        program::give_up(log, rules.is_first, code, &error)
     };
+    let mut log = setup.log();
     let _ = prctl::set_name(c"sam-agent");
     if let Err(error) = prctl::set_child_subreaper(true) {
-        give_up(program::FAILED, format!("cannot become a subreaper: {error}"));
+        give_up(log, (program::FAILED, format!("cannot become a subreaper: {error}")));
     }
-    let log = setup.log();
     let service_manager = ServiceManager::from_environment();
     program::clear_environment();
     let interval = setup.options.interval();
@@ -112,17 +107,15 @@ pub fn run(setup: &'static Setup, rules: Rules, channel: UnixStream, signals: Si
     let _ = (0..MOST_MESSAGES).take_while(|_| setup.notify.receive().is_some()).count();
     let main = match program::start(setup) {
         Ok(pid) => Watched::child(pid),
-        Err(error) => {
-            let program = setup.options.command[0].to_string_lossy();
-            let code = if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 };
-            give_up(code, format!("cannot execute {program}: {error}"));
-        }
+        Err(error) => give_up(log, program::explain(&setup.options.command[0], &error)),
     };
+    setup.session.set_program(main.pid.as_raw());
     if setup.options.restart == Restart::Never {
         setup.sockets.let_go();
     }
     // The terminal signals the group, and the agent has to know.
     let _ = setpgid(Pid::from_raw(0), main.pid);
+    log.info(format_args!("instance {instance} has pid {}", main.pid));
     let clock = Clock::default();
     let now = clock.now();
     let check = setup.options.check.as_deref();
@@ -141,19 +134,16 @@ pub fn run(setup: &'static Setup, rules: Rules, channel: UnixStream, signals: Si
         state: State::new(rules, now),
         clock,
         main,
-        debug_hold: setup.settings.debug_hold,
-        core_grace: setup.settings.core_grace.unwrap_or(CORE_GRACE),
         dump_begin: None,
         refused: Vec::new(),
-        succession: None,
-        end: End::Unknown,
+        daemonizing: None,
+        status: ExitStatus::Unknown,
     };
     agent.watch()
 }
 
 struct Agent {
     setup: &'static Setup,
-    /// The connection to the guard.
     channel: UnixStream,
     log: Log,
     service_manager: Option<ServiceManager>,
@@ -166,18 +156,13 @@ struct Agent {
     /// The time between two heartbeats of the agent itself. `None`: the silence has no limit.
     own_period: Option<Duration>,
     next_own: Instant,
-    /// The main process of the program.
     main: Watched,
-    /// SAM_DEBUG_HOLD: times stand still while a debugger traces the main process.
-    debug_hold: bool,
-    /// SAM_CORE_GRACE: times stand still while the kernel writes the core file of the main process, for this time at most.
-    core_grace: Duration,
     dump_begin: Option<Instant>,
     /// The reasons for which messages were refused so far.
     refused: Vec<&'static str>,
-    succession: Option<Succession>,
+    daemonizing: Option<Daemonizing>,
     /// The end of the main process, once it has ended.
-    end: End,
+    status: ExitStatus,
 }
 
 impl Agent {
@@ -193,8 +178,10 @@ impl Agent {
             self.read_channel();
             while let Ok(Some(info)) = self.signals.read_signal() {
                 // Other signals come by way of the guard.
-                if info.ssi_code == libc::SI_KERNEL {
-                    self.handle(Event::Interrupted(info.ssi_signo as i32));
+                if let (libc::SI_KERNEL, Some(signal)) =
+                    (info.ssi_code, Signal::from_number(info.ssi_signo as i32))
+                {
+                    self.handle(Event::Interrupted(signal));
                 }
             }
             self.reap();
@@ -206,11 +193,11 @@ impl Agent {
         let now = self.clock.now();
         let own = self.own_period.filter(|_| self.state.agent_sends_heartbeats(now)).map(|_| self.next_own);
         let check = self.check.as_ref().filter(|_| self.state.wants_checks()).map(Check::due);
-        let succession = self.succession.as_ref().map(|_| now + Duration::from_millis(5));
+        let daemonizing = self.daemonizing.as_ref().map(|_| now + Duration::from_millis(5));
         let hold = self.own_period.map(|period| now + period);
         let unsent = self.service_manager.as_ref().is_some_and(ServiceManager::has_unsent);
         let retry = unsent.then(|| now + RETRY_PAUSE);
-        let due = self.state.due().into_iter().chain(own).chain(check).chain(succession).chain(hold);
+        let due = self.state.due().into_iter().chain(own).chain(check).chain(daemonizing).chain(hold);
         let due = due.chain(retry).min();
         let sleep = due.map(|due| due.saturating_duration_since(now).min(LONGEST_SLEEP));
         // poll(2) takes ms. One more, so that the time has come when it returns.
@@ -223,7 +210,7 @@ impl Agent {
             readable(self.channel.as_fd()),
         ];
         fds.extend(
-            self.main.pidfd.as_ref().filter(|_| self.succession.is_none()).map(|fd| readable(fd.as_fd())),
+            self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none()).map(|fd| readable(fd.as_fd())),
         );
         let _ = poll(&mut fds, timeout.unwrap_or(PollTimeout::NONE));
         let slept = self.clock.now().saturating_duration_since(now);
@@ -238,10 +225,15 @@ impl Agent {
 
     /// Returns `true` while a debugger holds the main process, or the kernel writes its core file.
     fn is_held(&mut self) -> bool {
-        let dumps = self.own_period.is_some()
-            && process::dumps_core(self.main.pid)
-            && self.dump_begin.get_or_insert_with(Instant::now).elapsed() < self.core_grace;
-        dumps || self.debug_hold && process::is_traced(self.main.pid)
+        let settings = &self.setup.settings;
+        if self.own_period.is_none() && !settings.debug_hold {
+            return false;
+        }
+        let main = engine::inspect(self.main.pid);
+        let dumps = main.dying.is_some()
+            && self.dump_begin.get_or_insert_with(Instant::now).elapsed()
+                < settings.core_grace.unwrap_or(CORE_GRACE);
+        dumps || settings.debug_hold && main.traced
     }
 
     fn run_due(&mut self) {
@@ -254,11 +246,11 @@ impl Agent {
             }
         }
         if let Some(check) = self.check.as_mut().filter(|_| self.state.wants_checks()) {
-            let line = check.run_due(now, &self.setup.inherited);
-            line.into_iter().for_each(|line| self.log.say(line));
+            let line = check.run_due(now, self.state.is_excused(now), &self.setup.inherited);
+            line.into_iter().for_each(|line| self.log.warn(line));
         }
         self.service_manager.iter_mut().for_each(ServiceManager::send_unsent);
-        self.look_for_successor(now);
+        self.look_for_daemon(now);
     }
 
     fn handle(&mut self, event: Event) {
@@ -273,16 +265,15 @@ impl Agent {
                 Effect::Works => self.call(Call::Works),
                 Effect::Send(signal) => self.main.send(signal),
                 Effect::Continue => {
-                    self.main.send(libc::SIGCONT);
+                    self.main.send(Signal::CONT);
                     // The program may wait for its workers, which are in its group.
-                    let _ = killpg(getpgrp(), Signal::SIGCONT);
+                    let _ = killpg(getpgrp(), SIGCONT);
                 }
-                Effect::Warn(signal) => {
-                    let (sent, pid) = (AnySignal(signal), self.main.pid);
-                    self.log.say(format_args!("passed the warning on: sent {sent} to pid {pid}"));
-                    self.main.send(signal);
-                }
-                Effect::Say(line) => self.log.say(line),
+                Effect::SayHowToStop => self.log.warn(format_args!(
+                    "an exit with status 0 does not stop the program for good: `kill {}` does, or use --restart on-failure",
+                    self.setup.supervisor
+                )),
+                Effect::Say(line) => self.log.warn(line),
             }
         }
     }
@@ -298,31 +289,33 @@ impl Agent {
             if length == 0 {
                 self.end_without_guard();
             }
-            signals[..length].iter().for_each(|&signal| self.signalled(signal.into()));
+            for signal in signals[..length].iter().filter_map(|&number| Signal::from_number(number.into())) {
+                self.signalled(signal);
+            }
         }
     }
 
-    fn signalled(&mut self, signal: i32) {
-        if signal == libc::SIGCONT {
+    fn signalled(&mut self, signal: Signal) {
+        if signal == Signal::CONT {
             // A shell continues the job, perhaps in the foreground.
             self.setup.terminal.take();
-            let _ = killpg(getpgrp(), Signal::SIGCONT);
+            let _ = killpg(getpgrp(), SIGCONT);
             if getpgid(Some(self.main.pid)) == Ok(getpgrp()) {
                 return;
             }
         }
-        self.handle(if signal == warning() { Event::Warned } else { Event::Signal(signal) });
+        self.handle(if signal.number() == warning() { Event::Warned } else { Event::Signal(signal) });
     }
 
     fn received(&mut self, received: &Received) {
         let sender = received.sender.pid;
-        let heard = self.hear(&received.sender);
-        let message = match heard.and_then(|()| Message::parse(&received.bytes).ok_or("it is malformed")) {
+        let admitted = self.admit(&received.sender);
+        let message = match admitted.and_then(|()| Message::parse(&received.bytes).ok_or("it is malformed")) {
             Ok(message) => message,
             Err(reason) => {
                 if !self.refused.contains(&reason) {
                     self.refused.push(reason);
-                    self.log.say(format_args!("ignored a notification of pid {sender}: {reason}"));
+                    self.log.warn(format_args!("ignored a notification of pid {sender}: {reason}"));
                 }
                 return;
             }
@@ -350,7 +343,7 @@ impl Agent {
     ///
     /// # Errors
     /// The reason why they do not count.
-    fn hear(&self, sender: &libc::ucred) -> Result<(), &'static str> {
+    fn admit(&self, sender: &libc::ucred) -> Result<(), &'static str> {
         let is_all = self.setup.options.notify_access == NotifyAccess::All;
         if is_all || sender.pid == self.main.pid.as_raw() {
             return Ok(());
@@ -371,70 +364,73 @@ impl Agent {
         }
         match Watched::descendant(pid) {
             Ok(main) => {
-                self.log.say(format_args!("pid {pid} is the main process of the program now"));
-                (self.main, self.succession) = (main, None);
+                self.setup.session.set_program(pid.as_raw());
+                self.log.warn(format_args!("pid {pid} is the main process of the program now"));
+                (self.main, self.daemonizing) = (main, None);
                 if self.state.is_told_to_end() {
                     // The signal went to the process before it.
-                    self.main.send(self.setup.options.stop_signal.map_or(libc::SIGTERM, |signal| signal.0));
+                    self.main.send(self.setup.options.stop_signal.unwrap_or(Signal::TERM));
                 }
             }
-            Err(reason) => self.log.say(format_args!("ignored MAINPID={pid}: {reason}")),
+            Err(reason) => self.log.warn(format_args!("ignored MAINPID={pid}: {reason}")),
         }
     }
 
-    /// Takes note of children that have ended or were stopped.
     fn reap(&mut self) {
         // Before the children are reaped: after that, the kernel has forgotten the name.
-        let pidfd = self.main.pidfd.as_ref().filter(|_| self.succession.is_none());
+        let pidfd = self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none());
         let is_over = pidfd.is_some_and(process::has_ended);
         let name = is_over.then(|| process::name_of(self.main.pid)).flatten();
-        while let Some((pid, _, change)) = process::next_change() {
+        while let Some((pid, _, change)) = next_change() {
             match change {
-                Change::Ended(end) if pid == self.main.pid => return self.main_ended(end, name),
-                Change::Stopped(signal) if pid == self.main.pid => self.stopped(signal.number()),
-                Change::Ended(end) => self.check_ended(pid, end),
-                Change::Stopped(_) => {}
+                ChildChange::Ended(status) if pid == self.main.pid => return self.main_ended(status, name),
+                ChildChange::Stopped(signal) if pid == self.main.pid => self.stopped(signal.number()),
+                ChildChange::Ended(status) => self.check_ended(pid, status),
+                ChildChange::Stopped(_) => {}
             }
         }
         if is_over {
             let pid = self.main.pid;
-            self.log
-                .say(format_args!("pid {pid} has ended. Its parent alone knows how, so it counts as failed"));
-            self.main_ended(End::Exited(1), None);
+            self.log.warn(format_args!(
+                "pid {pid} has ended. Its parent alone knows how, so it counts as failed"
+            ));
+            self.main_ended(ExitStatus::Exited(1), None);
         }
     }
 
     /// Ends the agent, unless the program may go on in the background: a process of the same name is left.
-    fn main_ended(&mut self, end: End, name: Option<String>) {
-        self.end = end;
-        if matches!(end, End::Killed { core: true, .. }) {
-            // The supervisor names the guard, which ends in the same way and without a core file.
-            self.log.say(format_args!("program (pid {}) {end}", self.main.pid));
+    fn main_ended(&mut self, status: ExitStatus, name: Option<String>) {
+        self.status = status;
+        if matches!(status, ExitStatus::Killed { core: true, .. }) {
+            // The supervisor sees the guard, which ends in the same way and without a core file.
+            self.log.warn(format_args!("program (pid {}) {status}", self.main.pid));
         }
         let is_namesake =
-            |name: &String| self.successors().any(|pid| process::name_of(pid).as_ref() == Some(name));
-        let may_go_on = end == End::Exited(0) && !self.state.is_ending();
+            |name: &String| self.left_behind().any(|pid| process::name_of(pid).as_ref() == Some(name));
+        let may_go_on = status == ExitStatus::Exited(0) && !self.state.is_ending();
         match name.filter(|name| may_go_on && is_namesake(name)) {
-            Some(name) => self.succession = Some(Succession { name, until: self.clock.now() + SUCCESSION }),
+            Some(name) => {
+                self.daemonizing = Some(Daemonizing { name, until: self.clock.now() + DAEMONIZE_TIMEOUT })
+            }
             None => self.finish(),
         }
     }
 
     /// Returns the processes that the program has left behind.
-    fn successors(&self) -> impl Iterator<Item = Pid> + use<> {
+    fn left_behind(&self) -> impl Iterator<Item = Pid> + use<> {
         let check = self.check.as_ref().and_then(Check::pid);
         process::children().into_iter().filter(move |&pid| Some(pid) != check)
     }
 
     /// Looks whether the program goes on in the background, as daemon(3) makes it: with its name, in another session.
-    fn look_for_successor(&mut self, now: Instant) {
-        let Some(Succession { name, until }) = &self.succession else { return };
-        let is_successor =
+    fn look_for_daemon(&mut self, now: Instant) {
+        let Some(Daemonizing { name, until }) = &self.daemonizing else { return };
+        let is_daemon =
             |pid: &Pid| process::has_left_session(*pid) && process::name_of(*pid).as_ref() == Some(name);
-        if let Some(pid) = self.successors().find(is_successor) {
+        if let Some(pid) = self.left_behind().find(is_daemon) {
             self.follow(pid);
         } else if now >= *until {
-            self.log.say(
+            self.log.warn(
                 "program exited 0 and left processes behind, which are killed. A program that goes on in another process \
                  has to name it by MAINPID=, or to stay in the foreground",
             );
@@ -442,63 +438,61 @@ impl Agent {
         }
     }
 
-    fn check_ended(&mut self, pid: Pid, end: End) {
-        let Some((succeeded, line)) = self.check.as_mut().and_then(|check| check.ended(pid, end)) else {
-            return;
-        };
-        line.into_iter().for_each(|line| self.log.say(line));
-        if succeeded {
+    fn check_ended(&mut self, pid: Pid, status: ExitStatus) {
+        let Some(check) = self.check.as_mut().filter(|check| check.pid() == Some(pid)) else { return };
+        let line = check.ended(status, self.state.is_excused(self.clock.now()));
+        line.into_iter().for_each(|line| self.log.warn(line));
+        if status == ExitStatus::Exited(0) {
             self.handle(Event::CheckPassed);
         }
     }
 
     /// Follows a stop of the program by its terminal: the shell waits for the supervisor's job to stop.
     fn stopped(&mut self, signal: i32) {
-        let by_terminal = [Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU];
+        let by_terminal = [SIGTSTP, SIGTTIN, SIGTTOU];
         let Some(signal) = by_terminal.into_iter().find(|known| *known as i32 == signal) else { return };
         let terminal = &self.setup.terminal;
-        let wants_terminal = signal != Signal::SIGTSTP;
+        let wants_terminal = signal != SIGTSTP;
         // The job may have come to the foreground, and the shell tells nobody.
         if wants_terminal && terminal.take() {
-            let _ = killpg(getpgrp(), Signal::SIGCONT);
+            let _ = killpg(getpgrp(), SIGCONT);
         } else if terminal.stop_job(signal) {
-            let _ = kill(getppid(), Signal::SIGSTOP);
+            let _ = kill(getppid(), SIGSTOP);
         } else if !wants_terminal {
             // As the kernel does in a group that nobody could continue.
-            let _ = killpg(getpgrp(), Signal::SIGCONT);
+            let _ = killpg(getpgrp(), SIGCONT);
         }
     }
 
     /// Ends the agent as the program has ended. The guard ends what the program has left behind.
     fn finish(&mut self) -> ! {
-        let has_failed = matches!(self.end, End::Exited(1..)) && !self.state.is_ending();
+        let has_failed = matches!(self.status, ExitStatus::Exited(1..)) && !self.state.is_ending();
         if has_failed
             && self.is_first
             && self.clock.now() < self.started + EARLY
             && self.setup.sockets.has_own()
         {
-            self.log.say(
+            self.log.warn(
                 "program failed at its start. If its address is in use: --listen has opened the port, and the program must \
                  take the socket from descriptor 3, see LISTEN_FDS in sam-run(1)",
             );
         }
-        let is_quit = matches!(self.end, End::Exited(_) | End::Killed { signal: engine::Signal::QUIT, .. });
-        self.handle(Event::Ended { is_clean: self.end == End::Exited(0), is_quit });
+        let is_quit =
+            matches!(self.status, ExitStatus::Exited(_) | ExitStatus::Killed { signal: Signal::QUIT, .. });
+        self.handle(Event::Ended { is_clean: self.status == ExitStatus::Exited(0), is_quit });
         // Where /proc cannot be read, the guard does not find it.
         let group = getpgrp();
         if setpgid(Pid::from_raw(0), getppid()).is_ok() && group != getpgrp() {
-            let _ = killpg(group, Signal::SIGKILL);
+            let _ = killpg(group, SIGKILL);
         }
-        process::end_as(self.end)
+        process::exit_as(self.status)
     }
 
     /// Ends the program and the agent, because the guard was killed. If the supervisor lives, it has done so, and starts the
     /// program again.
     fn end_without_guard(&self) -> ! {
         process::end_children();
-        if self.setup.supervisor_pidfd.as_ref().is_some_and(process::has_ended) {
-            files::remove();
-        }
-        process::exit_now(program::FAILED)
+        self.setup.remove_files_if_orphaned();
+        exit_now(program::FAILED)
     }
 }

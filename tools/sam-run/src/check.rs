@@ -6,13 +6,17 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use libsam::engine::{ChildChange, ExitStatus, exit_now, next_change};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{ForkResult, Pid, fork};
 use sam_run::values::show_time;
 
-use crate::process::{self, Change, End};
+use crate::process;
 use crate::program::Inherited;
+
+/// The longest pause between two checks until one has succeeded, so that a long `--check-every` does not miss the start.
+const START_PAUSE: Duration = Duration::from_millis(500);
 
 /// A command that is run again and again.
 #[derive(Debug)]
@@ -26,6 +30,7 @@ pub struct Check {
     due: Instant,
     /// The process that runs the check, and its start.
     running: Option<(Pid, Instant)>,
+    has_passed: bool,
     /// The last log line about a check that failed.
     said: Option<String>,
 }
@@ -39,7 +44,7 @@ impl Check {
         now: Instant,
     ) -> Check {
         let command = command.to_string_lossy().into_owned();
-        Check { command, words, every, timeout, due: now, running: None, said: None }
+        Check { command, words, every, timeout, due: now, running: None, has_passed: false, said: None }
     }
 
     /// Returns when to call `run_due`.
@@ -48,16 +53,16 @@ impl Check {
     }
 
     /// Starts the check, or ends one that takes too long. Returns a line for the log.
-    pub fn run_due(&mut self, now: Instant, inherited: &Inherited) -> Option<String> {
+    pub fn run_due(&mut self, now: Instant, is_excused: bool, inherited: &Inherited) -> Option<String> {
         if now < self.due() {
             return None;
         }
-        if self.running.is_some() {
-            self.end();
+        if let Some((pid, _)) = self.running.take() {
+            let _ = kill(pid, Signal::SIGTERM);
             self.due = self.due.max(now);
-            return self.failed(format!("was killed after {}", show_time(self.timeout)));
+            return self.failed(format!("was killed after {}", show_time(self.timeout)), is_excused);
         }
-        self.due = now + self.every;
+        self.due = now + if self.has_passed { self.every } else { self.every.min(START_PAUSE) };
         // SAFETY: this process has one thread, so the new process may call any function.
         match unsafe { fork() } {
             Ok(ForkResult::Child) => run(self.words, inherited),
@@ -65,24 +70,26 @@ impl Check {
                 self.running = Some((child, now));
                 None
             }
-            Err(error) => self.failed(format!("cannot be started: {error}")),
+            Err(error) => self.failed(format!("cannot be started: {error}"), false),
         }
     }
 
-    /// Takes the end of a child. Returns `None` if it was not the check, otherwise whether the check succeeded, and a
-    /// line for the log.
-    pub fn ended(&mut self, pid: Pid, end: End) -> Option<(bool, Option<String>)> {
-        self.running.take_if(|(running, _)| *running == pid)?;
-        Some(match end {
-            End::Exited(0) => {
-                let again = self.said.take().map(|_| format!("check `{}` succeeds again", self.command));
-                (true, again)
+    /// Takes the end of the process that runs the check. Returns a line for the log.
+    pub fn ended(&mut self, status: ExitStatus, is_excused: bool) -> Option<String> {
+        let (_, started) = self.running.take()?;
+        match status {
+            ExitStatus::Exited(0) => {
+                (self.has_passed, self.due) = (true, started + self.every);
+                self.said.take().map(|_| format!("check `{}` succeeds again", self.command))
             }
-            End::Exited(127) => {
-                (false, self.failed("exited 127, as for a command that is not found".to_owned()))
+            ExitStatus::Exited(126) => {
+                self.failed("exited 126, as for a file that is not executable".into(), false)
             }
-            end => (false, self.failed(end.to_string())),
-        })
+            ExitStatus::Exited(127) => {
+                self.failed("exited 127, as for a command that is not found".into(), false)
+            }
+            status => self.failed(status.to_string(), is_excused),
+        }
     }
 
     /// Returns the process that runs the check.
@@ -90,15 +97,11 @@ impl Check {
         self.running.map(|(pid, _)| pid)
     }
 
-    /// Ends a check that runs, with all that it has started.
-    fn end(&mut self) {
-        if let Some((pid, _)) = self.running.take() {
-            let _ = kill(pid, Signal::SIGTERM);
+    /// Returns a line for the log, unless the last one said the same, or the program may still be starting.
+    fn failed(&mut self, how: String, is_excused: bool) -> Option<String> {
+        if is_excused && !self.has_passed {
+            return None;
         }
-    }
-
-    /// Returns a line for the log, unless the last one said the same.
-    fn failed(&mut self, how: String) -> Option<String> {
         let line = format!("check `{}` {how}", self.command);
         (self.said.replace(line.clone()).as_ref() != Some(&line)).then_some(line)
     }
@@ -119,22 +122,22 @@ fn run(words: &[OsString], inherited: &Inherited) -> ! {
     inherited.pass_on(&mut command, || Ok(()));
     let main = match command.spawn() {
         Ok(main) => Pid::from_raw(main.id() as i32),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => process::exit_now(127),
-        Err(_) => process::exit_now(126),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => exit_now(127),
+        Err(_) => exit_now(126),
     };
     let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
-    let end = 'ended: loop {
+    let status = 'ended: loop {
         if signals.wait() == Ok(Signal::SIGTERM) {
-            break End::Exited(1);
+            break ExitStatus::Exited(1);
         }
-        while let Some((pid, _, change)) = process::next_change() {
-            if let (true, Change::Ended(end)) = (pid == main, change) {
-                break 'ended end;
+        while let Some((pid, _, change)) = next_change() {
+            if let (true, ChildChange::Ended(status)) = (pid == main, change) {
+                break 'ended status;
             }
         }
     };
     // Where /proc cannot be read, its group is all that is found.
     let _ = killpg(main, Signal::SIGKILL);
     process::end_children();
-    process::end_as(end)
+    process::exit_as(status)
 }

@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine;
+use libsam::engine::{self, ChildChange, ExitStatus, next_change};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
@@ -19,8 +19,7 @@ use sam_run::options::Restart;
 use sam_run::state::Rules;
 
 use crate::agent::{self, Call};
-use crate::files;
-use crate::process::{self, Change, End};
+use crate::process;
 use crate::program::{self, Setup};
 
 /// The time that the program has to end after the end of the supervisor. The next supervisor may be started at once, and
@@ -29,17 +28,17 @@ const LOST_GRACE: Duration = Duration::from_millis(500);
 
 /// Runs the program by an agent, and ends as it ends.
 pub fn run(setup: &'static Setup, instance: u32) -> ! {
-    let rules = Rules::new(&setup.options, instance, &setup.inherited.ignored);
+    let rules = Rules::new(&setup.options, &setup.settings, instance, &setup.inherited.ignored);
     let is_first = rules.is_first;
     let started = begin(setup, &rules).and_then(|signals| {
-        let (channel, agents_end) = UnixStream::pair().map_err(|error| error.to_string())?;
-        let is_nonblocking = channel.set_nonblocking(true).and(agents_end.set_nonblocking(true));
+        let (channel, agent_side) = UnixStream::pair().map_err(|error| error.to_string())?;
+        let is_nonblocking = channel.set_nonblocking(true).and(agent_side.set_nonblocking(true));
         is_nonblocking.map_err(|error| error.to_string())?;
         // SAFETY: this process has one thread, so the new process may call any function.
         match unsafe { fork() }.map_err(|error| format!("cannot fork: {error}"))? {
             ForkResult::Child => {
                 drop(channel);
-                agent::run(setup, rules, agents_end, signals)
+                agent::run(setup, instance, rules, agent_side, signals)
             }
             ForkResult::Parent { child } => {
                 if setup.options.restart == Restart::Never {
@@ -55,7 +54,7 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
             if is_first {
                 let _ = setup.session.stop();
             }
-            program::give_up(setup, is_first, program::FAILED, &error)
+            program::give_up(setup.log(), is_first, program::FAILED, &error)
         }
     }
 }
@@ -109,18 +108,17 @@ impl Guard {
                     self.pass_on(info.ssi_signo as i32);
                 }
             }
-            while let Some((pid, _, change)) = process::next_change() {
-                if let (true, Change::Ended(end)) = (pid == self.agent, change) {
-                    self.finish(end);
+            while let Some((pid, _, change)) = next_change() {
+                if let (true, ChildChange::Ended(status)) = (pid == self.agent, change) {
+                    self.finish(status);
                 }
             }
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                self.finish(End::Killed { signal: engine::Signal::KILL, core: false });
+                self.finish(ExitStatus::Killed { signal: engine::Signal::KILL, core: false });
             }
         }
     }
 
-    /// Sleeps until something happens.
     fn wait(&mut self) {
         let supervisor_pidfd = self.setup.supervisor_pidfd.as_ref().filter(|_| self.deadline.is_none());
         let mut fds = vec![
@@ -134,7 +132,7 @@ impl Guard {
         let _ = poll(&mut fds, timeout);
         if supervisor_pidfd.is_some_and(process::has_ended) {
             self.deadline = Some(Instant::now() + LOST_GRACE);
-            self.setup.log().say("supervisor was killed, so the program is told to end");
+            self.setup.log().warn("supervisor was killed, so the program is told to end");
             self.pass_on(libc::SIGTERM);
         }
     }
@@ -167,27 +165,25 @@ impl Guard {
                 } else if call == Call::Works as u8 {
                     session.set_starting(false);
                 } else if let Err(error) = session.start() {
-                    self.setup.log().say(error);
+                    self.setup.log().warn(error);
                 }
             }
         }
     }
 
     /// Ends what the agent and the program have left behind, and then the guard as the agent has ended.
-    fn finish(&mut self, end: End) -> ! {
+    fn finish(&mut self, status: ExitStatus) -> ! {
         self.call();
         let left = process::end_children();
         if !left.is_empty() {
             let pids: Vec<String> = left.iter().map(Pid::to_string).collect();
-            self.setup.log().say(format_args!(
+            self.setup.log().warn(format_args!(
                 "could not end pid {}: another user's, or held by the kernel",
                 pids.join(", ")
             ));
         }
         self.setup.terminal.give_back();
-        if self.deadline.is_some() {
-            files::remove();
-        }
-        process::end_as(end)
+        self.setup.remove_files_if_orphaned();
+        process::exit_as(status)
     }
 }

@@ -24,10 +24,10 @@ use std::env;
 use std::ffi::{c_char, c_int};
 
 use clap::Parser;
-use libsam::engine::{self, Heap, Policy, Recovery, Settings, session};
+use libsam::engine::{self, Heap, Policy, Recovery, Settings, Wrapper, session};
 use nix::unistd::{AccessFlags, access, getpid};
-use sam_run::options::{Options, Restart};
-use sam_run::values;
+use sam_run::options::{Options, Restart, with_tip};
+use sam_run::{state, values};
 
 use first_start::FirstStart;
 use notify::NotifySocket;
@@ -44,10 +44,9 @@ pub fn warning() -> i32 {
     libc::SIGRTMAX() - 1
 }
 
-/// The entry point, which the C library calls.
 #[unsafe(no_mangle)]
 pub extern "C" fn main(_count: c_int, _arguments: *const *const c_char) -> c_int {
-    let options = match Options::try_parse() {
+    let options = match Options::try_parse().map_err(with_tip) {
         Ok(options) => options,
         Err(error) => {
             let _ = error.print();
@@ -63,7 +62,7 @@ pub extern "C" fn main(_count: c_int, _arguments: *const *const c_char) -> c_int
     }
 }
 
-fn run(mut options: Options) -> Result<Infallible, String> {
+fn run(options: Options) -> Result<Infallible, String> {
     if cfg!(target_feature = "crt-static") && (options.quorum || options.cmap) {
         return Err("--quorum and --cmap need the sam-run that is not static: this one cannot load corosync's client \
                     libraries"
@@ -89,7 +88,8 @@ fn run(mut options: Options) -> Result<Infallible, String> {
     let recovery = if options.restart == Restart::Never { Recovery::Quit } else { Recovery::Restart };
     let policy = Policy { recovery, quorum: options.quorum, cmap: options.cmap };
     // The agent sends the warning signal to the program.
-    let of_supervisor = Settings { warn_signal: Some(warning()), ..settings };
+    let wrapper = Some(Wrapper { warn_signal: state::warn_signal(&settings) });
+    let of_supervisor = Settings { warn_signal: Some(warning()), wrapper, ..settings };
     let session =
         session::initialize(interval_ms, policy, of_supervisor).map_err(|error| error.to_string())?;
     engine::log_panics();
@@ -105,7 +105,7 @@ fn run(mut options: Options) -> Result<Infallible, String> {
         notify,
         terminal: Terminal::open(),
         supervisor,
-        supervisor_pidfd: process::pidfd(supervisor).ok(),
+        supervisor_pidfd: engine::pidfd(supervisor).ok(),
     };
     // Every instance needs it until its end.
     let setup: &'static Setup = Box::leak(Box::new(setup));

@@ -28,11 +28,9 @@ const MOST_UNSENT: usize = 100;
 /// The beginning of the name of a notify socket that is abstract, and otherwise of the folder that holds it.
 const PREFIX: &str = "sam-run-";
 
-/// A message as it has arrived.
 pub struct Received {
     /// The pid and the user of the sender. The kernel has checked both.
     pub sender: libc::ucred,
-    /// The text.
     pub bytes: Vec<u8>,
     /// The descriptors that came along. systemd-notify(1) ends when the one that it sends is closed (BARRIER=1), so it is
     /// kept until the sender has been looked up. The others are of no use.
@@ -211,7 +209,6 @@ impl ServiceManager {
         }
     }
 
-    /// Returns `true` if messages wait.
     pub fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }

@@ -4,11 +4,13 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Parser, ValueEnum};
-use libsam::engine::Settings;
+use libsam::engine::values::{restart_delay, restart_limit, signal, signal_or_none, time};
+use libsam::engine::{Settings, Signal};
 
 use crate::name::name_of;
-use crate::values::{self, Listen, Signal};
+use crate::values::{self, Listen, checked_by};
 
 /// The longest silence allowed unless `--interval` sets another: a program that has to send WATCHDOG=1 more often than
 /// every 15 s is rare.
@@ -16,6 +18,30 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The longest time until READY=1 unless `--start-timeout` sets another, as in systemd.
 pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Options that users of other supervisors try, by the option that they mean.
+const GUESSES: [(&str, &[&str]); 7] = [
+    ("--restart-limit", &["--limit", "--retries", "--retry", "--max-restarts", "--max-retries"]),
+    ("--restart-delay", &["--delay", "--backoff", "--restart-sec"]),
+    ("--restart", &["-r", "--respawn"]),
+    ("--watchdog", &["-w"]),
+    ("--check", &["-c", "--health", "--healthcheck", "--health-cmd"]),
+    ("--interval", &["-t", "--timeout"]),
+    ("--listen", &["-l", "-p", "--port", "--bind", "--socket"]),
+];
+
+/// Adds the option that is meant to the error about an unknown one.
+pub fn with_tip(mut error: clap::Error) -> clap::Error {
+    if error.kind() == ErrorKind::UnknownArgument {
+        // clap proposes to pass the option as the name of the program.
+        error.remove(ContextKind::Suggested);
+        let given = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        if let Some((meant, _)) = GUESSES.iter().find(|(_, guesses)| guesses.contains(&&*given)) {
+            error.insert(ContextKind::SuggestedArg, ContextValue::String(meant.to_string()));
+        }
+    }
+    error
+}
 
 /// The processes whose messages count (sd_notify(3)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -45,7 +71,7 @@ pub struct Options {
     #[arg(short, long)]
     pub name: Option<String>,
     /// Longest silence allowed between two heartbeats, such as 10s [default: 30s with --watchdog or --check]
-    #[arg(short, long, value_name = "TIME", value_parser = values::time)]
+    #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub interval: Option<Duration>,
     /// Take the program's WATCHDOG=1 messages as heartbeats
     #[arg(long)]
@@ -54,13 +80,13 @@ pub struct Options {
     #[arg(long, value_name = "COMMAND", value_parser = OsStringValueParser::new().try_map(values::check))]
     pub check: Option<OsString>,
     /// Time between two starts of the check [default: a third of the interval]
-    #[arg(long, value_name = "TIME", value_parser = values::time, requires = "check")]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "check")]
     pub check_every: Option<Duration>,
     /// Time after which a check is killed [default: half the interval]
-    #[arg(long, value_name = "TIME", value_parser = values::time, requires = "check")]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "check")]
     pub check_timeout: Option<Duration>,
     /// Time after a start in which the check may fail until it has succeeded once
-    #[arg(long, value_name = "TIME", value_parser = values::time, requires = "check", default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "check", default_value = "30s")]
     pub check_start: Duration,
     /// Processes whose messages count: the main process and others of its user, or all of the program
     #[arg(long, value_name = "WHOSE", default_value = "main", ignore_case = true)]
@@ -69,7 +95,7 @@ pub struct Options {
     #[arg(long)]
     pub ready: bool,
     /// Longest time until READY=1 [default: 90s], and from STOPPING=1 to the end [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = values::time)]
+    #[arg(long, value_name = "TIME", value_parser = time)]
     pub start_timeout: Option<Duration>,
     /// Open a socket and pass it to every instance: ADDR:PORT or unix:PATH, after NAME= if it has a name; repeatable
     #[arg(long, value_name = "ADDRESS", value_parser = OsStringValueParser::new().try_map(values::listen))]
@@ -87,26 +113,23 @@ pub struct Options {
     #[arg(long, value_name = "WHEN", default_value = "always", ignore_case = true)]
     pub restart: Restart,
     /// Give up after more than N restarts in TIME
-    #[arg(long, value_name = "N/TIME", value_parser = values::restart_limit)]
+    #[arg(long, value_name = "N/TIME", value_parser = checked_by(restart_limit))]
     pub restart_limit: Option<String>,
     /// Wait before a restart, twice as long each time [default: 1ms..10s]
-    #[arg(long, value_name = "MIN..MAX", value_parser = values::restart_delay)]
+    #[arg(long, value_name = "MIN..MAX", value_parser = checked_by(restart_delay))]
     pub restart_delay: Option<String>,
     /// Signal that replaces SIGTERM for the program
-    #[arg(long, value_name = "SIGNAL", value_parser = values::signal)]
+    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
     pub stop_signal: Option<Signal>,
     /// Signal that ends the program for good, as TERM, INT and QUIT do; repeatable
-    #[arg(long, value_name = "SIGNAL", value_parser = values::signal)]
+    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
     pub end_signal: Vec<Signal>,
     /// Signal that warns a silent program, or none [default: TERM]
-    #[arg(long, value_name = "SIGNAL", value_parser = values::signal_or_none)]
-    pub warn_signal: Option<Signal>,
+    #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal_or_none))]
+    pub warn_signal: Option<String>,
     /// Signal for a hung program before SIGKILL, such as ABRT
-    #[arg(long, value_name = "SIGNAL", value_parser = values::signal)]
-    pub hang_signal: Option<Signal>,
-    /// Time from that signal to SIGKILL.
-    #[arg(skip = Duration::from_secs(10))]
-    pub hang_grace: Duration,
+    #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal))]
+    pub hang_signal: Option<String>,
     /// Kill the processes that the program leaves behind. This is always so, and the option is accepted for scripts.
     #[arg(long, hide = true)]
     pub kill_group: bool,
@@ -134,16 +157,16 @@ impl Options {
     }
 
     /// Returns the settings of supervision: those of the options, of the variables, and of sam-run itself, in this order.
-    /// `variable` returns the value of a variable. Takes over the signals for a silent program, which only the agent sends.
+    /// `variable` returns the value of a variable.
     ///
     /// # Errors
     /// A variable has an invalid value.
-    pub fn settings(&mut self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, String> {
+    pub fn settings(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, String> {
         let option = |name: &str| match name {
             "SAM_RESTART_LIMIT" => self.restart_limit.clone(),
             "SAM_RESTART_DELAY" => self.restart_delay.clone(),
-            "SAM_WARN_SIGNAL" => self.warn_signal.map(|signal| signal.0.to_string()),
-            "SAM_HANG_SIGNAL" => self.hang_signal.map(|signal| signal.0.to_string()),
+            "SAM_WARN_SIGNAL" => self.warn_signal.clone(),
+            "SAM_HANG_SIGNAL" => self.hang_signal.clone(),
             // The end of the guard must be that of the agent and of the program.
             "SAM_KILL_GROUP" => Some("1".to_owned()),
             _ => None,
@@ -164,12 +187,7 @@ impl Options {
                 .or_else(|| variable(name))
                 .or_else(|| Some(default(name)?.into()))
         };
-        let settings = Settings::read(value).map_err(|malformed| malformed.to_string())?;
-        self.warn_signal = settings.warn_signal.map(Signal);
-        if let Some(hang) = settings.hang_signal {
-            (self.hang_signal, self.hang_grace) = (Some(Signal(hang.signal.number())), hang.timeout);
-        }
-        Ok(settings)
+        Settings::read(value).map_err(|malformed| malformed.to_string())
     }
 
     /// Checks what depends on more than one option.
@@ -205,25 +223,30 @@ mod tests {
     }
 
     #[test]
-    fn unknown_option_is_no_program() {
-        for arguments in ["--chek true x", "-x", "--intervall=5s -- x"] {
-            let words = ["sam-run"].into_iter().chain(arguments.split(' '));
-            assert!(Options::try_parse_from(words).is_err(), "{arguments}");
+    fn unknown_option_is_no_program_and_gets_a_tip() {
+        for (given, meant) in [
+            ("--chek", "--check"),
+            ("--intervall=5s", "--interval"),
+            ("--retries=3", "--restart-limit"),
+            ("--limit", "--restart-limit"),
+            ("--delay", "--restart-delay"),
+            ("-w", "--watchdog"),
+        ] {
+            let text = with_tip(Options::try_parse_from(["sam-run", given, "x"]).unwrap_err()).to_string();
+            assert!(text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1, "{text}");
         }
     }
 
-    /// Returns the options and the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
-    fn settings(arguments: &str, variables: &[&str]) -> Result<(Options, Settings), String> {
-        let mut options = options(arguments);
+    /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
+    fn settings(arguments: &str, variables: &[&str]) -> Result<Settings, String> {
         let value = |name: &str| variables.iter().find_map(|text| text.strip_prefix(name)?.strip_prefix('='));
-        let settings = options.settings(|name| Some(value(name)?.into()))?;
-        Ok((options, settings))
+        options(arguments).settings(|name| Some(value(name)?.into()))
     }
 
     #[test]
     fn option_has_precedence_over_the_variable_and_both_take_the_same_forms() {
         let delay = |arguments: &str, variables: &[&str]| {
-            let delay = settings(arguments, variables).unwrap().1.restart_delay;
+            let delay = settings(arguments, variables).unwrap().restart_delay;
             [delay.first, delay.last].map(|time| time.as_millis())
         };
         assert_eq!(delay("x", &[]), [1, 10_000]);
@@ -237,28 +260,24 @@ mod tests {
             settings("x", &["SAM_RESTART_LIMIT=5/60x"]).unwrap_err().split(',').next(),
             Some("SAM_RESTART_LIMIT is \"5/60x\"")
         );
-        assert!(settings("x", &["SAM_KILL_GROUP=0"]).unwrap().1.kill_group);
+        assert!(settings("x", &["SAM_KILL_GROUP=0"]).unwrap().kill_group);
     }
 
     #[test]
     fn signals_for_a_silent_program_come_from_the_options_or_the_variables() {
         let signals = |arguments, variables: &[&str]| {
-            let (options, _) = settings(arguments, variables).unwrap();
-            (
-                options.warn_signal.map(|signal| signal.0),
-                options.hang_signal.map(|signal| signal.0),
-                options.hang_grace.as_secs(),
-            )
+            let Settings { warn_signal, hang_signal, .. } = settings(arguments, variables).unwrap();
+            (warn_signal, hang_signal.map(|hang| (hang.signal.number(), hang.timeout.as_secs())))
         };
         let variables = ["SAM_WARN_SIGNAL=usr1", "SAM_HANG_SIGNAL=RTMIN+3", "SAM_HANG_GRACE=3s"];
-        assert_eq!(signals("x", &[]), (None, None, 10));
-        assert_eq!(signals("x", &variables), (Some(10), Some(37), 3));
-        assert_eq!(signals("--warn-signal none --hang-signal ABRT x", &variables), (Some(0), Some(6), 3));
+        assert_eq!(signals("x", &[]), (None, None));
+        assert_eq!(signals("x", &variables), (Some(10), Some((37, 3))));
+        assert_eq!(signals("--warn-signal none --hang-signal ABRT x", &variables), (Some(0), Some((6, 3))));
     }
 
     #[test]
     fn service_manager_is_notified_unless_a_variable_says_otherwise() {
-        let notify = |arguments, variables: &[&str]| settings(arguments, variables).unwrap().1.notify;
+        let notify = |arguments, variables: &[&str]| settings(arguments, variables).unwrap().notify;
         let [off, state, ready] =
             ["0", "1", "ready"].map(|value| notify("x", &[&format!("SAM_NOTIFY={value}")]));
         let socket = "NOTIFY_SOCKET=/run/x";

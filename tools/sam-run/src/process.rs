@@ -1,4 +1,4 @@
-//! Processes: how all that a process leaves behind is ended. The rest is the library's.
+//! Watches the processes of the program, and ends those that it leaves behind.
 
 use std::fs::{self, File};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -6,8 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use std::{io, iter, mem};
 
-use libsam::engine::{self, Signal};
-pub use libsam::engine::{ChildChange as Change, ExitStatus as End, exit_now, next_change, pidfd};
+use libsam::engine::{self, ExitStatus, Signal, exit_now, next_change, parent_of, pidfd};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::memfd::{MFdFlags, memfd_create};
@@ -21,7 +20,6 @@ const MAX_DEPTH: usize = 64;
 /// does not answer.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns `true` if the process of this pidfd has ended.
 pub fn has_ended(pidfd: &OwnedFd) -> bool {
     let mut fds = [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
     poll(&mut fds, PollTimeout::ZERO).is_ok_and(|count| count > 0)
@@ -30,7 +28,6 @@ pub fn has_ended(pidfd: &OwnedFd) -> bool {
 /// A process that is watched and gets signals.
 #[derive(Debug)]
 pub struct Watched {
-    /// The pid of the process.
     pub pid: Pid,
     /// `None` if no descriptor was left, or the kernel has none. Then the process is a child of this one, so that its pid
     /// stays its own until it is reaped.
@@ -38,7 +35,6 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Watches a child of this process.
     pub fn child(pid: Pid) -> Watched {
         Watched { pid, pidfd: pidfd(pid).ok() }
     }
@@ -57,8 +53,7 @@ impl Watched {
     }
 
     /// Sends the process a signal. No other process can get it, also if the pid is in use again.
-    pub fn send(&self, signal: i32) {
-        let Some(signal) = Signal::from_number(signal) else { return };
+    pub fn send(&self, signal: Signal) {
         let _ = match &self.pidfd {
             Some(pidfd) => engine::kill_through(pidfd.as_fd(), self.pid, signal),
             None => engine::kill(self.pid, signal),
@@ -73,11 +68,6 @@ pub fn descends_from(process: i32, ancestor: Pid) -> bool {
     line.skip(1).take(MAX_DEPTH).any(|pid| pid == ancestor)
 }
 
-fn parent_of(pid: Pid) -> Option<Pid> {
-    let parent = engine::field(&engine::read(pid, "stat"), 4)?;
-    parent.try_into().ok().map(Pid::from_raw)
-}
-
 /// Returns `true` if there was such a process, and it has ended and is reaped.
 pub fn is_gone(pid: i32) -> bool {
     // 0 is a process that this PID namespace does not show.
@@ -87,16 +77,6 @@ pub fn is_gone(pid: i32) -> bool {
 /// Returns the real user of a process, as the kernel tells it of the sender of a message.
 pub fn user_of(pid: Pid) -> Option<u32> {
     engine::values(&engine::read(pid, "status"), "Uid").next()?.split_whitespace().next()?.parse().ok()
-}
-
-/// Returns `true` if a debugger is attached to a process.
-pub fn is_traced(pid: Pid) -> bool {
-    engine::inspect(pid).traced
-}
-
-/// Returns `true` while the kernel writes the core file of a process, or frees its memory.
-pub fn dumps_core(pid: Pid) -> bool {
-    engine::inspect(pid).dying.is_some()
 }
 
 /// Returns the children of this process that live, if /proc shows them.
@@ -144,14 +124,14 @@ pub fn end_children() -> Vec<Pid> {
 }
 
 /// Ends the calling process as another one has ended, without exit handlers, which belong to the supervisor.
-pub fn end_as(end: End) -> ! {
-    match end {
-        End::Exited(code) => exit_now(code),
-        End::Killed { signal, .. } => {
+pub fn exit_as(status: ExitStatus) -> ! {
+    match status {
+        ExitStatus::Exited(code) => exit_now(code),
+        ExitStatus::Killed { signal, .. } => {
             engine::die_of(signal);
             exit_now(128 + signal.number())
         }
-        End::Unknown => exit_now(1),
+        ExitStatus::Unknown => exit_now(1),
     }
 }
 

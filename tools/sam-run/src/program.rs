@@ -1,13 +1,13 @@
 //! The program as a process: it starts with what sam-run itself was started with.
 
 use std::env;
-use std::ffi::{CStr, CString, OsString};
+use std::ffi::{CStr, CString, OsStr, OsString};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use libsam::engine::{Settings, session::Session, variables};
+use libsam::engine::{self, Settings, exit_now, session::Session, variables};
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{
@@ -19,9 +19,9 @@ use sam_run::options::Options;
 use crate::first_start::FirstStart;
 use crate::log::Log;
 use crate::notify::NotifySocket;
-use crate::process;
 use crate::sockets::Sockets;
 use crate::terminal::Terminal;
+use crate::{files, process};
 
 /// The exit code if sam-run itself fails.
 pub const FAILED: i32 = 125;
@@ -57,9 +57,15 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Opens the log.
     pub fn log(&self) -> Log {
         Log::open(self.supervisor)
+    }
+
+    /// Removes the socket files if the supervisor was killed, so that it could not.
+    pub fn remove_files_if_orphaned(&self) {
+        if self.supervisor_pidfd.as_ref().is_some_and(process::has_ended) {
+            files::remove();
+        }
     }
 }
 
@@ -70,11 +76,10 @@ pub struct Inherited {
     child_action: SigAction,
     pipe_action: SigAction,
     /// The signals that are ignored, as a shell makes it for jobs in the background, and nohup(1) for SIGHUP.
-    pub ignored: Vec<i32>,
+    pub ignored: Vec<engine::Signal>,
 }
 
 impl Inherited {
-    /// Returns the signal mask and the dispositions of the calling process.
     pub fn current() -> Result<Inherited, String> {
         let mut mask = SigSet::empty();
         let action = |signal| {
@@ -88,14 +93,17 @@ impl Inherited {
             action(*signal).is_ok_and(|action| matches!(action.handler(), SigHandler::SigIgn))
         };
         let ends = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
-        let ignored = ends.into_iter().filter(is_ignored).map(|signal| signal as i32).collect();
+        let ignored = ends
+            .into_iter()
+            .filter(is_ignored)
+            .filter_map(|signal| engine::Signal::from_number(signal as i32))
+            .collect();
         let actions = pthread_sigmask(SigmaskHow::SIG_BLOCK, None, Some(&mut mask))
             .and_then(|()| Ok((action(Signal::SIGCHLD)?, action(Signal::SIGPIPE)?)));
         let (child_action, pipe_action) = actions.map_err(|error| format!("cannot read signals: {error}"))?;
         Ok(Inherited { mask, child_action, pipe_action, ignored })
     }
 
-    /// Restores the signal mask and the dispositions.
     fn restore(&self) -> io::Result<()> {
         // SAFETY: both actions were in force when this program started, so they run no handler.
         unsafe {
@@ -166,6 +174,19 @@ pub fn start(setup: &'static Setup) -> io::Result<Pid> {
     Ok(Pid::from_raw(command.spawn()?.id() as i32))
 }
 
+/// Returns the exit code and the message for a program that cannot be executed.
+pub fn explain(program: &OsStr, error: &io::Error) -> (i32, String) {
+    let program = program.to_string_lossy();
+    let text = format!("cannot execute {program}: {error}");
+    match error.kind() {
+        io::ErrorKind::NotFound if program.contains(' ') => {
+            (127, text + ". Write a program and its arguments without quotes around them, or after sh -c")
+        }
+        io::ErrorKind::NotFound => (127, text),
+        _ => (126, text),
+    }
+}
+
 /// Sets a variable in a process that [`Command`] has forked. There, std's own function would wait for ever for a lock
 /// that the forked thread holds.
 fn set_variable(name: &CStr, value: &str) -> io::Result<()> {
@@ -176,11 +197,11 @@ fn set_variable(name: &CStr, value: &str) -> io::Result<()> {
 
 /// Ends the calling process with `code`, because the program could not be started. After the first start the supervisor
 /// tries again, because a file may only be replaced at the moment.
-pub fn give_up(setup: &Setup, is_first: bool, code: i32, error: &str) -> ! {
+pub fn give_up(mut log: Log, is_first: bool, code: i32, error: &str) -> ! {
     if is_first {
         eprintln!("sam-run: {error}");
     } else {
-        setup.log().say(error);
+        log.warn(error);
     }
-    process::exit_now(code)
+    exit_now(code)
 }

@@ -74,7 +74,6 @@ impl Sockets {
         Ok(Sockets { count: inherited + addresses.len(), inherited, names })
     }
 
-    /// Returns the number of sockets for the program.
     pub fn count(&self) -> usize {
         self.count
     }
@@ -98,7 +97,6 @@ impl Sockets {
         }
     }
 
-    /// Returns the value of LISTEN_FDNAMES, if a socket has a name.
     pub fn names(&self) -> Option<&str> {
         self.names.as_deref()
     }

@@ -3,15 +3,16 @@
 
 use std::time::{Duration, Instant};
 
+use libsam::engine::{Settings, Signal};
+
 use crate::message::Statement;
-use crate::options::{DEFAULT_START_TIMEOUT, Options};
+use crate::options::{DEFAULT_START_TIMEOUT, Options, Restart};
 
 /// The rules for the program, which follow from the options.
 #[derive(Debug, Clone)]
 pub struct Rules {
     /// WATCHDOG=1 messages are expected.
     pub watchdog: bool,
-    /// A check command is run.
     pub check: bool,
     /// The start is complete with READY=1 only.
     pub ready: bool,
@@ -29,36 +30,31 @@ pub struct Rules {
     pub is_first: bool,
     /// Supervision begins with the start of the program, although it is not ready yet.
     pub supervised_from_start: bool,
-    /// An exit with status 0 ends the supervision.
-    pub ends_with_clean_exit: bool,
+    pub restart: Restart,
     /// The signals that tell the program to end for good.
-    pub end_signals: Vec<i32>,
+    pub end_signals: Vec<Signal>,
     /// SIGQUIT may end the program for good: many servers finish their work then, but Java prints its threads and runs on.
     pub quit_may_end: bool,
     /// The signal that the program gets in place of SIGTERM.
-    pub stop_signal: i32,
-    /// The signal that warns a silent program. 0: none.
-    pub warning: i32,
+    pub stop_signal: Signal,
+    pub warn_signal: Option<Signal>,
     /// The signal that a hung program gets first.
-    pub hang_signal: i32,
+    pub hang_signal: Signal,
     /// The time from that signal to SIGKILL.
-    pub hang_grace: Duration,
+    pub hang_grace: Option<Duration>,
 }
 
-/// Something that has happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The main process has said this.
     Said(Statement),
-    /// The check has succeeded.
     CheckPassed,
     /// The supervisor passes this signal on.
-    Signal(i32),
+    Signal(Signal),
     /// A terminal has sent the program this signal.
-    Interrupted(i32),
+    Interrupted(Signal),
     /// The supervisor warns the program, because it is silent.
     Warned,
-    /// Time has passed.
     Tick,
     /// The main process has ended.
     Ended {
@@ -72,27 +68,29 @@ pub enum Event {
 /// A step that the agent has to take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// Begin supervision: sam_start.
+    /// Begin supervision.
     Start,
-    /// End supervision, if it has begun: sam_stop. No other instance follows.
+    /// End supervision, if it has begun. No other instance follows.
     Stop,
-    /// Send a heartbeat: sam_hc_send.
     Beat,
     /// Send the main process this signal.
-    Send(i32),
-    /// Warn the main process by this signal.
-    Warn(i32),
+    Send(Signal),
     /// Let the program go on if it is stopped (SIGCONT), because a stopped process does not handle a signal.
     Continue,
     /// Tell sam-status that the program works.
     Works,
     /// Write this line to the log.
     Say(&'static str),
+    /// Log how the program is stopped for good: it has ended on its own account, and is restarted.
+    SayHowToStop,
 }
 
 /// The time after a restart in which most programs have installed their signal handlers. A program that sends READY=1
 /// tells it itself.
 const SETTLED: Duration = Duration::from_secs(1);
+
+const NO_WATCHDOG: &str =
+    "program has never sent WATCHDOG=1, which --watchdog expects. If it cannot, use --check instead";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -107,7 +105,6 @@ enum Phase {
     Killed,
 }
 
-/// The state of the program.
 #[derive(Debug)]
 pub struct State {
     rules: Rules,
@@ -121,6 +118,8 @@ pub struct State {
     own_interval: Option<Duration>,
     /// The program has shown that it works: it is ready, or it has given a heartbeat.
     works: bool,
+    /// The program has sent WATCHDOG=1 at least once.
+    knows_watchdog: bool,
     /// The program has sent WATCHDOG=1 since the last heartbeat that the supervisor got.
     has_message: bool,
     /// The check has succeeded since then.
@@ -132,14 +131,19 @@ pub struct State {
     /// The time at which a program that was restarted has its signal handlers.
     settled_at: Option<Instant>,
     /// Signals that wait until the program has its handlers.
-    held: Vec<i32>,
+    held: Vec<Signal>,
+}
+
+/// Returns the signal that warns a silent program.
+pub fn warn_signal(settings: &Settings) -> Option<Signal> {
+    settings.warn_signal.map_or(Some(Signal::TERM), Signal::from_number)
 }
 
 impl Rules {
     /// Returns the rules for the instance with this id. `ignored` lists the signals that the program ignores from its start.
-    pub fn new(options: &Options, instance: u32, ignored: &[i32]) -> Rules {
-        let ends = [libc::SIGTERM, libc::SIGINT].into_iter().filter(|signal| !ignored.contains(signal));
-        let end_signals: Vec<i32> = ends.chain(options.end_signal.iter().map(|signal| signal.0)).collect();
+    pub fn new(options: &Options, settings: &Settings, instance: u32, ignored: &[Signal]) -> Rules {
+        let ends = [Signal::TERM, Signal::INT].into_iter().filter(|signal| !ignored.contains(signal));
+        let end_signals: Vec<Signal> = ends.chain(options.end_signal.iter().copied()).collect();
         let (every, timeout) = options.check_times();
         let interval = options.interval();
         Rules {
@@ -154,16 +158,17 @@ impl Rules {
                 .filter(|time| Some(*time) > interval),
             start_timeout: options.start_timeout.unwrap_or(DEFAULT_START_TIMEOUT),
             stop_timeout: options.start_timeout,
-            check_start: options.check_start,
+            // The first check gets its time, too.
+            check_start: options.check_start + timeout.saturating_sub(interval.unwrap_or_default() / 2),
             is_first: instance == 1,
             supervised_from_start: options.quorum || instance != 1,
-            ends_with_clean_exit: options.restart == crate::options::Restart::OnFailure,
-            quit_may_end: ![ignored, &end_signals].concat().contains(&libc::SIGQUIT),
+            restart: options.restart,
+            quit_may_end: ![ignored, &end_signals].concat().contains(&Signal::QUIT),
             end_signals,
-            stop_signal: options.stop_signal.map_or(libc::SIGTERM, |signal| signal.0),
-            warning: options.warn_signal.map_or(libc::SIGTERM, |signal| signal.0),
-            hang_signal: options.hang_signal.map_or(libc::SIGKILL, |signal| signal.0),
-            hang_grace: options.hang_grace,
+            stop_signal: options.stop_signal.unwrap_or(Signal::TERM),
+            warn_signal: warn_signal(settings),
+            hang_signal: settings.hang_signal.map_or(Signal::KILL, |hang| hang.signal),
+            hang_grace: settings.hang_signal.map(|hang| hang.timeout),
         }
     }
 
@@ -194,6 +199,7 @@ impl State {
             works: !rules.begins_unproven(),
             has_message: !rules.watchdog,
             has_check: !rules.check,
+            knows_watchdog: false,
             warned: false,
             asked_to_quit: None,
             settled_at: (!rules.is_first && !rules.ready).then(|| now + SETTLED),
@@ -202,7 +208,6 @@ impl State {
         }
     }
 
-    /// Decides what follows from an event.
     pub fn handle(&mut self, now: Instant, event: Event) -> Vec<Effect> {
         use Phase::{Killed, Running, Starting, Stopping};
         use Statement::{Beat, Extend, Failed, Interval, Ready, Stopping as SaysStopping};
@@ -219,7 +224,7 @@ impl State {
             }
             (Event::Said(Interval(time)), Starting | Running) => self.own_interval = Some(time),
             (Event::Said(Beat), Running) => {
-                self.has_message = true;
+                (self.has_message, self.knows_watchdog) = (true, true);
                 return self.beat(now);
             }
             (Event::Said(Failed), Starting | Running | Stopping) => {
@@ -231,7 +236,9 @@ impl State {
             }
             (Event::Warned, Starting | Running | Stopping) => {
                 self.warned = true;
-                return if self.rules.warning == 0 { vec![] } else { vec![Effect::Warn(self.rules.warning)] };
+                let is_mute = self.rules.watchdog && !self.knows_watchdog && self.phase == Running;
+                let reason = is_mute.then_some(Effect::Say(NO_WATCHDOG));
+                return reason.into_iter().chain(self.rules.warn_signal.map(Effect::Send)).collect();
             }
             (Event::Interrupted(signal), _) if self.rules.end_signals.contains(&signal) => {
                 return self.told_to_end().into_iter().chain([Effect::Continue]).collect();
@@ -240,28 +247,35 @@ impl State {
                 let signal = [Effect::Send(self.replaced(signal)), Effect::Continue];
                 return self.told_to_end().into_iter().chain(signal).collect();
             }
-            (Event::Interrupted(libc::SIGQUIT), _) if self.rules.quit_may_end => self.ask_to_quit(now),
-            (Event::Signal(libc::SIGQUIT), _) if self.rules.quit_may_end => {
+            (Event::Interrupted(Signal::QUIT), _) if self.rules.quit_may_end => self.ask_to_quit(now),
+            (Event::Signal(Signal::QUIT), _) if self.rules.quit_may_end => {
                 self.ask_to_quit(now);
-                return vec![Effect::Send(libc::SIGQUIT), Effect::Continue];
+                return vec![Effect::Send(Signal::QUIT), Effect::Continue];
             }
             (Event::Signal(signal), Starting | Running) if self.holds(signal) => self.held.push(signal),
             (Event::Signal(signal), _) => return vec![Effect::Send(self.replaced(signal))],
             (Event::Tick, _) => return self.tick(now),
-            (Event::Ended { is_clean, is_quit }, phase) if phase != Killed => {
+            (Event::Ended { is_clean, is_quit }, Starting | Running | Stopping) if self.is_supervised => {
                 // An end that follows a warning is a failure, because the program did not end on its own account.
-                let is_final = self.rules.ends_with_clean_exit && is_clean && !self.warned
-                    || self.asked_to_quit.is_some() && is_quit;
-                return (is_final && self.is_supervised).then_some(Effect::Stop).into_iter().collect();
+                return match (self.rules.restart, is_clean && !self.warned) {
+                    _ if self.asked_to_quit.is_some() && is_quit => vec![Effect::Stop],
+                    (Restart::OnFailure, true) => vec![Effect::Stop],
+                    (Restart::Always, true) => vec![Effect::SayHowToStop],
+                    _ => vec![],
+                };
             }
             _ => {}
         }
         vec![]
     }
 
-    /// Returns `true` while the check has to be run.
     pub fn wants_checks(&self) -> bool {
         self.rules.check && self.phase == Phase::Running
+    }
+
+    /// Returns `true` while silence is no fault, such as in the time of `--check-start`.
+    pub fn is_excused(&self, now: Instant) -> bool {
+        self.excused_until.is_some_and(|until| now < until)
     }
 
     /// Returns `true` while the agent itself sends the heartbeats: none is expected of the program.
@@ -270,11 +284,7 @@ impl State {
         self.is_supervised
             && match self.phase {
                 Phase::Starting | Phase::Stopping => true,
-                Phase::Running => {
-                    none_expected
-                        || self.asked_to_quit.is_some()
-                        || self.excused_until.is_some_and(|until| now < until)
-                }
+                Phase::Running => none_expected || self.asked_to_quit.is_some() || self.is_excused(now),
                 Phase::ToldToEnd | Phase::Killed => false,
             }
     }
@@ -327,7 +337,6 @@ impl State {
         is_new.then_some(Effect::Works)
     }
 
-    /// Notes that the program is to end for good.
     fn told_to_end(&mut self) -> Option<Effect> {
         match self.phase {
             Phase::ToldToEnd => return None,
@@ -343,14 +352,14 @@ impl State {
         self.deadline.take_if(|_| self.phase == Phase::Running);
     }
 
-    fn replaced(&self, signal: i32) -> i32 {
-        if signal == libc::SIGTERM { self.rules.stop_signal } else { signal }
+    fn replaced(&self, signal: Signal) -> Signal {
+        if signal == Signal::TERM { self.rules.stop_signal } else { signal }
     }
 
     /// Returns `true` if the signal has to wait, because it would end a program that has no handler for it yet.
-    fn holds(&self, signal: i32) -> bool {
-        let job_control = [libc::SIGCONT, libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
-        (self.settled_at.is_some() || self.phase == Phase::Starting) && !job_control.contains(&signal)
+    fn holds(&self, signal: Signal) -> bool {
+        let is_job_control = signal == Signal::CONT || Signal::JOB_CONTROL.contains(&signal);
+        (self.settled_at.is_some() || self.phase == Phase::Starting) && !is_job_control
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Effect> {
@@ -366,7 +375,7 @@ impl State {
             Phase::Stopping => self.kill(now, "program did not end in time after STOPPING=1"),
             Phase::Killed => {
                 self.deadline = None;
-                vec![Effect::Send(libc::SIGKILL)]
+                vec![Effect::Send(Signal::KILL)]
             }
             // The sender decides how long the end may take.
             Phase::ToldToEnd => vec![],
@@ -374,7 +383,7 @@ impl State {
     }
 
     fn kill(&mut self, now: Instant, reason: &'static str) -> Vec<Effect> {
-        (self.phase, self.deadline) = (Phase::Killed, Some(now + self.rules.hang_grace));
+        (self.phase, self.deadline) = (Phase::Killed, self.rules.hang_grace.map(|grace| now + grace));
         vec![Effect::Say(reason), Effect::Send(self.rules.hang_signal), Effect::Continue]
     }
 }
@@ -382,7 +391,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use libc::{SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1};
 
     use super::*;
 
@@ -394,10 +402,17 @@ mod tests {
 
     impl Program {
         fn instance(id: u32, arguments: &str) -> Program {
+            Program::ignoring(&[Signal::QUIT], id, arguments)
+        }
+
+        fn ignoring(ignored: &[Signal], id: u32, arguments: &str) -> Program {
             let words = ["sam-run"].into_iter().chain(arguments.split_whitespace()).chain(["x"]);
             let options = Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
             let now = Instant::now();
-            Program(State::new(Rules::new(&options, id, &[SIGQUIT]), now), now)
+            Program(
+                State::new(Rules::new(&options, &options.settings(|_| None).unwrap(), id, ignored), now),
+                now,
+            )
         }
 
         fn at(&mut self, ms: u64, event: Event) -> Vec<Effect> {
@@ -450,6 +465,16 @@ mod tests {
         assert_eq!([0, 19_999, 20_000].map(|ms| program.is_excused(ms)), [true, true, false]);
         program.at(5000, Event::CheckPassed);
         assert!(!program.is_excused(5001));
+        assert!(Program::instance(1, "-i 2s --check true --check-timeout 5min").is_excused(300_000));
+    }
+
+    #[test]
+    fn warning_says_if_no_heartbeat_ever_came() {
+        let mut program = Program::instance(1, "--watchdog");
+        assert_eq!(program.at(0, Event::Warned), [Effect::Say(NO_WATCHDOG), Effect::Send(Signal::TERM)]);
+        program.says(0, Statement::Beat);
+        assert_eq!(program.at(0, Event::Warned), [Effect::Send(Signal::TERM)]);
+        assert_eq!(Program::instance(1, "--check true --warn-signal none").at(0, Event::Warned), []);
     }
 
     #[test]
@@ -459,10 +484,10 @@ mod tests {
         program.says(9000, Statement::Extend(ms(50_000)));
         assert_eq!(program.at(58_999, Event::Tick), []);
         let reason = Effect::Say("program did not send READY=1 in time");
-        let end = [reason, Effect::Send(libc::SIGABRT), Effect::Continue];
+        let end = [reason, Effect::Send(Signal::ABRT), Effect::Continue];
         assert_eq!(program.at(59_000, Event::Tick), end);
         assert_eq!(program.at(68_999, Event::Tick), []);
-        assert_eq!(program.at(69_000, Event::Tick), [Effect::Send(SIGKILL)]);
+        assert_eq!(program.at(69_000, Event::Tick), [Effect::Send(Signal::KILL)]);
         assert_eq!(program.at(99_000, Event::Tick), []);
     }
 
@@ -486,7 +511,7 @@ mod tests {
         program.says(19_500, Statement::Beat);
         assert!(!program.is_excused(19_500));
         assert_eq!(program.at(19_999, Event::Tick), []);
-        assert!(program.at(20_000, Event::Tick).contains(&Effect::Send(SIGKILL)));
+        assert!(program.at(20_000, Event::Tick).contains(&Effect::Send(Signal::KILL)));
     }
 
     #[test]
@@ -511,7 +536,7 @@ mod tests {
         let mut program = Program::instance(1, "--watchdog --start-timeout 10s");
         assert_eq!(program.says(0, Statement::Stopping), []);
         assert!(program.is_excused(0));
-        assert!(program.at(10_000, Event::Tick).contains(&Effect::Send(SIGKILL)));
+        assert!(program.at(10_000, Event::Tick).contains(&Effect::Send(Signal::KILL)));
         let mut program = Program::instance(1, "--watchdog");
         program.says(0, Statement::Stopping);
         // An extension makes no limit where there is none.
@@ -522,9 +547,9 @@ mod tests {
     #[test]
     fn program_that_is_told_to_end_may_take_any_time() {
         let mut program = Program::instance(1, "--watchdog --stop-signal HUP");
-        let end = [Effect::Stop, Effect::Send(SIGHUP), Effect::Continue];
-        assert_eq!(program.at(0, Event::Signal(SIGTERM)), end);
-        assert_eq!(program.at(0, Event::Signal(SIGINT)), [Effect::Send(SIGINT), Effect::Continue]);
+        let end = [Effect::Stop, Effect::Send(Signal::HUP), Effect::Continue];
+        assert_eq!(program.at(0, Event::Signal(Signal::TERM)), end);
+        assert_eq!(program.at(0, Event::Signal(Signal::INT)), [Effect::Send(Signal::INT), Effect::Continue]);
         assert_eq!(program.says(0, Statement::Failed), []);
         assert_eq!((program.0.due(), program.is_excused(0)), (None, false));
     }
@@ -532,11 +557,8 @@ mod tests {
     #[test]
     fn sigquit_is_final_if_the_program_exits_and_not_if_it_runs_on() {
         let quit = |arguments: &str| {
-            let words = ["sam-run"].into_iter().chain(arguments.split_whitespace()).chain(["x"]);
-            let options = Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
-            let now = Instant::now();
-            let mut program = Program(State::new(Rules::new(&options, 1, &[]), now), now);
-            let effects = program.at(0, Event::Signal(SIGQUIT));
+            let mut program = Program::ignoring(&[], 1, arguments);
+            let effects = program.at(0, Event::Signal(Signal::QUIT));
             assert_eq!(effects.iter().filter(|effect| **effect != Effect::Stop).count(), 2);
             (program, effects.contains(&Effect::Stop))
         };
@@ -549,35 +571,35 @@ mod tests {
         assert!(java.is_excused(501));
         java.says(1500, Statement::Beat);
         assert!(!java.is_excused(1501));
-        assert_eq!(java.at(2000, END), []);
+        assert_eq!(java.at(2000, END), [Effect::SayHowToStop]);
         assert!(quit("--end-signal QUIT").1);
     }
 
     #[test]
     fn signal_that_is_ignored_does_not_end_the_supervision() {
         let mut program = Program::instance(1, "--end-signal USR1");
-        assert_eq!(program.at(0, Event::Signal(SIGQUIT)), [Effect::Send(SIGQUIT)]);
-        let end = [Effect::Stop, Effect::Send(SIGUSR1), Effect::Continue];
-        assert_eq!(program.at(0, Event::Signal(SIGUSR1)), end);
+        assert_eq!(program.at(0, Event::Signal(Signal::QUIT)), [Effect::Send(Signal::QUIT)]);
+        let end = [Effect::Stop, Effect::Send(Signal::USR1), Effect::Continue];
+        assert_eq!(program.at(0, Event::Signal(Signal::USR1)), end);
     }
 
     #[test]
     fn restarted_program_gets_its_signals_when_it_has_handlers() {
         let mut program = Program::instance(2, "");
-        assert_eq!(program.at(0, Event::Signal(SIGHUP)), []);
-        assert_eq!(program.at(0, Event::Signal(SIGCONT)), [Effect::Send(SIGCONT)]);
+        assert_eq!(program.at(0, Event::Signal(Signal::HUP)), []);
+        assert_eq!(program.at(0, Event::Signal(Signal::CONT)), [Effect::Send(Signal::CONT)]);
         assert_eq!(program.at(999, Event::Tick), []);
-        assert_eq!(program.at(1000, Event::Tick), [Effect::Send(SIGHUP)]);
-        assert_eq!(program.at(1000, Event::Signal(SIGHUP)), [Effect::Send(SIGHUP)]);
+        assert_eq!(program.at(1000, Event::Tick), [Effect::Send(Signal::HUP)]);
+        assert_eq!(program.at(1000, Event::Signal(Signal::HUP)), [Effect::Send(Signal::HUP)]);
         let mut program = Program::instance(2, "--ready");
-        assert_eq!(program.at(5000, Event::Signal(SIGHUP)), []);
-        assert_eq!(program.says(6000, Statement::Ready), [Effect::Works, Effect::Send(SIGHUP)]);
-        assert_eq!(Program::instance(1, "").at(0, Event::Signal(SIGHUP)), [Effect::Send(SIGHUP)]);
+        assert_eq!(program.at(5000, Event::Signal(Signal::HUP)), []);
+        assert_eq!(program.says(6000, Statement::Ready), [Effect::Works, Effect::Send(Signal::HUP)]);
+        assert_eq!(Program::instance(1, "").at(0, Event::Signal(Signal::HUP)), [Effect::Send(Signal::HUP)]);
     }
 
     #[test]
     fn clean_exit_is_final_only_on_request_and_without_a_warning() {
-        assert_eq!(Program::instance(1, "").at(0, END), []);
+        assert_eq!(Program::instance(1, "").at(0, END), [Effect::SayHowToStop]);
         let on_failure = || Program::instance(1, "--restart on-failure --watchdog");
         assert_eq!(on_failure().at(0, CRASH), []);
         assert_eq!(on_failure().at(0, END), [Effect::Stop]);

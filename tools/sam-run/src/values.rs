@@ -1,17 +1,14 @@
-//! The values of options: times, limits, signals and addresses.
+//! The values of options that the library does not know: addresses, modes and commands.
 
 use std::ffi::{OsStr, OsString};
-use std::fmt;
 use std::net::SocketAddr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use libsam::engine::Signal as Known;
-pub use libsam::engine::values::time;
-use libsam::engine::values::{self, Parsed};
+use libsam::engine::values::Parsed;
 
-/// Formats a time as [`time`] reads it.
+/// Formats a time as an option takes it.
 pub fn show_time(time: Duration) -> String {
     match time.as_millis() {
         ms if ms % 1000 == 0 => format!("{}s", ms / 1000),
@@ -19,43 +16,14 @@ pub fn show_time(time: Duration) -> String {
     }
 }
 
-/// Checks the value of `--restart-limit`, which the library parses.
-pub fn restart_limit(text: &str) -> Parsed<String> {
-    values::restart_limit(text).map(|_| text.to_owned())
-}
-
-/// Checks the value of `--restart-delay`, which the library parses.
-pub fn restart_delay(text: &str) -> Parsed<String> {
-    values::restart_delay(text).map(|_| text.to_owned())
-}
-
-/// A signal that an option names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Signal(pub i32);
-
-/// Parses the name or the number of a signal.
-pub fn signal(text: &str) -> Parsed<Signal> {
-    values::signal(text).map(|signal| Signal(signal.number()))
-}
-
-/// Parses a signal, or `none` or `0` for none.
-pub fn signal_or_none(text: &str) -> Parsed<Signal> {
-    values::signal_or_none(text).map(|signal| Signal(signal.map_or(0, Known::number)))
-}
-
-impl fmt::Display for Signal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match Known::from_number(self.0) {
-            Some(signal) => signal.fmt(f),
-            None => f.write_str("no signal"),
-        }
-    }
+/// Returns a parser that checks a value and keeps its text, which takes the place of a variable of the library.
+pub fn checked_by<T>(parse: fn(&str) -> Parsed<T>) -> impl Fn(&str) -> Parsed<String> + Clone {
+    move |text| parse(text).map(|_| text.to_owned())
 }
 
 /// An address on which the program listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
-    /// A TCP port.
     Tcp(SocketAddr),
     /// The path of a Unix stream socket.
     Unix(PathBuf),
@@ -77,7 +45,6 @@ pub fn address(text: &OsStr) -> Result<Address, String> {
 pub struct Listen {
     /// The name in LISTEN_FDNAMES.
     pub name: Option<String>,
-    /// The address.
     pub address: Address,
 }
 
@@ -132,17 +99,8 @@ mod tests {
     #[test]
     fn time_is_shown_as_it_is_read() {
         for text in ["1ms", "1500ms", "10s"] {
-            assert_eq!(show_time(time(text).unwrap()), text);
+            assert_eq!(show_time(libsam::engine::values::time(text).unwrap()), text);
         }
-    }
-
-    #[test]
-    fn signal_is_shown_by_its_name() {
-        assert_eq!(
-            [signal("15"), signal("40")].map(|signal| signal.unwrap().to_string()),
-            ["SIGTERM", "SIGRTMIN+6"]
-        );
-        assert_eq!(signal_or_none("none"), Ok(Signal(0)));
     }
 
     #[test]

@@ -4,21 +4,23 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Command, Error, ValueHint};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Command, Error};
+use libsam::engine::values;
 use nix::unistd::Uid;
 
 use crate::user;
 
-/// The text about exit codes at the end of the help.
-const EXIT_STATUS: &str = "\
+const AFTER_HELP: &str = "\
+To restart a program: kill $(sam-status --pid PROGRAM)
+To stop it for good:  kill $(sam-status --supervisor PROGRAM)
+
 Exit status:
   0  no listed program needs attention
   1  a listed program needs attention
   2  an error, or a name that must mean one program means several
   3  no program is listed, or a named one was not found";
 
-/// The form in which the programs are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Form {
     /// A table with the columns that fit the terminal.
@@ -26,7 +28,6 @@ pub enum Form {
     Table,
     /// A table with all columns, however wide.
     Wide,
-    /// A JSON array.
     Json,
     /// Metrics in the Prometheus text format.
     Metrics,
@@ -35,9 +36,7 @@ pub enum Form {
 /// The number that is printed about one program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Number {
-    /// The pid of the program.
     Program,
-    /// The pid of the supervisor.
     Supervisor,
 }
 
@@ -50,48 +49,36 @@ pub struct Wanted {
     pub programs: Vec<String>,
 }
 
-/// The meaning of the command line.
 #[derive(Debug, PartialEq)]
 pub enum Request {
-    /// List programs.
     List {
-        /// The form of the list.
         form: Form,
         /// The pause between two lists, if the list is printed repeatedly.
         watch: Option<Duration>,
-        /// The programs to list.
         wanted: Wanted,
     },
+    /// List programs as soon as all are found and well, or when the time is over.
+    Wait { form: Form, timeout: Duration, wanted: Wanted },
     /// Print one number about one program.
-    Print {
-        /// The number to print.
-        number: Number,
-        /// The program, which is one.
-        wanted: Wanted,
-    },
+    Print { number: Number, wanted: Wanted },
 }
 
-/// Returns the description of the command line, from which the help and the completions are made.
 pub fn command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     // A name that is not UTF-8 is shown in the same way.
     let name = || OsStringValueParser::new().map(|name| name.to_string_lossy().into_owned());
     let of_one = |option: &'static str| {
-        let others = ["json", "metrics", "wide", "watch", "program"];
-        Arg::new(option)
-            .long(option)
-            .value_name("PROGRAM")
-            .value_parser(name())
-            .value_hint(ValueHint::Other)
-            .conflicts_with_all(others)
+        let others = ["json", "metrics", "wide", "watch", "wait", "program"];
+        Arg::new(option).long(option).value_name("PROGRAM").value_parser(name()).conflicts_with_all(others)
     };
     Command::new("sam-status")
         .version(env!("CARGO_PKG_VERSION"))
         .about("Lists the programs that libsam-rs supervises on this machine")
-        .after_help(EXIT_STATUS)
+        .after_help(AFTER_HELP)
         .arg(flag("json").help("Print a JSON array").conflicts_with_all(["metrics", "wide"]))
         .arg(
             flag("metrics")
+                .alias("openmetrics")
                 .help("Print metrics, for the textfile collector of node_exporter")
                 .conflicts_with_all(["watch", "wide"]),
         )
@@ -102,27 +89,30 @@ pub fn command() -> Command {
                 .value_name("SECONDS")
                 .num_args(0..=1)
                 .default_missing_value("2")
-                .value_hint(ValueHint::Other)
                 .help("Print the list again every SECONDS (0.1 to 86400, without a number 2)"),
+        )
+        .arg(
+            Arg::new("wait")
+                .long("wait")
+                .value_name("TIME")
+                .value_parser(values::time)
+                .conflicts_with_all(["watch", "metrics"])
+                .help(
+                    "First wait until the programs run and need no attention, at most for TIME, such as 30s",
+                ),
         )
         .arg(of_one("pid").help("Print the pid of one program"))
         .arg(
             of_one("supervisor").conflicts_with("pid").help("Print the pid of the supervisor of one program"),
         )
-        .arg(
-            Arg::new("user")
-                .long("user")
-                .value_name("USER")
-                .value_hint(ValueHint::Username)
-                .value_parser(user::uid)
-                .help("Only programs of this user, a name or a number; without it, a name means your own programs"),
-        )
+        .arg(Arg::new("user").long("user").value_name("USER").value_parser(user::uid).help(
+            "Only programs of this user, a name or a number; without it, a name means your own programs",
+        ))
         .arg(
             Arg::new("program")
                 .value_name("PROGRAM")
                 .num_args(0..)
                 .value_parser(name())
-                .value_hint(ValueHint::Other)
                 .help("The name of a program or the pid of its supervisor; without one, all are listed"),
         )
 }
@@ -133,7 +123,7 @@ pub fn command() -> Command {
 /// The command line is invalid, or asks for the help or the version.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let matches = command().try_get_matches_from(&arguments)?;
+    let matches = command().try_get_matches_from(&arguments).map_err(with_tip)?;
     let user = matches.get_one::<Uid>("user").copied();
     for (option, number) in [("pid", Number::Program), ("supervisor", Number::Supervisor)] {
         if let Some(program) = matches.get_one::<String>(option) {
@@ -141,6 +131,9 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, E
         }
     }
     let mut programs: Vec<String> = matches.get_many("program").unwrap_or_default().cloned().collect();
+    if let Some(&timeout) = matches.get_one("wait") {
+        return Ok(Request::Wait { form: form(&matches), timeout, wanted: Wanted { user, programs } });
+    }
     let mut watch = None;
     if let Some(text) = matches.get_one::<String>("watch") {
         let is_attached = arguments.iter().any(|argument| *argument == *format!("--watch={text}"));
@@ -153,6 +146,19 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, E
         }
     }
     Ok(Request::List { form: form(&matches), watch, wanted: Wanted { user, programs } })
+}
+
+/// Adds the long options that may be meant to the error about a short one.
+fn with_tip(mut error: Error) -> Error {
+    let given = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let command = command();
+    let options = command.get_arguments().filter_map(Arg::get_long).map(|long| format!("--{long}"));
+    let meant: Vec<String> = options.filter(|option| option[1..3] == given).collect();
+    if !meant.is_empty() {
+        error.remove(ContextKind::Suggested);
+        error.insert(ContextKind::SuggestedArg, ContextValue::Strings(meant));
+    }
+    error
 }
 
 fn form(matches: &ArgMatches) -> Form {
@@ -172,11 +178,10 @@ fn seconds(text: &str) -> Result<Duration, Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::fs;
-    use std::path::Path;
 
     use clap::CommandFactory;
-    use clap_complete::Shell;
 
     use super::*;
 
@@ -203,6 +208,7 @@ mod tests {
         );
         assert_eq!(parsed(&["--wide"]), list(Form::Wide, None, &[]));
         assert_eq!(parsed(&["--metrics"]), list(Form::Metrics, None, &[]));
+        assert_eq!(parsed(&["--openmetrics"]), parsed(&["--metrics"]));
     }
 
     #[test]
@@ -243,30 +249,30 @@ mod tests {
         assert_eq!(parsed(&["-h"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["--help"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["-V"]), Err(ErrorKind::DisplayVersion));
+        assert!(parse(["sam-status".into(), "-w".into()]).unwrap_err().to_string().contains("'--watch'"));
         for wrong in [&["--jsonn"][..], &["-j"], &["--json=yes"], &["--json", "--metrics"]] {
             assert!(parsed(wrong).is_err(), "{wrong:?}");
         }
     }
 
-    /// With UPDATE_COMPLETIONS in the environment, writes the files first.
+    /// bash takes the options from `--help`.
     #[test]
-    fn installed_completions_of_sam_status_and_sam_run_are_those_of_their_options() {
+    fn completions_of_sam_status_and_sam_run_have_the_visible_options() {
         for mut command in [command(), sam_run::options::Options::command()] {
-            let name = command.get_name().to_owned();
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{name}/completions"));
-            let files = [
-                (Shell::Bash, format!("{name}.bash")),
-                (Shell::Zsh, format!("_{name}")),
-                (Shell::Fish, format!("{name}.fish")),
-            ];
-            for (shell, file) in files {
-                let mut script = vec![];
-                clap_complete::generate(shell, &mut command, &name, &mut script);
-                let path = folder.join(&file);
-                if std::env::var_os("UPDATE_COMPLETIONS").is_some() {
-                    fs::write(&path, &script).unwrap();
-                }
-                assert!(fs::read(&path).unwrap() == script, "{file} is out of date: run `make completions`");
+            command.build();
+            let name = command.get_name();
+            let visible = command.get_arguments().filter(|option| !option.is_hide_set());
+            let visible: BTreeSet<&str> = visible.filter_map(Arg::get_long).collect();
+            for (file, before) in [(format!("_{name}"), "--"), (format!("{name}.fish"), " -l ")] {
+                let path = format!("{}/../{name}/completions/{file}", env!("CARGO_MANIFEST_DIR"));
+                let script = fs::read_to_string(path).unwrap();
+                let options =
+                    script.split(before).skip(1).filter_map(|rest| rest.split([' ', '=', '[', '}']).next());
+                assert_eq!(
+                    options.filter(|option| !option.is_empty()).collect::<BTreeSet<_>>(),
+                    visible,
+                    "{file}"
+                );
             }
         }
     }

@@ -25,7 +25,6 @@ pub struct Now {
 }
 
 impl Now {
-    /// Reads the clocks.
     pub fn read() -> Now {
         let clock = |id| clock_gettime(id).map_or(Duration::ZERO, Duration::from).as_nanos() as u64;
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -54,12 +53,10 @@ impl Now {
     }
 }
 
-/// Converts ns to ms.
 pub fn ms(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
-/// Converts ns to seconds.
 fn seconds(ns: u64) -> f64 {
     ns as f64 / 1e9
 }

@@ -58,7 +58,6 @@ const ITEMS_OF_THREAD: usize = 500;
 pub struct Found {
     /// The pid of the supervisor in the PID namespace of this process.
     pub pid: u32,
-    /// The user whom the supervisor belongs to.
     pub user: Uid,
     /// The clocks of the supervisor, in comparison with those of this process. `None` if they cannot be compared.
     pub clocks: Option<ClockOffsets>,
@@ -70,7 +69,7 @@ pub struct Found {
     pub library_was_replaced: bool,
     /// The pid of the instance's program in the PID namespace of this process, if there is an instance.
     pub instance: Option<u32>,
-    /// The contents of the status page.
+    pub spare: Option<u32>,
     pub status: Status<String>,
     /// The contents of the instance's control page, if there is an instance and its page could be read.
     pub view: Option<View>,
@@ -130,7 +129,6 @@ fn in_parallel<T: Sync, R: Send>(items: &[T], look: impl Fn(&T) -> Option<R> + S
 
 /// The result of a look at the first descriptors of a process.
 enum Look {
-    /// The process is a supervisor.
     Found(Box<Found>),
     /// The process with this pid has more descriptors, and may be a supervisor.
     Unfinished(u32),
@@ -184,7 +182,8 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
             program,
             service: process.service(),
             library_was_replaced: mapped_files(&mappings).any(is_deleted_library),
-            instance: status.pid.and_then(|pid| process.program(pid)),
+            instance: status.pid.and_then(|pid| process.program(pid, view.and_then(|view| view.program))),
+            spare: status.spare_pid.and_then(|pid| Some(process.child(pid)?.pid)),
             status,
             view,
             seen_at,

@@ -17,7 +17,7 @@ mod user;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cli::{Form, Number, Request, Wanted};
 use nix::unistd::Uid;
@@ -27,11 +27,9 @@ use screen::Screen;
 /// The result of a run, which is the exit code for scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    /// All listed programs are well.
     Well = 0,
     /// At least one listed program is not well.
     Unwell = 1,
-    /// An error occurred.
     Error = 2,
     /// No program is listed, or not all that were named.
     Missing = 3,
@@ -45,7 +43,8 @@ impl From<Verdict> for ExitCode {
 
 fn main() -> ExitCode {
     let verdict = match cli::parse(std::env::args_os()) {
-        Ok(Request::List { form, watch: None, wanted }) => list_once(form, &wanted),
+        Ok(Request::List { form, watch: None, wanted }) => list_once(form, Duration::ZERO, &wanted),
+        Ok(Request::Wait { form, timeout, wanted }) => list_once(form, timeout, &wanted),
         Ok(Request::List { form, watch: Some(pause), wanted }) => list_repeatedly(form, pause, &wanted),
         Ok(Request::Print { number, wanted }) => print(number, &wanted),
         Err(error) => {
@@ -56,7 +55,6 @@ fn main() -> ExitCode {
     verdict.into()
 }
 
-/// The programs that were found.
 #[derive(Debug)]
 struct Listing {
     reports: Vec<Report>,
@@ -98,7 +96,9 @@ impl Listing {
         let missing: Vec<&String> = programs.iter().filter(is_missing).collect();
         let note = |word: &&String| {
             let others = reports.iter().filter(|report| report.program == **word);
-            nothing_found(Some(word), *user, &others.map(|report| &*report.user).collect())
+            let others: BTreeSet<&str> = others.map(|report| &*report.user).collect();
+            let line = nothing_found(Some(word), *user, &others);
+            if others.is_empty() { format!("{line}. {}", tip(word, &reports)) } else { line }
         };
         let mut notes: Vec<String> = missing.iter().map(note).collect();
         reports.retain(|report| match &programs[..] {
@@ -124,7 +124,6 @@ impl Listing {
         Listing { reports, notes, verdict }
     }
 
-    /// Returns the list in a form.
     fn text(&self, form: Form, screen: &Screen) -> String {
         match form {
             Form::Json => serde_json::to_string(&self.reports).expect("a report is valid JSON") + "\n",
@@ -158,9 +157,33 @@ fn nothing_found(program: Option<&str>, user: Option<Uid>, others: &BTreeSet<&st
     line
 }
 
-/// Prints the list once.
-fn list_once(form: Form, wanted: &Wanted) -> Verdict {
-    let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
+/// Returns a sentence about a name or a pid that means none of the programs.
+fn tip(word: &str, reports: &[Report]) -> String {
+    let pid = word.parse::<u32>().ok();
+    for Report { program, supervisor, pid: instance, spare, .. } in reports.iter().filter(|_| pid.is_some()) {
+        if pid == *instance || pid == *spare {
+            let role =
+                if pid == *spare { "spare (the next instance, forked in advance)" } else { "instance" };
+            return format!("That process is the {role} of {program}, whose supervisor is {supervisor}");
+        }
+    }
+    let similar = reports.iter().map(|report| (strsim::jaro_winkler(word, &report.program), &report.program));
+    let best = similar.filter(|(score, _)| *score > 0.8).max_by(|a, b| a.0.total_cmp(&b.0));
+    let question = best.map(|(_, program)| format!("Did you mean {program:?}? ")).unwrap_or_default();
+    let filter = if pid.is_some() { format!("_PID={word}") } else { format!("-t {word:?}") };
+    format!("{question}If it has ended, its log says why: journalctl {filter}, syslog or its standard error")
+}
+
+/// Prints the list as soon as all is well, at the latest after `timeout`.
+fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Verdict {
+    let deadline = Instant::now() + timeout;
+    let listing = loop {
+        let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
+        if listing.verdict == Verdict::Well || Instant::now() >= deadline {
+            break listing;
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    };
     let text = listing.text(form, &Screen::of_standard_output());
     listing.notes.iter().for_each(|note| complain(note));
     let verdict = match form {
@@ -174,7 +197,7 @@ fn list_once(form: Form, wanted: &Wanted) -> Verdict {
 /// Prints the list again and again. Ends when the output cannot be written any more, for example because its reader has
 /// ended.
 fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
-    let mut told = vec![];
+    let mut shown_notes = vec![];
     loop {
         let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
         let screen = Screen::of_standard_output();
@@ -184,9 +207,9 @@ fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
             let summary =
                 format!("{}, every {} s", summary(listing.reports.len(), needy), pause.as_secs_f64());
             text = screen.frame(&summary, &listing.notes, &text);
-        } else if listing.notes != told {
+        } else if listing.notes != shown_notes {
             listing.notes.iter().for_each(|note| complain(note));
-            told = listing.notes;
+            shown_notes = listing.notes;
         }
         if check_output(print_all(&text), Verdict::Well) == Verdict::Error {
             return Verdict::Error;
@@ -195,7 +218,6 @@ fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
     }
 }
 
-/// Returns a line about the number of programs and of those that need attention.
 fn summary(programs: usize, needy: usize) -> String {
     let noun = if programs == 1 { "program" } else { "programs" };
     let verb = if needy == 1 { "needs" } else { "need" };
@@ -233,7 +255,6 @@ fn print(number: Number, wanted: &Wanted) -> Verdict {
     }
 }
 
-/// Prints a message to standard error.
 fn complain(message: &str) {
     // There is no other place for a message that cannot be written.
     let _ = writeln!(io::stderr(), "sam-status: {message}");
@@ -316,6 +337,20 @@ mod tests {
         let listing = Listing::select(vec![unknown], &wanted(None, &[]), WEB);
         assert_eq!(listing.verdict, Verdict::Unwell);
         assert!(listing.notes[0].contains("daemon (supervisor 123)"), "{:?}", listing.notes);
+    }
+
+    #[test]
+    fn word_that_means_no_program_gets_a_tip() {
+        for (word, beginning) in [
+            ("deamon", "Did you mean \"daemon\"? If it"),
+            ("nginx", "If it has ended, its log says why: journalctl -t \"nginx\","),
+            ("9", "If it has ended, its log says why: journalctl _PID=9,"),
+            ("456", "That process is the instance of daemon, whose supervisor is 123"),
+            ("457", "That process is the spare"),
+        ] {
+            let tip = tip(word, &[Report { spare: Some(457), ..Report::example() }]);
+            assert!(tip.starts_with(beginning), "{tip}");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
+use libsam::engine::values;
 use rustix::fs::{CWD, MemfdFlags, OFlags, memfd_create};
 use rustix::path::{Arg, DecInt};
 
@@ -64,7 +65,7 @@ impl MemoryFiles {
 /// which may not answer.
 fn mount(facts: &OwnedFd, file: &OwnedFd) -> Option<u64> {
     let info = text(facts, DecInt::from_fd(file))?;
-    info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim().parse().ok()
+    values(&info, "mnt_id").next()?.parse().ok()
 }
 
 #[cfg(test)]

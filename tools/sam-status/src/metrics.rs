@@ -1,7 +1,7 @@
 //! The metrics in the Prometheus text format, which the textfile collector of node_exporter reads.
 //!
 //! The labels are the name of the program, its user and its systemd service, which stay the same when the program is
-//! restarted. Programs that have them in common are counted together.
+//! restarted. Programs that have them in common are counted together in the gauges.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,62 +11,46 @@ use crate::report::{Report, State};
 /// The programs that have their labels in common.
 type Group<'a> = Vec<&'a Report>;
 
-/// A metric with one value for each group.
+/// A gauge with one value for each group.
 struct Metric {
     name: &'static str,
-    kind: &'static str,
     help: &'static str,
-    /// Returns the value for a group, if there is one.
     value: fn(&Group) -> Option<f64>,
 }
 
-/// The metrics with one value for each group.
-const METRICS: [Metric; 9] = [
+const METRICS: [Metric; 8] = [
     Metric {
         name: "sam_needs_attention",
-        kind: "gauge",
         help: "Supervised programs that need attention.",
         value: |group| sum(group, |report| Some((!report.well).into())),
     },
     Metric {
         name: "sam_failing",
-        kind: "gauge",
         help: "Programs that were restarted at least three times within the last five minutes.",
         value: |group| sum(group, |report| Some(report.failing.into())),
     },
     Metric {
-        name: "sam_restarts_total",
-        kind: "counter",
-        help: "Restarts since the supervisors began.",
-        value: |group| sum(group, |report| report.restarts),
-    },
-    Metric {
         name: "sam_recent_restarts",
-        kind: "gauge",
         help: "Restarts within the last five minutes.",
         value: |group| sum(group, |report| report.recent_restarts),
     },
     Metric {
         name: "sam_uptime_seconds",
-        kind: "gauge",
         help: "Time since the beginning of the youngest instance.",
         value: |group| seconds(group.iter().filter_map(|report| report.uptime_ms).min()),
     },
     Metric {
         name: "sam_heartbeat_age_seconds",
-        kind: "gauge",
         help: "Time since the oldest of the last heartbeats.",
         value: |group| seconds(group.iter().filter_map(|report| report.heartbeat_age_ms).max()),
     },
     Metric {
         name: "sam_interval_seconds",
-        kind: "gauge",
         help: "Longest silence that is allowed between two heartbeats.",
         value: |group| seconds(group.iter().filter_map(|report| report.interval_ms).min()),
     },
     Metric {
         name: "sam_last_end_timestamp_seconds",
-        kind: "gauge",
         help: "Time of the last end of an instance, since 1970.",
         value: |group| {
             let ends = group.iter().filter_map(|report| report.last_end.as_ref()?.at);
@@ -75,7 +59,6 @@ const METRICS: [Metric; 9] = [
     },
     Metric {
         name: "sam_library_old",
-        kind: "gauge",
         help: "Programs that use an older library than the installed one.",
         value: |group| sum(group, |report| Some(report.library_is_old.into())),
     },
@@ -90,7 +73,6 @@ fn seconds(ms: Option<u64>) -> Option<f64> {
     ms.map(|ms| ms as f64 / 1000.0)
 }
 
-/// Returns the metrics about all reports.
 pub fn text(reports: &[Report]) -> String {
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for report in reports {
@@ -108,8 +90,15 @@ pub fn text(reports: &[Report]) -> String {
             let _ = writeln!(text, "sam_programs{{{labels},state=\"{state}\"}} {number}");
         }
     }
-    for Metric { name, kind, help, value } in METRICS {
-        begin(&mut text, name, kind, help);
+    // A sum would fall when one of the supervisors ends, which Prometheus takes for a reset.
+    begin(&mut text, "sam_restarts_total", "counter", "Restarts since the supervisor began.");
+    for (labels, group) in &groups {
+        for (pid, restarts) in group.iter().filter_map(|report| Some((report.supervisor, report.restarts?))) {
+            let _ = writeln!(text, "sam_restarts_total{{{labels},supervisor=\"{pid}\"}} {restarts}");
+        }
+    }
+    for Metric { name, help, value } in METRICS {
+        begin(&mut text, name, "gauge", help);
         for (labels, group) in &groups {
             if let Some(value) = value(group) {
                 let _ = writeln!(text, "{name}{{{labels}}} {value}");
@@ -119,7 +108,6 @@ pub fn text(reports: &[Report]) -> String {
     text
 }
 
-/// Begins a metric.
 fn begin(text: &mut String, name: &str, kind: &str, help: &str) {
     let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
 }
@@ -158,7 +146,8 @@ mod tests {
             format!("sam_failing{{{labels}}} 0"),
             "sam_failing{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 1".to_owned(),
             format!("sam_needs_attention{{{labels}}} 1"),
-            format!("sam_restarts_total{{{labels}}} 6"),
+            format!("sam_restarts_total{{{labels},supervisor=\"123\"}} 3"),
+            format!("sam_restarts_total{{{labels},supervisor=\"124\"}} 3"),
             format!("sam_recent_restarts{{{labels}}} 2"),
             format!("sam_uptime_seconds{{{labels}}} 61"),
             format!("sam_heartbeat_age_seconds{{{labels}}} 0.3"),
@@ -177,7 +166,7 @@ mod tests {
             let lines = lines(&[report]).into_iter();
             lines.filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned())).collect()
         };
-        let restarted = Report { supervisor: 7, instance: Some(9), pid: Some(8), ..Report::example() };
+        let restarted = Report { instance: Some(9), pid: Some(8), ..Report::example() };
         assert_eq!(labels(restarted), labels(Report::example()));
     }
 }

@@ -1,5 +1,6 @@
 //! Facts about processes that /proc shows.
 
+use std::collections::VecDeque;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read};
@@ -19,6 +20,9 @@ const MAX_MAPPINGS: u64 = 256 * 1024;
 /// The name of the process that sam-run supervises, whatever its own file is called.
 const GUARD: &str = "sam-guard";
 
+/// The number of processes below sam-run among which the main process is looked for.
+const MAX_DESCENDANTS: usize = 200;
+
 /// The capacity for the text of a file in /proc. Longer texts take more reads.
 const TEXT: usize = 4096;
 
@@ -29,7 +33,7 @@ const TEXT: usize = 4096;
 #[derive(Debug)]
 pub struct Process {
     /// The pid in the PID namespace of this process.
-    pid: u32,
+    pub pid: u32,
     folder: OwnedFd,
 }
 
@@ -54,7 +58,7 @@ impl Process {
 
     /// Returns the user who owns the files that the process makes.
     pub fn user(&self) -> Option<Uid> {
-        user(&text(&self.folder, "status")?)
+        self.status(user)
     }
 
     /// Compares the clocks of this process with those of `other`. `None` if /proc does not show the difference.
@@ -78,28 +82,42 @@ impl Process {
         clock_offsets_in(&text(&self.folder, "timens_offsets")?)
     }
 
-    /// Returns the process of the program whose supervisor this process is, where `own` is the pid of the instance in its own
-    /// PID namespace. It is the instance itself, or a child of sam-run's agent, which is a child of the instance. The
-    /// returned pid is the one in the namespace of sam-status. `None` if the agent has not started the program yet.
-    pub fn program(&self, own: i32) -> Option<u32> {
-        let status = |pid: i32| Some((pid, text(CWD, format!("/proc/{pid}/status"))?));
-        // Without PID namespaces, both pids are the same.
-        let is_child =
-            |(_, status): &(i32, String)| own_pid(status) == Some(own) && parent(status) == Some(self.pid);
-        let (instance, status) = status(own).filter(is_child).or_else(|| {
-            self.children().into_iter().filter_map(status).find(|(_, status)| own_pid(status) == Some(own))
-        })?;
-        if values(&status, "Name").next()? != GUARD {
-            return instance.try_into().ok();
+    /// Returns the pid of the program whose supervisor this process is: that of the instance, or below sam-run that of its
+    /// descendant `named`. The arguments are pids in the supervisor's namespace, the result is one in that of sam-status.
+    pub fn program(&self, instance: i32, named: Option<i32>) -> Option<u32> {
+        let instance = self.child(instance)?;
+        if instance.kernel_name()? != GUARD {
+            return Some(instance.pid);
         }
-        // Both start their child before any other process, and end with it.
-        let child_of = |pid: i32| Process::of(pid.try_into().ok()?)?.children().first().copied();
-        child_of(child_of(instance)?)?.try_into().ok()
+        let agent = Process::of(*instance.children().first()?)?;
+        let mut descendants = VecDeque::from(agent.children());
+        for _ in 0..MAX_DESCENDANTS {
+            let Some(process) = Process::of(descendants.pop_front()?) else { continue };
+            // An older sam-run names none. Its agent starts the program before any other process.
+            if named.is_none() || process.status(own_pid) == named {
+                return Some(process.pid);
+            }
+            descendants.extend(process.children());
+        }
+        None
+    }
+
+    /// Returns the child that has the pid `own` in its own PID namespace.
+    pub fn child(&self, own: i32) -> Option<Process> {
+        let is_it =
+            |child: &Process| child.status(|text| own_pid(text).zip(parent(text))) == Some((own, self.pid));
+        // Without PID namespaces, both pids are the same.
+        let same = Process::of(own.try_into().ok()?).filter(is_it);
+        same.or_else(|| self.children().into_iter().filter_map(Process::of).find(is_it))
+    }
+
+    fn status<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        parse(&text(&self.folder, "status")?)
     }
 
     /// Returns the pids of the children. Empty if the kernel has no `children` files (CONFIG_PROC_CHILDREN, see
     /// proc(5)).
-    fn children(&self) -> Vec<i32> {
+    fn children(&self) -> Vec<u32> {
         let threads = open(&self.folder, "task", OFlags::DIRECTORY).and_then(Dir::new);
         let threads = threads.into_iter().flatten().flatten();
         let lists = threads.filter_map(|thread| {
@@ -129,12 +147,10 @@ impl Process {
         mappings
     }
 
-    /// Returns the target of a link in the process's folder.
     fn link(&self, name: &str) -> Option<CString> {
         readlinkat(&self.folder, name, vec![]).ok()
     }
 
-    /// Opens a file in the process's folder.
     fn file(&self, name: &str) -> Option<File> {
         open(&self.folder, name, OFlags::empty()).ok().map(File::from)
     }
@@ -159,7 +175,6 @@ pub fn text(folder: impl AsFd, path: impl Arg) -> Option<String> {
     Some(String::from_utf8(text).unwrap_or_else(|text| String::from_utf8_lossy(text.as_bytes()).into_owned()))
 }
 
-/// Returns the pid of the parent in the text of a `/proc/PID/status` file.
 fn parent(status: &str) -> Option<u32> {
     values(status, "PPid").next()?.parse().ok()
 }

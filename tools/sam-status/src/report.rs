@@ -16,50 +16,30 @@ const FAILING: u64 = 3;
 /// The longest time by which a running supervisor acts late on silence, beside the interval by which it may put that off.
 const LATENESS_MS: u64 = 1000;
 
-/// The report about a supervisor and its program, an object of the JSON array.
+/// The report about a supervisor and its program, an object of the JSON array. sam-status(8) explains the members.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// The name of the program.
     pub program: String,
-    /// The pid of the supervisor.
     pub supervisor: u32,
-    /// The name of the user whom the supervisor belongs to, or the uid if it has no name.
     pub user: String,
-    /// The instance id.
     pub instance: Option<u32>,
-    /// The pid of the instance's program.
     pub pid: Option<u32>,
-    /// The state of the program.
+    pub spare: Option<u32>,
     pub state: State,
-    /// `true` if the program was restarted several times within the last minutes, and may be restarted again.
     pub failing: bool,
-    /// `true` if the program needs no attention.
     pub well: bool,
-    /// The recovery policy, such as `restart+quorum`.
     pub policy: Option<String>,
-    /// The longest silence that is allowed.
     pub interval_ms: Option<u64>,
-    /// The time since the last heartbeat.
     pub heartbeat_age_ms: Option<u64>,
-    /// The time until the supervisor acts: until the warning, the kill or the next start.
     pub time_left_ms: Option<u64>,
-    /// The number of instances after the first.
     pub restarts: Option<u64>,
-    /// The restarts of the last five minutes.
     pub recent_restarts: Option<u64>,
-    /// The time since the beginning of the instance.
     pub uptime_ms: Option<u64>,
-    /// The last event that the supervisor logged.
-    pub last: Option<Last>,
-    /// The last end of an instance.
-    pub last_end: Option<End>,
-    /// The version of the library that the supervisor uses.
+    pub last: Option<LastEvent>,
+    pub last_end: Option<LastEnd>,
     pub library: Option<String>,
-    /// `true` if the supervisor uses an older library than the installed one.
     pub library_is_old: bool,
-    /// The systemd service that the supervisor belongs to.
     pub service: Option<String>,
-    /// The user whom the supervisor belongs to.
     #[serde(skip)]
     pub uid: Uid,
     /// `true` if the times are not known, because the clocks of the program cannot be compared with those of sam-status.
@@ -69,42 +49,34 @@ pub struct Report {
 
 /// The last event that the supervisor logged.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Last {
+pub struct LastEvent {
     /// The text of the log line.
     pub what: String,
     /// The time of the event, in seconds since 1970.
     pub at: Option<f64>,
-    /// The time since the event.
     pub age_ms: Option<u64>,
 }
 
-/// The end of an instance.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct End {
-    /// The instance id.
+pub struct LastEnd {
     pub instance: u32,
-    /// The pid of the instance in its own PID namespace.
-    pub pid: i32,
+    /// The pid of the instance in its own PID namespace. `None` if sam-run could not start the program.
+    pub pid: Option<i32>,
     /// The reason of the end, as the field SAM_REASON of the log has it.
     pub reason: String,
-    /// The exit code, if the instance exited.
     pub exit_code: Option<i32>,
-    /// The name of the signal, if a signal killed the instance.
     pub signal: Option<String>,
     /// `true` if the kernel was to write a core file.
     pub core: bool,
     /// The time of the end, in seconds since 1970.
     pub at: Option<f64>,
-    /// The time since the end.
     pub age_ms: Option<u64>,
 }
 
-/// The state of a program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     /// The supervisor has killed the instance, which has not ended yet.
     BeingKilled,
-    /// The instance has received a warning.
     Warned,
     /// The supervisor does not act though it is time, such as on a late heartbeat: it is stopped or frozen.
     Unwatched,
@@ -114,7 +86,6 @@ pub enum State {
     Delayed,
     /// The supervisor is creating the next instance, or the program below sam-run has not shown yet that it works.
     Starting,
-    /// The instance waits for quorum.
     WaitingForQuorum,
     /// The instance has crashed or exited, and the kernel has not ended it yet.
     Dying,
@@ -141,7 +112,6 @@ pub enum Urgency {
     Trouble,
     /// The state needs attention if it lasts.
     Attention,
-    /// The state needs no attention.
     None,
 }
 
@@ -186,7 +156,6 @@ impl State {
         }
     }
 
-    /// Returns the urgency of the state.
     pub fn urgency(self) -> Urgency {
         match self {
             State::BeingKilled | State::Warned | State::Unwatched | State::Unknown => Urgency::Trouble,
@@ -233,7 +202,6 @@ impl Serialize for State {
 }
 
 impl Report {
-    /// Makes a report about `found`.
     pub fn of(found: &Found) -> Report {
         let Found { status, view, seen_at: now, .. } = found;
         let text = |text: &Option<String>| text.as_ref().map(printable);
@@ -244,6 +212,7 @@ impl Report {
             user: found.user.to_string(),
             instance: status.instance,
             pid: found.instance,
+            spare: found.spare,
             state: match State::of(status.activity, *view) {
                 // The program lives, but its next end is final. That needs attention.
                 State::Registered | State::Running | State::Stopped | State::Finalized
@@ -264,9 +233,9 @@ impl Report {
             uptime_ms: None,
             last: last.map(|(at, what)| {
                 let (at, age_ms) = now.moment(at, found.clocks);
-                Last { what, at, age_ms }
+                LastEvent { what, at, age_ms }
             }),
-            last_end: End::of(found),
+            last_end: LastEnd::of(found),
             library_is_old: found.library_was_replaced || is_old(status.library.as_deref()),
             library: text(&status.library),
             service: text(&found.service),
@@ -295,7 +264,10 @@ impl Report {
             Some(Activity::Warned | Activity::Ending | Activity::Pausing) => status.until_ns,
             _ => None,
         };
-        self.heartbeat_age_ms = heartbeat.map(|heartbeat| ms(now.monotonic - heartbeat));
+        // While the program starts, the heartbeats are those of sam-run.
+        self.heartbeat_age_ms = heartbeat
+            .filter(|_| self.state != State::Starting)
+            .map(|heartbeat| ms(now.monotonic - heartbeat));
         let patience = status.interval_ms.unwrap_or(0).saturating_add(LATENESS_MS).saturating_mul(1_000_000);
         if deadline.is_some_and(|deadline| now.monotonic > deadline.saturating_add(patience)) {
             self.state = State::Unwatched;
@@ -308,20 +280,19 @@ impl Report {
         self.uptime_ms = born.map(|born| ms(now.since_boot.saturating_sub(born)));
     }
 
-    /// Returns how urgent it is to look at the program.
     pub fn urgency(&self) -> Urgency {
         if self.failing { Urgency::Trouble } else { self.state.urgency() }
     }
 }
 
-impl End {
+impl LastEnd {
     /// Returns the last end of an instance, if there was one and the status page has all facts about it.
-    fn of(found: &Found) -> Option<End> {
+    fn of(found: &Found) -> Option<LastEnd> {
         let status = &found.status;
         let (at, age_ms) = found.seen_at.moment(status.end_at_ns?, found.clocks);
-        Some(End {
+        Some(LastEnd {
             instance: status.end_instance?,
-            pid: status.end_pid?,
+            pid: status.end_pid,
             reason: printable(status.end_reason.as_ref()?),
             exit_code: status.end_exit_code,
             signal: status.end_signal.as_ref().map(printable),
@@ -350,6 +321,7 @@ impl Report {
             user: "web".to_owned(),
             instance: Some(4),
             pid: Some(456),
+            spare: None,
             state: State::Running,
             failing: false,
             well: true,
@@ -360,14 +332,14 @@ impl Report {
             restarts: Some(3),
             recent_restarts: Some(1),
             uptime_ms: Some(61_000),
-            last: Some(Last {
+            last: Some(LastEvent {
                 what: "instance 3 (pid 455) died of SIGABRT (core requested)".to_owned(),
                 at: Some(1000.0),
                 age_ms: Some(61_050),
             }),
-            last_end: Some(End {
+            last_end: Some(LastEnd {
                 instance: 3,
-                pid: 455,
+                pid: Some(455),
                 reason: "signal".to_owned(),
                 exit_code: None,
                 signal: Some("SIGABRT".to_owned()),
@@ -414,6 +386,7 @@ mod tests {
             service: None,
             library_was_replaced: false,
             instance: Some(456),
+            spare: None,
             status: Status { activity: Some(activity), ..Status::read(PAGE.as_bytes()) },
             view,
             seen_at: NOW,
@@ -563,9 +536,9 @@ mod tests {
     fn uptime_and_last_end_are_those_of_the_page() {
         let report = report(Activity::Watched, view(Phase::Started, 1));
         assert_eq!(report.uptime_ms, Some(7500));
-        let end = End {
+        let end = LastEnd {
             instance: 3,
-            pid: 455,
+            pid: Some(455),
             reason: "exited".to_owned(),
             exit_code: Some(3),
             signal: None,

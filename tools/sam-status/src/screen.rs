@@ -16,12 +16,10 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// Looks at standard output.
     pub fn of_standard_output() -> Screen {
         Screen::of(&io::stdout())
     }
 
-    /// Looks at standard error.
     pub fn of_standard_error() -> Screen {
         Screen::of(&io::stderr())
     }

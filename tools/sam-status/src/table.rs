@@ -5,7 +5,6 @@ use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width};
 
 use crate::report::{Report, State, Urgency};
 
-/// A column of the table.
 struct Column {
     heading: &'static str,
     is_number: bool,
@@ -26,7 +25,7 @@ const fn number(heading: &'static str, rank: u8) -> Column {
 }
 
 /// The columns from left to right. No name of a state is cut off.
-const COLUMNS: [Column; 15] = [
+const COLUMNS: [Column; 16] = [
     text("PROGRAM", 0, 12),
     text("STATE", 1, 18),
     number("SUPERVISOR", 2),
@@ -41,6 +40,7 @@ const COLUMNS: [Column; 15] = [
     number("INTERVAL", 12),
     text("POLICY", 13, u16::MAX),
     text("LIBRARY", 11, u16::MAX),
+    number("SPARE", 15),
     // Enough for a crash.
     Column { least: 16, ..text("LAST", 5, 44) },
 ];
@@ -60,12 +60,10 @@ const CONSEQUENCES: [&str; 2] = [" and is restarted", ", the supervisor ends"];
 /// The spaces between two columns.
 const GAP: u16 = 2;
 
-/// The look of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Look {
     /// The width of the terminal. `None` for all columns in full.
     pub width: Option<u16>,
-    /// Use colours.
     pub color: bool,
 }
 
@@ -135,7 +133,6 @@ fn fitting(natural: &[u16], width: u16) -> [Option<u16>; COLUMNS.len()] {
     widths
 }
 
-/// Returns the cells of a table row.
 fn cells(report: &Report) -> [String; COLUMNS.len()] {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let number = |number: Option<u64>| or_dash(number.map(|number| number.to_string()));
@@ -164,6 +161,7 @@ fn cells(report: &Report) -> [String; COLUMNS.len()] {
         or_dash(report.interval_ms.map(in_ms)),
         or_dash(report.policy.clone()),
         library,
+        number(report.spare.map(u64::from)),
         or_dash(last.map(|last| {
             let ago = last.age_ms.map_or(OTHER_CLOCKS.to_owned(), |ms| format!("{} ago", age(ms)));
             format!("{ago}: {}", without_subject(&last.what))
@@ -272,10 +270,10 @@ mod tests {
         assert_eq!(
             plain(&three(), None),
             "\
-PROGRAM                  STATE    SUPERVISOR  PID  USER  INSTANCE  UPTIME  RESTARTS  RECENT  HEARTBEAT     LEFT  INTERVAL  POLICY        LIBRARY  LAST
-/long/name/of/a/program  failing     1234567  456  web          4   33 ms      1234      57     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9    61 s ago: died of SIGABRT (core requested)
-d                        delayed           9    -  web          4       -         3       1          -  1700 ms         -  restart+cmap  (old)    -
-daemon                   running         123  456  web          4    61 s         3       1     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9    61 s ago: died of SIGABRT (core requested)"
+PROGRAM                  STATE    SUPERVISOR  PID  USER  INSTANCE  UPTIME  RESTARTS  RECENT  HEARTBEAT     LEFT  INTERVAL  POLICY        LIBRARY  SPARE  LAST
+/long/name/of/a/program  failing     1234567  456  web          4   33 ms      1234      57     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9        -  61 s ago: died of SIGABRT (core requested)
+d                        delayed           9    -  web          4       -         3       1          -  1700 ms         -  restart+cmap  (old)        -  -
+daemon                   running         123  456  web          4    61 s         3       1     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9        -  61 s ago: died of SIGABRT (core requested)"
         );
     }
 
