@@ -28,6 +28,8 @@ class Server:
     question: bytes = HTTP
     answer: bytes = b"HTTP/1."
     reload: signal.Signals | None = None
+    # The signal at which it finishes its work and ends.
+    stop: str = "TERM"
     # It opens its port itself, so HAProxy takes the clients, and connects to it.
     is_behind_haproxy: bool = False
     # It refuses to run as root.
@@ -120,15 +122,15 @@ def redis(find: Find, folder: str, port: int) -> list[str]:
 def servers(postgres: Callable[[str, int], list[str]]) -> list[Server]:
     """Returns the ten servers. `postgres` makes a database in a folder."""
     return [
-        Server("nginx", nginx, reload=signal.SIGHUP),
-        Server("apache", apache, reload=signal.SIGUSR1, is_behind_haproxy=True),
-        Server("haproxy", haproxy, reload=signal.SIGUSR2),
-        Server("lighttpd", lighttpd, reload=signal.SIGUSR1),
+        Server("nginx", nginx, reload=signal.SIGHUP, stop="QUIT"),
+        Server("apache", apache, reload=signal.SIGUSR1, stop="WINCH", is_behind_haproxy=True),
+        Server("haproxy", haproxy, reload=signal.SIGUSR2, stop="USR1"),
+        Server("lighttpd", lighttpd, reload=signal.SIGUSR1, stop="INT"),
         Server("node", node),
         Server("gunicorn", gunicorn, reload=signal.SIGHUP),
-        Server("php_fpm", php_fpm, FASTCGI, b"\1\6", reload=signal.SIGUSR2),
+        Server("php_fpm", php_fpm, FASTCGI, b"\1\6", reload=signal.SIGUSR2, stop="QUIT"),
         Server("mariadb", mariadb, b"", b"", reload=signal.SIGHUP),
         Server("postgres", lambda _, folder, port: postgres(folder, port), b"\0\0\0\x08\x04\xd2\x16\x2f", b"N",
-               reload=signal.SIGHUP, is_behind_haproxy=True, needs_user=True),
+               reload=signal.SIGHUP, stop="INT", is_behind_haproxy=True, needs_user=True),
         Server("redis", redis, b"PING\r\n", b"+PONG", is_behind_haproxy=True),
     ]

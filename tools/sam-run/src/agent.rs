@@ -18,7 +18,7 @@ use sam_run::state::{Effect, Event, Rules, State};
 
 use crate::check::Check;
 use crate::log::Log;
-use crate::notify::{Received, ServiceManager};
+use crate::notify::{NotifySocket, Received, ServiceManager};
 use crate::process::{self, Watched};
 use crate::program::{self, Setup};
 use crate::warning;
@@ -37,9 +37,6 @@ pub enum Call {
 
 /// The number of messages that are read before signals and timers get their turn.
 const BATCH: usize = 64;
-
-/// More messages than a socket holds (net.unix.max_dgram_qlen in unix(7)).
-const MOST_MESSAGES: usize = 1024;
 
 /// The heartbeats that the agent sends itself per interval.
 const HEARTBEATS_PER_INTERVAL: u32 = 4;
@@ -81,7 +78,14 @@ struct Daemonizing {
 }
 
 /// Runs the program, and ends as it ends. `channel` leads to the guard.
-pub fn run(setup: &'static Setup, instance: u32, rules: Rules, channel: UnixStream, signals: SignalFd) -> ! {
+pub fn run(
+    setup: &'static Setup,
+    instance: u32,
+    rules: Rules,
+    channel: UnixStream,
+    signals: SignalFd,
+    notify: NotifySocket,
+) -> ! {
     let give_up = |log, (code, error): (i32, String)| -> ! {
         if rules.is_first {
             let _ = (&channel).write(&[Call::Stop as u8]);
@@ -98,13 +102,11 @@ pub fn run(setup: &'static Setup, instance: u32, rules: Rules, channel: UnixStre
     let interval = setup.options.interval();
     // SAFETY: this process has one thread.
     unsafe {
-        env::set_var("NOTIFY_SOCKET", &setup.notify.name);
+        env::set_var("NOTIFY_SOCKET", &notify.name);
         if let Some(interval) = interval.filter(|_| setup.options.watchdog) {
             env::set_var("WATCHDOG_USEC", interval.as_micros().to_string());
         }
     }
-    // Messages to an earlier instance.
-    let _ = (0..MOST_MESSAGES).take_while(|_| setup.notify.receive().is_some()).count();
     let main = match program::start(setup) {
         Ok(pid) => Watched::child(pid),
         Err(error) => give_up(log, program::explain(&setup.options.command[0], &error)),
@@ -126,6 +128,7 @@ pub fn run(setup: &'static Setup, instance: u32, rules: Rules, channel: UnixStre
         log,
         service_manager,
         signals,
+        notify,
         check: check.map(|command| Check::new(command, &setup.check_words, check_times, now)),
         is_first: rules.is_first,
         started: now,
@@ -148,6 +151,7 @@ struct Agent {
     log: Log,
     service_manager: Option<ServiceManager>,
     signals: SignalFd,
+    notify: NotifySocket,
     state: State,
     clock: Clock,
     check: Option<Check>,
@@ -172,7 +176,7 @@ impl Agent {
             self.wait();
             // Messages come before the end of their sender is noticed, so that the sender can still be looked up.
             for _ in 0..BATCH {
-                let Some(received) = self.setup.notify.receive() else { break };
+                let Some(received) = self.notify.receive() else { break };
                 self.received(&received);
             }
             self.read_channel();
@@ -206,7 +210,7 @@ impl Agent {
         let readable = |fd| PollFd::new(fd, PollFlags::POLLIN);
         let mut fds = vec![
             readable(self.signals.as_fd()),
-            readable(self.setup.notify.as_fd()),
+            readable(self.notify.as_fd()),
             readable(self.channel.as_fd()),
         ];
         fds.extend(
@@ -338,21 +342,22 @@ impl Agent {
     }
 
     /// Decides whether the messages of a process count. A process of the program that has given up privileges must not speak
-    /// for a main process that has them. The name of the socket is secret, so a sender that has ended, as a command of a
-    /// shell script does at once, was one of the program.
+    /// for a main process that has them. A sender that has ended, as a command of a shell script does at once, is known by
+    /// its user alone, and by the secret name of the socket.
     ///
     /// # Errors
     /// The reason why they do not count.
     fn admit(&self, sender: &libc::ucred) -> Result<(), &'static str> {
         let is_all = self.setup.options.notify_access == NotifyAccess::All;
-        if is_all || sender.pid == self.main.pid.as_raw() {
+        if is_all && self.notify.is_secret() || sender.pid == self.main.pid.as_raw() {
             return Ok(());
         }
-        if !process::descends_from(sender.pid, getpid()) && !process::is_gone(sender.pid) {
+        let is_descendant = process::descends_from(sender.pid, getpid());
+        if !is_descendant && !process::is_gone(sender.pid) {
             return Err("it came from no process of the program");
         }
         let is_same_user = process::user_of(self.main.pid) == Some(sender.uid);
-        is_same_user.then_some(()).ok_or(
+        (is_same_user || is_all && is_descendant).then_some(()).ok_or(
             "its sender runs as another user than the main process. --notify-access all accepts such messages",
         )
     }
@@ -492,6 +497,7 @@ impl Agent {
     /// program again.
     fn end_without_guard(&self) -> ! {
         process::end_children();
+        self.notify.remove();
         self.setup.remove_files_if_orphaned();
         exit_now(program::FAILED)
     }

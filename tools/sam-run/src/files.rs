@@ -1,4 +1,4 @@
-//! The files that sam-run makes, and removes at its end: sockets, and the folder of the notify socket.
+//! The socket files that sam-run removes at its end.
 
 use std::fs;
 use std::io;
@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use nix::unistd::{Pid, getpid};
+
+use crate::notify;
 
 /// A file by its path, and by its device and inode, which another file at this path does not have.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
 
 /// Has the calling process, which becomes the supervisor, remove these files at its end.
 pub fn remove_at_end(files: Vec<OwnFile>) {
-    if !files.is_empty() && FILES.set((getpid(), files)).is_ok() {
+    if FILES.set((getpid(), files)).is_ok() {
         // SAFETY: the handler is a function of this program, and it does not unwind.
         unsafe { libc::atexit(at_exit) };
     }
@@ -40,6 +42,7 @@ pub fn remove_at_end(files: Vec<OwnFile>) {
 extern "C" fn at_exit() {
     if FILES.get().is_some_and(|(supervisor, _)| *supervisor == getpid()) {
         remove();
+        notify::bases().for_each(|base| notify::remove_abandoned(&base));
     }
 }
 
@@ -47,7 +50,7 @@ extern "C" fn at_exit() {
 pub fn remove() {
     for file in FILES.get().into_iter().flat_map(|(_, files)| files) {
         if identity(&file.path).is_ok_and(|id| id == file.id) {
-            let _ = fs::remove_file(&file.path).or_else(|_| fs::remove_dir(&file.path));
+            let _ = fs::remove_file(&file.path);
         }
     }
 }

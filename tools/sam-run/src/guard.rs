@@ -19,6 +19,7 @@ use sam_run::options::Restart;
 use sam_run::state::Rules;
 
 use crate::agent::{self, Call};
+use crate::notify::NotifySocket;
 use crate::process;
 use crate::program::{self, Setup};
 
@@ -34,17 +35,19 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
         let (channel, agent_side) = UnixStream::pair().map_err(|error| error.to_string())?;
         let is_nonblocking = channel.set_nonblocking(true).and(agent_side.set_nonblocking(true));
         is_nonblocking.map_err(|error| error.to_string())?;
+        let notify = NotifySocket::open()
+            .map_err(|error| format!("cannot open a socket for notifications: {error}"))?;
         // SAFETY: this process has one thread, so the new process may call any function.
         match unsafe { fork() }.map_err(|error| format!("cannot fork: {error}"))? {
             ForkResult::Child => {
                 drop(channel);
-                agent::run(setup, instance, rules, agent_side, signals)
+                agent::run(setup, instance, rules, agent_side, signals, notify)
             }
             ForkResult::Parent { child } => {
                 if setup.options.restart == Restart::Never {
                     setup.sockets.let_go();
                 }
-                Ok(Guard { setup, signals, channel, agent: child, deadline: None })
+                Ok(Guard { setup, signals, channel, notify, agent: child, deadline: None })
             }
         }
     });
@@ -93,6 +96,7 @@ struct Guard {
     setup: &'static Setup,
     signals: SignalFd,
     channel: UnixStream,
+    notify: NotifySocket,
     agent: Pid,
     /// The end of the time that the program has after the end of the supervisor.
     deadline: Option<Instant>,
@@ -183,6 +187,7 @@ impl Guard {
             ));
         }
         self.setup.terminal.give_back();
+        self.notify.remove();
         self.setup.remove_files_if_orphaned();
         process::exit_as(status)
     }

@@ -30,7 +30,6 @@ use sam_run::options::{Options, Restart, with_tip};
 use sam_run::{state, values};
 
 use first_start::FirstStart;
-use notify::NotifySocket;
 use program::{FAILED, Inherited, Setup};
 use sockets::Sockets;
 use terminal::Terminal;
@@ -76,8 +75,6 @@ fn run(options: Options) -> Result<Infallible, String> {
     let inherited = Inherited::current()?;
     let mut files = Vec::new();
     let sockets = Sockets::open(&options.listen, options.socket_mode, &mut files)?;
-    let notify = NotifySocket::open(&mut files)
-        .map_err(|error| format!("cannot open a socket for notifications: {error}"))?;
     files::remove_at_end(files);
     let settings = options.settings(engine::variable)?;
     if options.name.is_some() || env::var_os("SAM_NAME").is_none() {
@@ -102,7 +99,6 @@ fn run(options: Options) -> Result<Infallible, String> {
         first_start: FirstStart::record(sockets.end()),
         inherited,
         sockets,
-        notify,
         terminal: Terminal::open(),
         supervisor,
         supervisor_pidfd: engine::pidfd(supervisor).ok(),

@@ -17,8 +17,6 @@ use nix::sys::socket::{setsockopt, sockopt};
 use nix::unistd::geteuid;
 use sam_run::message::MAX_BYTES;
 
-use crate::files::OwnFile;
-
 /// The most descriptors that the kernel passes with one message (SCM_MAX_FD in unix(7)).
 const MAX_FDS: usize = 253;
 
@@ -44,27 +42,34 @@ pub struct NotifySocket {
     /// The value of NOTIFY_SOCKET.
     pub name: String,
     /// The folder of the socket. While it is locked, systemd-tmpfiles(8) does not take it for an old one.
-    _folder: Option<Flock<File>>,
+    folder: Option<(PathBuf, Option<Flock<File>>)>,
 }
 
 impl NotifySocket {
-    /// Opens a socket for all instances. Its name is a path, because an abstract name does not reach another network
-    /// namespace. Where no folder can be written, it is abstract. Adds the files that it makes to `files`.
-    pub fn open(files: &mut Vec<OwnFile>) -> io::Result<NotifySocket> {
-        let of_user = env::var_os("XDG_RUNTIME_DIR").filter(|_| !geteuid().is_root()).map(PathBuf::from);
-        let folders = ["/run".into()].into_iter().chain(of_user).chain(["/tmp".into()]);
-        let (socket, name, folder) =
-            match folders.filter_map(|folder: PathBuf| open_in(&folder, files).ok()).next() {
-                Some(opened) => opened,
-                None => {
-                    let name = format!("{PREFIX}{}", random_name()?);
-                    let address = SocketAddr::from_abstract_name(&name)?;
-                    (UnixDatagram::bind_addr(&address)?, format!("@{name}"), None)
-                }
-            };
-        socket.set_nonblocking(true)?;
-        setsockopt(&socket, sockopt::PassCred, &true)?;
-        Ok(NotifySocket { socket, name, _folder: folder })
+    /// Opens the socket of an instance. Its name is a path, because an abstract name does not reach another network
+    /// namespace. Where no folder can be written, it is abstract.
+    pub fn open() -> io::Result<NotifySocket> {
+        let notify = match bases().find_map(|base| open_in(&base).ok()) {
+            Some(notify) => notify,
+            None => {
+                let name = format!("{PREFIX}{}", random_name()?);
+                let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
+                NotifySocket { socket, name: format!("@{name}"), folder: None }
+            }
+        };
+        setsockopt(&notify.socket, sockopt::PassCred, &true)?;
+        Ok(notify)
+    }
+
+    /// Returns `true` if other users cannot learn the name. They find an abstract one in /proc/net/unix.
+    pub fn is_secret(&self) -> bool {
+        self.folder.is_some()
+    }
+
+    pub fn remove(&self) {
+        if let Some((folder, _)) = &self.folder {
+            let _ = fs::remove_dir_all(folder);
+        }
     }
 
     /// Returns the next message. `None`: there is none.
@@ -115,10 +120,16 @@ impl AsFd for NotifySocket {
     }
 }
 
+/// Returns the places for the folder of a socket, the best first.
+pub fn bases() -> impl Iterator<Item = PathBuf> {
+    let of_user = env::var_os("XDG_RUNTIME_DIR").filter(|_| !geteuid().is_root()).map(PathBuf::from);
+    ["/run".into()].into_iter().chain(of_user).chain(["/tmp".into()])
+}
+
 /// Opens a socket in a new folder below `base`. The program may run as any user, so every user may open the file; but only
 /// the program knows its name. Others cannot list the folder, and the kernel shows them the name before the renaming
 /// (/proc/net/unix).
-fn open_in(base: &Path, files: &mut Vec<OwnFile>) -> io::Result<(UnixDatagram, String, Option<Flock<File>>)> {
+fn open_in(base: &Path) -> io::Result<NotifySocket> {
     remove_abandoned(base);
     let folder = base.join(format!("{PREFIX}{}", random_name()?));
     DirBuilder::new().mode(0o700).create(&folder)?;
@@ -133,14 +144,13 @@ fn open_in(base: &Path, files: &mut Vec<OwnFile>) -> io::Result<(UnixDatagram, S
     let (socket, path) = open().inspect_err(|_| {
         let _ = fs::remove_dir_all(&folder);
     })?;
-    files.extend([OwnFile::new(&path)?, OwnFile::new(&folder)?]);
     let name = path.to_str().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     let lock = Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock);
-    Ok((socket, name, lock.ok()))
+    Ok(NotifySocket { socket, name, folder: Some((folder, lock.ok())) })
 }
 
-/// Removes the folders of supervisors that were killed together with all their processes.
-fn remove_abandoned(base: &Path) {
+/// Removes the folders of instances whose guard and agent were both killed.
+pub fn remove_abandoned(base: &Path) {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
     let refuses = |path: &Path| {
         let connected = UnixDatagram::unbound().and_then(|socket| socket.connect(path));

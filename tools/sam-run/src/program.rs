@@ -18,7 +18,6 @@ use sam_run::options::Options;
 
 use crate::first_start::FirstStart;
 use crate::log::Log;
-use crate::notify::NotifySocket;
 use crate::sockets::Sockets;
 use crate::terminal::Terminal;
 use crate::{files, process};
@@ -47,7 +46,6 @@ pub struct Setup {
     pub check_words: Vec<OsString>,
     pub inherited: Inherited,
     pub sockets: Sockets,
-    pub notify: NotifySocket,
     pub terminal: Terminal,
     pub first_start: FirstStart,
     /// The pid of the supervisor in its own PID namespace.
