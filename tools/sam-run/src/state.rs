@@ -209,7 +209,7 @@ impl State {
     }
 
     pub fn handle(&mut self, now: Instant, event: Event) -> Vec<Effect> {
-        use Phase::{Killed, Running, Starting, Stopping};
+        use Phase::{Running, Starting, Stopping};
         use Statement::{Beat, Extend, Failed, Interval, Ready, Stopping as SaysStopping};
         match (event, self.phase) {
             (Event::Said(Ready), Starting) => return self.become_ready(now),
