@@ -26,7 +26,7 @@ pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
 use crate::settings::{Route, values};
 use crate::sys::stream_socket::{Stream, has_unread};
-use crate::sys::{clock, process, program, stderr};
+use crate::sys::{application, clock, process, program, stderr};
 
 const SYSLOG: &CStr = c"/dev/log";
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -97,7 +97,7 @@ impl Log {
         Log {
             route,
             stderr_is_journal,
-            shows_time: program::variable("SAM_LOG_TIME")
+            shows_time: application::setting("SAM_LOG_TIME")
                 .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok()),
             program: program::name(),
             pid: process::own_pid(),

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use libsam::engine::{self, ChildChange, ExitStatus, Signal, exit_now, next_change};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
 use nix::sys::signalfd::SignalFd;
@@ -207,16 +207,9 @@ impl Agent {
         // poll(2) takes ms. One more, so that the time has come when it returns.
         let timeout = sleep.and_then(|sleep| PollTimeout::try_from(sleep.as_millis() + 1).ok());
         // The end of a child is told by SIGCHLD.
-        let readable = |fd| PollFd::new(fd, PollFlags::POLLIN);
-        let mut fds = vec![
-            readable(self.signals.as_fd()),
-            readable(self.notify.as_fd()),
-            readable(self.channel.as_fd()),
-        ];
-        fds.extend(
-            self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none()).map(|fd| readable(fd.as_fd())),
-        );
-        let _ = poll(&mut fds, timeout.unwrap_or(PollTimeout::NONE));
+        let main = self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none()).map(AsFd::as_fd);
+        let fds = [self.signals.as_fd(), self.notify.socket.as_fd(), self.channel.as_fd()];
+        process::wait_for_input(fds.into_iter().chain(main), timeout.unwrap_or(PollTimeout::NONE));
         let slept = self.clock.now().saturating_duration_since(now);
         let late = slept.saturating_sub(sleep.unwrap_or(slept));
         if self.is_held() {

@@ -10,9 +10,9 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use libsam::engine::{self, ChildChange, ExitStatus, next_change};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollTimeout;
 use nix::sys::prctl;
-use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
 use nix::unistd::{ForkResult, Pid, fork, setpgid};
 use sam_run::options::Restart;
@@ -83,9 +83,7 @@ fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
         setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
         prctl::set_child_subreaper(true)?;
         // While SIGCHLD is ignored, the kernel discards the exit status of children.
-        let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
-        // SAFETY: the default disposition runs no code.
-        unsafe { sigaction(Signal::SIGCHLD, &default) }?;
+        program::set_ignored(Signal::SIGCHLD, false)?;
         // It reads the signals of whichever process reads it, so the agent uses it as well.
         SignalFd::with_flags(&SigSet::all(), SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
     };
@@ -125,15 +123,10 @@ impl Guard {
 
     fn wait(&mut self) {
         let supervisor_pidfd = self.setup.supervisor_pidfd.as_ref().filter(|_| self.deadline.is_none());
-        let mut fds = vec![
-            PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
-            PollFd::new(self.channel.as_fd(), PollFlags::POLLIN),
-        ];
-        fds.extend(
-            supervisor_pidfd.map(|supervisor_pidfd| PollFd::new(supervisor_pidfd.as_fd(), PollFlags::POLLIN)),
-        );
+        let fds =
+            [self.signals.as_fd(), self.channel.as_fd()].into_iter().chain(supervisor_pidfd.map(AsFd::as_fd));
         let timeout = if self.deadline.is_some() { PollTimeout::from(10_u8) } else { PollTimeout::NONE };
-        let _ = poll(&mut fds, timeout);
+        process::wait_for_input(fds, timeout);
         if supervisor_pidfd.is_some_and(process::has_ended) {
             self.deadline = Some(Instant::now() + LOST_GRACE);
             self.setup.log().warn("supervisor was killed, so the program is told to end");

@@ -24,7 +24,8 @@ use std::env;
 use std::ffi::{c_char, c_int};
 
 use clap::Parser;
-use libsam::engine::{self, Heap, Policy, Recovery, Settings, Wrapper, session};
+use libsam::engine::{self, Heap, Settings, Wrapper};
+use libsam::{Recovery, Supervisor};
 use nix::unistd::{AccessFlags, access, getpid};
 use sam_run::options::{Options, Restart, with_tip};
 use sam_run::{state, values};
@@ -52,13 +53,9 @@ pub extern "C" fn main(_count: c_int, _arguments: *const *const c_char) -> c_int
             return if error.use_stderr() { FAILED } else { 0 };
         }
     };
-    match options.check().and_then(|()| run(options)) {
-        Ok(never) => match never {},
-        Err(error) => {
-            eprintln!("sam-run: {error}");
-            FAILED
-        }
-    }
+    let Err(error) = options.check().and_then(|()| run(options));
+    eprintln!("sam-run: {error}");
+    FAILED
 }
 
 fn run(options: Options) -> Result<Infallible, String> {
@@ -72,7 +69,7 @@ fn run(options: Options) -> Result<Infallible, String> {
     let has_shell = access(values::SHELL, AccessFlags::X_OK).is_ok();
     let check_words =
         options.check.as_deref().map(|check| values::check_words(check, has_shell)).transpose()?;
-    let inherited = Inherited::current()?;
+    let inherited = Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
     let mut files = Vec::new();
     let sockets = Sockets::open(&options.listen, options.socket_mode, &mut files)?;
     files::remove_at_end(files);
@@ -81,30 +78,27 @@ fn run(options: Options) -> Result<Infallible, String> {
         // SAFETY: this process has one thread.
         unsafe { env::set_var("SAM_NAME", options.name()) };
     }
-    let interval_ms = options.interval().map_or(0, |interval| interval.as_millis() as c_int);
     let recovery = if options.restart == Restart::Never { Recovery::Quit } else { Recovery::Restart };
-    let policy = Policy { recovery, quorum: options.quorum, cmap: options.cmap };
     // The agent sends the warning signal to the program.
     let wrapper = Some(Wrapper { warn_signal: state::warn_signal(&settings) });
     let of_supervisor = Settings { warn_signal: Some(warning()), wrapper, ..settings };
-    let session =
-        session::initialize(interval_ms, policy, of_supervisor).map_err(|error| error.to_string())?;
+    let (first_start, terminal) = (FirstStart::record(sockets.end()), Terminal::open());
+    let (supervisor, supervisor_pidfd) = (getpid(), engine::pidfd(getpid()).ok());
+    let builder = options.interval().map_or_else(Supervisor::without_interval, Supervisor::new);
+    let builder = builder.recovery(recovery).quorum(options.quorum).cmap(options.cmap);
+    let instance = builder.register_with(of_supervisor).map_err(|error| format!("{error:?}"))?;
     engine::log_panics();
-    let supervisor = getpid();
     let setup = Setup {
-        session,
+        session: instance.session(),
         settings,
         options,
         check_words: check_words.unwrap_or_default(),
-        first_start: FirstStart::record(sockets.end()),
+        first_start,
         inherited,
         sockets,
-        terminal: Terminal::open(),
+        terminal,
         supervisor,
-        supervisor_pidfd: engine::pidfd(supervisor).ok(),
+        supervisor_pidfd,
     };
-    // Every instance needs it until its end.
-    let setup: &'static Setup = Box::leak(Box::new(setup));
-    let instance = session.register().map_err(|error| error.to_string())?;
-    guard::run(setup, instance)
+    guard::run(Box::leak(Box::new(setup)), instance.id())
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::env;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
@@ -38,7 +38,7 @@ pub struct Received {
 /// The socket on which the program sends messages.
 #[derive(Debug)]
 pub struct NotifySocket {
-    socket: UnixDatagram,
+    pub socket: UnixDatagram,
     /// The value of NOTIFY_SOCKET.
     pub name: String,
     /// The folder of the socket. While it is locked, systemd-tmpfiles(8) does not take it for an old one.
@@ -111,12 +111,6 @@ impl NotifySocket {
             }
         }
         Some(Received { sender, bytes, _fds: fds })
-    }
-}
-
-impl AsFd for NotifySocket {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Watches the processes of the program, and ends those that it leaves behind.
 
 use std::fs::{self, File};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use std::{io, iter, mem};
@@ -21,8 +21,13 @@ const MAX_DEPTH: usize = 64;
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn has_ended(pidfd: &OwnedFd) -> bool {
-    let mut fds = [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
-    poll(&mut fds, PollTimeout::ZERO).is_ok_and(|count| count > 0)
+    wait_for_input([pidfd.as_fd()], PollTimeout::ZERO)
+}
+
+/// Returns `true` as soon as one of the descriptors is readable, and `false` after the timeout.
+pub fn wait_for_input<'a>(fds: impl IntoIterator<Item = BorrowedFd<'a>>, timeout: PollTimeout) -> bool {
+    let mut fds: Vec<PollFd> = fds.into_iter().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+    poll(&mut fds, timeout).is_ok_and(|count| count > 0)
 }
 
 /// A process that is watched and gets signals.

@@ -10,9 +10,7 @@ use std::process::Command;
 use libsam::engine::{self, Settings, exit_now, session::Session, variables};
 use nix::errno::Errno;
 use nix::sys::prctl;
-use nix::sys::signal::{
-    SaFlags, SigAction, SigHandler, SigSet, SigmaskHow, Signal, pthread_sigmask, sigaction,
-};
+use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 use nix::unistd::{Pid, getpid, getppid, setpgid};
 use sam_run::options::Options;
 
@@ -71,43 +69,25 @@ impl Setup {
 #[derive(Debug, Clone)]
 pub struct Inherited {
     mask: SigSet,
-    child_action: SigAction,
-    pipe_action: SigAction,
-    /// The signals that are ignored, as a shell makes it for jobs in the background, and nohup(1) for SIGHUP.
+    /// The signals that are ignored, as a shell makes it for jobs in the background.
     pub ignored: Vec<engine::Signal>,
 }
 
 impl Inherited {
-    pub fn current() -> Result<Inherited, String> {
-        let mut mask = SigSet::empty();
-        let action = |signal| {
-            let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
-            // SAFETY: no handler runs, and the former action is put back at once.
-            unsafe {
-                sigaction(signal, &default).and_then(|before| sigaction(signal, &before).map(|_| before))
+    pub fn current() -> nix::Result<Inherited> {
+        let mut ignored = Vec::new();
+        for one in [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGCHLD, Signal::SIGPIPE] {
+            if set_ignored(one, false)? {
+                set_ignored(one, true)?;
+                ignored.extend(engine::Signal::from_number(one as i32));
             }
-        };
-        let is_ignored = |signal: &Signal| {
-            action(*signal).is_ok_and(|action| matches!(action.handler(), SigHandler::SigIgn))
-        };
-        let ends = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
-        let ignored = ends
-            .into_iter()
-            .filter(is_ignored)
-            .filter_map(|signal| engine::Signal::from_number(signal as i32))
-            .collect();
-        let actions = pthread_sigmask(SigmaskHow::SIG_BLOCK, None, Some(&mut mask))
-            .and_then(|()| Ok((action(Signal::SIGCHLD)?, action(Signal::SIGPIPE)?)));
-        let (child_action, pipe_action) = actions.map_err(|error| format!("cannot read signals: {error}"))?;
-        Ok(Inherited { mask, child_action, pipe_action, ignored })
+        }
+        Ok(Inherited { mask: SigSet::thread_get_mask()?, ignored })
     }
 
     fn restore(&self) -> io::Result<()> {
-        // SAFETY: both actions were in force when this program started, so they run no handler.
-        unsafe {
-            sigaction(Signal::SIGCHLD, &self.child_action)?;
-            sigaction(Signal::SIGPIPE, &self.pipe_action)?;
-        }
+        set_ignored(Signal::SIGCHLD, self.ignored.contains(&engine::Signal::CHLD))?;
+        set_ignored(Signal::SIGPIPE, self.ignored.contains(&engine::Signal::PIPE))?;
         Ok(self.mask.thread_set_mask()?)
     }
 
@@ -127,6 +107,13 @@ impl Inherited {
         // SAFETY: this process has one thread, so the new process may call any function.
         unsafe { command.pre_exec(prepare) };
     }
+}
+
+/// Ignores a signal, or gives it its default action. Returns `true` if it was ignored before.
+pub fn set_ignored(which: Signal, is_ignored: bool) -> nix::Result<bool> {
+    // SAFETY: neither disposition runs code.
+    let before = unsafe { signal(which, if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl }) }?;
+    Ok(matches!(before, SigHandler::SigIgn))
 }
 
 /// Removes from the environment what is meant for sam-run and not for the program.

@@ -8,7 +8,7 @@ use libsam::engine::{Settings, Signal};
 use crate::message::Statement;
 use crate::options::{DEFAULT_START_TIMEOUT, Options, Restart};
 
-/// The rules for the program, which follow from the options.
+/// The rules for the program, which follow from the options and the settings.
 #[derive(Debug, Clone)]
 pub struct Rules {
     /// WATCHDOG=1 messages are expected.

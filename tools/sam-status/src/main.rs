@@ -19,7 +19,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use cli::{Form, Number, Request, Wanted};
+use cli::{Form, Request, Wanted};
 use nix::unistd::Uid;
 use report::{Report, State};
 use screen::Screen;
@@ -35,24 +35,18 @@ enum Verdict {
     Missing = 3,
 }
 
-impl From<Verdict> for ExitCode {
-    fn from(verdict: Verdict) -> ExitCode {
-        ExitCode::from(verdict as u8)
-    }
-}
-
 fn main() -> ExitCode {
     let verdict = match cli::parse(std::env::args_os()) {
-        Ok(Request::List { form, watch: None, wanted }) => list_once(form, Duration::ZERO, &wanted),
-        Ok(Request::Wait { form, timeout, wanted }) => list_once(form, timeout, &wanted),
-        Ok(Request::List { form, watch: Some(pause), wanted }) => list_repeatedly(form, pause, &wanted),
-        Ok(Request::Print { number, wanted }) => print(number, &wanted),
+        Ok((Request::List { form, timeout }, wanted)) => list_once(form, timeout, &wanted),
+        Ok((Request::Watch { form, pause }, wanted)) => list_repeatedly(form, pause, &wanted),
+        Ok((Request::Pid, wanted)) => print_pid(&wanted, |report| report.pid),
+        Ok((Request::Supervisor, wanted)) => print_pid(&wanted, |report| Some(report.supervisor)),
         Err(error) => {
             let verdict = if error.use_stderr() { Verdict::Error } else { Verdict::Well };
             check_output(error.print(), verdict)
         }
     };
-    verdict.into()
+    ExitCode::from(verdict as u8)
 }
 
 #[derive(Debug)]
@@ -66,20 +60,14 @@ struct Listing {
 impl Listing {
     /// Looks for the wanted programs. Prints an error to standard error.
     fn of(wanted: &Wanted) -> Option<Listing> {
-        match found::supervisors() {
-            Ok(found) => {
-                let mut reports: Vec<Report> = found.iter().map(Report::of).collect();
-                let mut names = HashMap::new();
-                for report in &mut reports {
-                    report.user.clone_from(names.entry(report.uid).or_insert_with(|| user::name(report.uid)));
-                }
-                Some(Listing::select(reports, wanted, Uid::effective()))
-            }
-            Err(error) => {
-                complain(&format!("cannot look for supervisors in /proc: {error}"));
-                None
-            }
+        let failed = |error| complain(&format!("cannot look for supervisors in /proc: {error}"));
+        let mut reports: Vec<Report> =
+            found::supervisors().map_err(failed).ok()?.iter().map(Report::of).collect();
+        let mut names = HashMap::new();
+        for report in &mut reports {
+            report.user.clone_from(names.entry(report.uid).or_insert_with(|| user::name(report.uid)));
         }
+        Some(Listing::select(reports, wanted, Uid::effective()))
     }
 
     /// Selects the programs that the user `asking` wants.
@@ -184,7 +172,7 @@ fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Verdict {
         }
         std::thread::sleep(Duration::from_millis(100));
     };
-    let text = listing.text(form, &Screen::of_standard_output());
+    let text = listing.text(form, &Screen::of(&io::stdout()));
     listing.notes.iter().for_each(|note| complain(note));
     let verdict = match form {
         // For a collector, a list of programs that fail is a success.
@@ -200,7 +188,7 @@ fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
     let mut shown_notes = vec![];
     loop {
         let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
-        let screen = Screen::of_standard_output();
+        let screen = Screen::of(&io::stdout());
         let mut text = listing.text(form, &screen);
         if form != Form::Json && screen.is_terminal() {
             let needy = listing.reports.iter().filter(|report| !report.well).count();
@@ -225,8 +213,8 @@ fn summary(programs: usize, needy: usize) -> String {
     format!("{programs} supervised {noun}, {needy} {verb} attention")
 }
 
-/// Prints one number about the wanted program. If several programs have the name, none is chosen.
-fn print(number: Number, wanted: &Wanted) -> Verdict {
+/// Prints a pid of the wanted program. If several programs have the name, none is chosen.
+fn print_pid(wanted: &Wanted, pid_in: fn(&Report) -> Option<u32>) -> Verdict {
     let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
     let [report] = &listing.reports[..] else {
         if listing.reports.is_empty() {
@@ -237,15 +225,11 @@ fn print(number: Number, wanted: &Wanted) -> Verdict {
             "{} supervisors run {:?}, name one by its pid:\n{}",
             listing.reports.len(),
             wanted.programs.concat(),
-            listing.text(Form::Table, &Screen::of_standard_error()).trim_end()
+            listing.text(Form::Table, &Screen::of(&io::stderr())).trim_end()
         ));
         return Verdict::Error;
     };
-    let pid = match number {
-        Number::Program => report.pid,
-        Number::Supervisor => Some(report.supervisor),
-    };
-    match pid {
+    match pid_in(report) {
         Some(pid) => check_output(print_all(&format!("{pid}\n")), Verdict::Well),
         None => {
             let state = report.state.name();

@@ -84,7 +84,7 @@ pub fn text(reports: &[Report]) -> String {
     let mut text = String::new();
     begin(&mut text, "sam_programs", "gauge", "Supervised programs in this state.");
     for (labels, group) in &groups {
-        for state in State::ALL {
+        for (state, ..) in State::ALL {
             let number = group.iter().filter(|report| report.state == state).count();
             let state = state.name().replace(' ', "_");
             let _ = writeln!(text, "sam_programs{{{labels},state=\"{state}\"}} {number}");

@@ -116,58 +116,31 @@ pub enum Urgency {
 }
 
 impl State {
-    /// All states, the most urgent first.
-    pub const ALL: [State; 15] = [
-        State::BeingKilled,
-        State::Warned,
-        State::Unwatched,
-        State::Unknown,
-        State::Delayed,
-        State::Starting,
-        State::WaitingForQuorum,
-        State::Dying,
-        State::ToldToEnd,
-        State::Held,
-        State::Ended,
-        State::Registered,
-        State::Running,
-        State::Stopped,
-        State::Finalized,
+    /// All states in the order of their definition, with their name in the table and in JSON.
+    pub const ALL: [(State, &str, Urgency); 15] = [
+        (State::BeingKilled, "being killed", Urgency::Trouble),
+        (State::Warned, "warned", Urgency::Trouble),
+        (State::Unwatched, "not watched", Urgency::Trouble),
+        (State::Unknown, "unknown", Urgency::Trouble),
+        (State::Delayed, "delayed", Urgency::Attention),
+        (State::Starting, "starting", Urgency::Attention),
+        (State::WaitingForQuorum, "waiting for quorum", Urgency::Attention),
+        (State::Dying, "dying", Urgency::Attention),
+        (State::ToldToEnd, "told to end", Urgency::Attention),
+        (State::Held, "held by a debugger", Urgency::Attention),
+        (State::Ended, "ended", Urgency::Attention),
+        (State::Registered, "registered", Urgency::None),
+        (State::Running, "running", Urgency::None),
+        (State::Stopped, "stopped", Urgency::None),
+        (State::Finalized, "finalized", Urgency::None),
     ];
 
-    /// Returns the name of the state, which is also its name in JSON.
     pub fn name(self) -> &'static str {
-        match self {
-            State::BeingKilled => "being killed",
-            State::Warned => "warned",
-            State::Unwatched => "not watched",
-            State::Unknown => "unknown",
-            State::Delayed => "delayed",
-            State::Starting => "starting",
-            State::WaitingForQuorum => "waiting for quorum",
-            State::Dying => "dying",
-            State::ToldToEnd => "told to end",
-            State::Held => "held by a debugger",
-            State::Ended => "ended",
-            State::Registered => "registered",
-            State::Running => "running",
-            State::Stopped => "stopped",
-            State::Finalized => "finalized",
-        }
+        State::ALL[self as usize].1
     }
 
     pub fn urgency(self) -> Urgency {
-        match self {
-            State::BeingKilled | State::Warned | State::Unwatched | State::Unknown => Urgency::Trouble,
-            State::Delayed
-            | State::Starting
-            | State::WaitingForQuorum
-            | State::Dying
-            | State::ToldToEnd
-            | State::Held
-            | State::Ended => Urgency::Attention,
-            State::Registered | State::Running | State::Stopped | State::Finalized => Urgency::None,
-        }
+        State::ALL[self as usize].2
     }
 
     /// Returns the state in the view of the supervisor and of the instance.
@@ -572,7 +545,7 @@ mod tests {
 
     #[test]
     fn states_are_ordered_by_their_urgency() {
-        assert!(State::ALL.is_sorted());
-        assert!(State::ALL.map(State::urgency).is_sorted());
+        assert!(State::ALL.iter().map(|row| row.0 as usize).eq(0..=State::Finalized as usize));
+        assert!(State::ALL.map(|row| row.2).is_sorted());
     }
 }

@@ -1,6 +1,6 @@
 //! The terminal that the list is printed to, if it is one.
 
-use std::io::{self, IsTerminal};
+use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
 use terminal_size::{Height, Width, terminal_size_of};
@@ -16,15 +16,7 @@ pub struct Screen {
 }
 
 impl Screen {
-    pub fn of_standard_output() -> Screen {
-        Screen::of(&io::stdout())
-    }
-
-    pub fn of_standard_error() -> Screen {
-        Screen::of(&io::stderr())
-    }
-
-    fn of(output: &(impl AsFd + IsTerminal)) -> Screen {
+    pub fn of(output: &(impl AsFd + IsTerminal)) -> Screen {
         let size = terminal_size_of(output).filter(|_| output.is_terminal());
         let is_set = |variable| std::env::var_os(variable).is_some_and(|value| !value.is_empty());
         // <https://no-color.org>
