@@ -36,6 +36,9 @@ const CALLS_OF_INSTANCE: usize = 22;
 /// The system calls of the library in the supervisor for each restart: 18, and two if it wakes up once more.
 const CALLS_OF_SUPERVISOR: usize = 20;
 
+/// The system calls of sam_start in a program without threads: 5.
+const CALLS_OF_START: usize = 7;
+
 /// The system calls of a store, which block and unblock signals.
 const CALLS_OF_STORE: usize = 2;
 
@@ -158,6 +161,7 @@ fn system_calls_of_restart_heartbeat_and_store_are_counted() {
         calls.iter().filter(|call| !is_of_fork(call)).cloned().collect()
     };
     count(between(&calls, "heartbeats", "heartbeats sent"), "system calls of the heartbeats", 0);
+    count(between(&calls, "registered", "started"), "system calls of sam_start", CALLS_OF_START);
     let stores = between(&calls, "stores", "stored");
     count(stores, "system calls of the stores", STORES * CALLS_OF_STORE);
 

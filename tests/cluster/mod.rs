@@ -86,3 +86,8 @@ crate::common::runner::tests![
     cmap::start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_second,
     quorum::calls_that_try_corosync_cause_no_sigchld_in_the_program,
 ];
+
+/// Marks a test whose subject is a time.
+fn measures_time() {
+    crate::common::runner::allow_lateness(std::time::Duration::from_millis(100));
+}

@@ -54,6 +54,7 @@ fn wait_for_state(node: &Node, supervisor: i64, state: &str) {
 
 /// Checks that a crash leads to a restart, and silence to a warning and a restart, each in time, twice.
 fn assert_supervised(program: &mut Program) {
+    super::measures_time();
     for _ in 0..2 {
         let begin = program.does("time").at_ms;
         program.tell("raise 11");
@@ -179,6 +180,7 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
 }
 
 pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
+    super::measures_time();
     let node = Node::alone();
     let (mut clean, clean_pid) = register(&node, RESTART | CMAP);
     let (mut failed, failed_pid) = register(&node, QUIT | CMAP);

@@ -21,6 +21,7 @@ fn beating(cluster: &Cluster) -> Vec<Program> {
 }
 
 pub fn node_cut_off_loses_its_instance_in_time_and_others_keep_running() {
+    super::measures_time();
     let cluster = Cluster::of_three();
     let mut programs = beating(&cluster);
     for cut in 0..3 {

@@ -17,6 +17,7 @@ fn register(node: &Node, interval: u64, policy: u32) -> Program {
 
 /// Checks the time from a line of the program to an action of the supervisor, in ms. Both may be late.
 fn assert_takes(begin_ms: u64, end_ms: u64, expected_ms: u64, program: &Program) {
+    super::measures_time();
     let took_ms = end_ms - begin_ms;
     assert!(
         (expected_ms / 2..expected_ms + LATE_MS).contains(&took_ms),

@@ -56,7 +56,7 @@ pub fn program_that_stops_and_starts_health_checking_is_not_reported() {
 
 /// corosync takes one and a half intervals of silence for a failure, and the supervisor two.
 pub fn program_that_recovers_after_its_warning_is_not_reported() {
-    crate::common::runner::allow_lateness(std::time::Duration::from_millis(200));
+    super::measures_time();
     let node = Node::alone();
     let initialize = format!("initialize 2000 {}", QUIT | CMAP);
     let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);

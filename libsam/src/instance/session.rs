@@ -20,7 +20,7 @@ use crate::settings::{HEARTBEATS_PER_INTERVAL, Route, Rules, Settings, Unknown};
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
-use crate::supervisor::event_loop::{self, ProcessRole};
+use crate::supervisor::event_loop::{self, RegisterOutcome};
 use crate::supervisor::{cluster_helper, log_event};
 use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
 pub use crate::sys::fork::is_forked;
@@ -201,7 +201,7 @@ impl Session {
         };
         let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
         match event_loop::supervise(self.rules, warn_signal, &become_supervisor)? {
-            ProcessRole::Child(forked) => {
+            RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
                 self.control_page.set(Box::new(forked.control_page)).map_err(|_| Error::Internal)?;
@@ -212,7 +212,7 @@ impl Session {
                 self.set_call_state(Registered);
                 Ok(id)
             }
-            ProcessRole::Supervisor(status) => {
+            RegisterOutcome::Supervisor(status) => {
                 // exit(3) runs the application's exit handlers in this process, and these may call the library.
                 drop(slots);
                 drop(locked);

@@ -63,8 +63,10 @@ pub struct Children {
     left_alone: Vec<Pid>,
     /// The control page for the next instance, made in advance because memory may be short later.
     next_control_page: Option<ControlPage>,
-    /// The processor time of the last fork, until the state machine has it. A busy machine does not make it longer.
+    /// The duration of the last fork, until the state machine has it.
     pub fork_time: Option<Duration>,
+    /// The processor time of the supervisor up to the last fork.
+    processor_time: Duration,
     /// `true` if the instances run in another PID namespace. Their orphans do not become children of the supervisor.
     are_apart: bool,
     /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.
@@ -83,6 +85,7 @@ impl Children {
             left_alone: if process::has_children() { proc::children() } else { Vec::new() },
             next_control_page: None,
             fork_time: None,
+            processor_time: clock::processor_time(),
             are_apart: process::children_are_apart(),
             namespace_has_ended: false,
             oom_score: OomScore::current(),
@@ -135,7 +138,7 @@ impl Children {
     }
 
     fn fork(&mut self, control_page: ControlPage, is_spare: bool) -> nix::Result<ForkResult> {
-        let (began, born) = (clock::processor_time(), clock::since_boot());
+        let (began, born) = (clock::now(), clock::since_boot());
         self.oom_score.restore();
         // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
         // which fork(3) keeps usable, and the session, whose lock this thread holds. All signals are blocked.
@@ -144,9 +147,12 @@ impl Children {
         let Some(pid) = forked.inspect_err(|_| self.oom_score.lower())? else {
             return Ok(ForkResult::Child(control_page.into_instance_side()));
         };
+        let took = clock::now().saturating_since(began);
         // The new process may wait for this processor, and the rest of the work here is less urgent.
         std::thread::yield_now();
-        self.fork_time = Some(clock::processor_time().saturating_sub(began));
+        // On a busy machine, the supervisor may have waited for a processor for most of that time.
+        let used_before = std::mem::replace(&mut self.processor_time, clock::processor_time());
+        self.fork_time = Some(took.min(self.processor_time.saturating_sub(used_before)));
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
         let place = if is_spare { &mut self.spare } else { &mut self.instance };

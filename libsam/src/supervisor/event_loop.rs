@@ -44,9 +44,9 @@ const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 /// reaped the instance. Such a thread can also take the SIGCHLD.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
-/// The role in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
+/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
 #[derive(Debug)]
-pub enum ProcessRole {
+pub enum RegisterOutcome {
     /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
     Child(ForkedInstance),
     /// The supervisor, after its program has ended. The caller has to end this process with the same status.
@@ -63,7 +63,7 @@ pub fn supervise(
     rules: Rules,
     warn_signal: Option<Signal>,
     become_supervisor: &dyn Fn(),
-) -> Result<ProcessRole> {
+) -> Result<RegisterOutcome> {
     let mut supervisor = Supervisor::new(rules, warn_signal)?;
     upgrade::end_needless_supervisor();
     let robust_list = RobustList::current();
@@ -73,7 +73,7 @@ pub fn supervise(
     let program = priority::remember();
     let refused = (program > 0).then(|| priority::raise_above(program, Pid::from_raw(0)).err()).flatten();
     let first = match supervisor.children.launch(1, warn_signal) {
-        Ok(ForkResult::Child(control_page)) => return Ok(supervisor.child_role(Some(1), control_page)),
+        Ok(ForkResult::Child(control_page)) => return Ok(supervisor.child_outcome(Some(1), control_page)),
         Ok(ForkResult::Parent(pid)) => pid,
         Err(errno) => {
             robust_list.restore();
@@ -86,7 +86,7 @@ pub fn supervise(
         }
     };
     become_supervisor();
-    let role = catch_unwind(AssertUnwindSafe(|| {
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
         supervisor.reporter.log.write(&log_event::started(&rules, first));
         if threads > 1 {
             supervisor.reporter.log.write(&log_event::threads_left(threads - 1));
@@ -96,7 +96,7 @@ pub fn supervise(
         }
         supervisor.run(first)
     }));
-    role.or_else(|panic| {
+    outcome.or_else(|panic| {
         if process::own_pid() != supervisor.pid {
             return Err(Error::Internal);
         }
@@ -105,7 +105,7 @@ pub fn supervise(
         let text = format!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
         supervisor.reporter.log.say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
-        Ok(ProcessRole::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
+        Ok(RegisterOutcome::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
     })
 }
 
@@ -149,12 +149,12 @@ impl Supervisor {
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
-    fn run(&mut self, first: Pid) -> ProcessRole {
+    fn run(&mut self, first: Pid) -> RegisterOutcome {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
         let (Ok(events), Ok(mut effects)) = (heap::reserve(MAX_EVENTS), heap::reserve(machine::MAX_EFFECTS))
         else {
-            return ProcessRole::Supervisor(ExitStatus::Unknown);
+            return RegisterOutcome::Supervisor(ExitStatus::Unknown);
         };
         let mut events = VecDeque::from(events);
         events.push_back(Event::Launched(first));
@@ -166,8 +166,8 @@ impl Supervisor {
                 // The clock after the page, see SupervisorSide::view.
                 let view = self.children.view();
                 self.machine.handle(event, Context { now: clock::now(), view: &view, effects: &mut effects });
-                if let Some(role) = effects.drain(..).find_map(|effect| self.apply(effect, &mut events)) {
-                    return role;
+                if let Some(outcome) = effects.drain(..).find_map(|effect| self.apply(effect, &mut events)) {
+                    return outcome;
                 }
             }
             self.reporter.report(&self.machine, &self.children);
@@ -178,13 +178,13 @@ impl Supervisor {
     }
 
     /// Carries out an effect of the state machine. A result, such as the pid of a new instance, becomes the next event.
-    /// Returns a role in a new process, and at the end of the supervisor.
-    fn apply(&mut self, effect: Effect, events: &mut VecDeque<Event>) -> Option<ProcessRole> {
+    /// Returns an outcome in a new process, and at the end of the supervisor.
+    fn apply(&mut self, effect: Effect, events: &mut VecDeque<Event>) -> Option<RegisterOutcome> {
         match (effect, &self.children.instance) {
             (Effect::Launch { id, warn_signal }, _) => {
                 events.push_front(match self.launch(id, warn_signal) {
                     Ok(ForkResult::Child(control_page)) => {
-                        return Some(self.child_role(Some(id), control_page));
+                        return Some(self.child_outcome(Some(id), control_page));
                     }
                     Ok(ForkResult::Parent(pid)) => Event::Launched(pid),
                     Err(Errno::ENOMEM) if self.children.namespace_has_ended => Event::LaunchImpossible,
@@ -192,7 +192,7 @@ impl Supervisor {
                 })
             }
             (Effect::MakeSpare, _) => events.push_front(match self.children.fork_spare() {
-                Ok(ForkResult::Child(control_page)) => return Some(self.child_role(None, control_page)),
+                Ok(ForkResult::Child(control_page)) => return Some(self.child_outcome(None, control_page)),
                 Ok(ForkResult::Parent(_)) => Event::SpareMade,
                 Err(_) => Event::SpareLost,
             }),
@@ -239,7 +239,7 @@ impl Supervisor {
             (Effect::Log(event), _) => self.log(event),
             (Effect::Finish(status), _) => {
                 self.finish();
-                return Some(ProcessRole::Supervisor(status));
+                return Some(RegisterOutcome::Supervisor(status));
             }
             // The loop begins after the fork of the first instance.
             (_, None) => {}
@@ -259,9 +259,9 @@ impl Supervisor {
         }
     }
 
-    fn child_role(&mut self, id: Option<u32>, control_page: InstanceSide) -> ProcessRole {
+    fn child_outcome(&mut self, id: Option<u32>, control_page: InstanceSide) -> RegisterOutcome {
         let doorbell = self.helper.take().map(ClusterHelper::into_doorbell);
-        ProcessRole::Child(ForkedInstance { supervisor: self.pid, id, control_page, doorbell })
+        RegisterOutcome::Child(ForkedInstance { supervisor: self.pid, id, control_page, doorbell })
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about

@@ -10,7 +10,7 @@ use crate::time::MonotonicTime;
 
 /// The latest events of each sort, with their times since boot.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct History {
+pub struct EventHistory {
     /// The last event that is of interest to people, such as the end of an instance.
     pub last: Option<(LogEvent, Duration)>,
     pub last_end: Option<(LogEvent, Duration)>,
@@ -19,7 +19,7 @@ pub struct History {
     awaited: Option<LogEvent>,
 }
 
-impl History {
+impl EventHistory {
     /// Records an event. `now` and `since_boot` are the same moment.
     pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
         let this = Some((event, since_boot));
@@ -62,7 +62,7 @@ mod tests {
     fn history_names_the_instance_the_restarts_and_the_last_event() {
         let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
         let label = |id, number| Some(InstanceLabel(Some(id), Some(pid(number))));
-        let mut history = History::default();
+        let mut history = EventHistory::default();
         assert_eq!(history.line(label(1, 70), 0), "instance 1 (pid 70), 0 restarts");
         let lost = LogKind::Lost {
             status: ExitStatus::Exited(3),

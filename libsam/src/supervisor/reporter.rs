@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use super::children::Children;
-use super::history::History;
+use super::history::EventHistory;
 use super::log_event::{InstanceLabel, LogEvent, LogKind};
 use super::machine::Machine;
 use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
@@ -25,7 +25,7 @@ const MAX_PENDING_LOG: usize = 4;
 pub struct Reporter {
     pub log: Log,
     pending: Vec<LogEvent>,
-    history: History,
+    history: EventHistory,
     program: String,
     /// `None` if the kernel refused the memory file. sam-status does not show the program then.
     status_page: Option<SharedPage>,
@@ -38,7 +38,7 @@ impl Reporter {
         Ok(Reporter {
             log: Log::open(settings.log),
             pending: heap::reserve(MAX_PENDING_LOG)?,
-            history: History::default(),
+            history: EventHistory::default(),
             program: program::name(),
             // No instance may write to the page.
             status_page: page.and_then(|mut page| page.keep_to_this_process().map(|()| page)).ok(),

@@ -44,7 +44,7 @@ pub enum ProgramStage {
 
 /// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ServiceState {
+enum Readiness {
     /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has ended.
     NotReporting,
     /// The service manager waits for READY=1, which the supervisor sends after the first successful `sam_start`.
@@ -61,7 +61,7 @@ enum ServiceState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct LastSent {
     status: String,
-    state: ServiceState,
+    state: Readiness,
     /// The time of the last request for additional time. `None` unless the program waits for quorum.
     extended_at: Option<MonotonicTime>,
     /// The time of the last sign of life for the watchdog of the service manager.
@@ -70,8 +70,7 @@ struct LastSent {
 
 impl LastSent {
     fn nothing(notify: Notify) -> LastSent {
-        let state =
-            if notify == Notify::Readiness { ServiceState::StartsUp } else { ServiceState::NotReporting };
+        let state = if notify == Notify::Readiness { Readiness::StartsUp } else { Readiness::NotReporting };
         LastSent { status: String::new(), state, extended_at: None, alive_at: None }
     }
 
@@ -85,7 +84,7 @@ impl LastSent {
     ) -> (String, LastSent) {
         let is_due = |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
         let (mut message, mut last_sent) = (String::new(), self.clone());
-        let waits = self.state == ServiceState::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
+        let waits = self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
         last_sent.status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, current.status);
         if last_sent.status != self.status {
             message += &format!("STATUS={}\n", last_sent.status);
@@ -97,24 +96,21 @@ impl LastSent {
             last_sent.extended_at = Some(now);
         }
         match (self.state, current.stage) {
-            (ServiceState::StartsUp, ProgramStage::HasStarted) => {
+            (Readiness::StartsUp, ProgramStage::HasStarted) => {
                 message += "READY=1\n";
-                last_sent.state = ServiceState::Runs;
+                last_sent.state = Readiness::Runs;
             }
-            (ServiceState::IsToReload(at), ProgramStage::HasStarted) => {
+            (Readiness::IsToReload(at), ProgramStage::HasStarted) => {
                 message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
-                last_sent.state = ServiceState::Reloads(at);
+                last_sent.state = Readiness::Reloads(at);
             }
-            (ServiceState::Reloads(at), ProgramStage::HasStarted) if current.last_heartbeat > Some(at) => {
+            (Readiness::Reloads(at), ProgramStage::HasStarted) if current.last_heartbeat > Some(at) => {
                 message += "READY=1\n";
-                last_sent.state = ServiceState::Runs;
+                last_sent.state = Readiness::Runs;
             }
-            (
-                ServiceState::Runs | ServiceState::IsToReload(_) | ServiceState::Reloads(_),
-                ProgramStage::IsOver,
-            ) => {
+            (Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_), ProgramStage::IsOver) => {
                 message += "STOPPING=1\n";
-                last_sent.state = ServiceState::NotReporting;
+                last_sent.state = Readiness::NotReporting;
             }
             _ => {}
         }
@@ -130,7 +126,7 @@ impl LastSent {
         let start = match (self.state, self.extended_at) {
             // The cluster helper wakes the supervisor when the program goes on.
             (_, Some(at)) => Some(at + EXTENSION_PERIOD),
-            (ServiceState::StartsUp | ServiceState::IsToReload(_) | ServiceState::Reloads(_), None) => {
+            (Readiness::StartsUp | Readiness::IsToReload(_) | Readiness::Reloads(_), None) => {
                 Some(now + START_POLL)
             }
             _ => None,
@@ -238,11 +234,8 @@ impl ServiceManager {
             [Signal::TERM, Signal::INT, Signal::QUIT, Signal::ABRT, Signal::CONT].contains(&received.signal);
         // Both are `None` in a PID namespace of the program's own (PrivatePIDs=).
         let is_by_manager = !received.by_kernel && received.sender == parent;
-        if is_by_manager
-            && !ends
-            && matches!(self.last_sent.state, ServiceState::Runs | ServiceState::Reloads(_))
-        {
-            self.last_sent.state = ServiceState::IsToReload(now);
+        if is_by_manager && !ends && matches!(self.last_sent.state, Readiness::Runs | Readiness::Reloads(_)) {
+            self.last_sent.state = Readiness::IsToReload(now);
         }
     }
 
@@ -394,7 +387,7 @@ mod tests {
             assert_eq!(error, expected, "it is told once");
             assert_eq!(
                 (manager.due(now), &manager.last_sent.state),
-                (Some(now + RETRY_PAUSE), &ServiceState::StartsUp)
+                (Some(now + RETRY_PAUSE), &Readiness::StartsUp)
             );
         }
     }
