@@ -61,6 +61,7 @@ fn silence() -> Vec<Row> {
                 "start; beat; sleep 750; heartbeat; mark; hang",
                 "elapsed 2980",
             ])
+            .allow_lateness(std::time::Duration::from_millis(10)) // between the last heartbeat and `mark`
             .both(Exit(0), "instance 1, warned, in time, instance 2, in time"),
         row("heartbeats_in_time_keep_the_instance")
             .steps(&["note; initialize 2500; register; start; beat; sleep 7500; stop; exit 4"])

@@ -1,5 +1,5 @@
-//! The server of server.rs with three threads. If one of them hangs or panics, the log names it, and the program is
-//! restarted. "quit" ends one thread, and the program ends with the last.
+// A server with three threads. If one of them hangs or panics, the log names it, and the program is
+// restarted. "quit" ends one thread, and the program ends with the last.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;

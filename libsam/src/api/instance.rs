@@ -269,6 +269,9 @@ impl<State> Instance<State> {
     /// If the instance dies during the call, the next one gets the old or the new data, never a mix. The data is in
     /// memory, and ends with the supervisor. Store a change before you confirm it to a client.
     ///
+    /// A call costs about a microsecond and one copy of the data, so the whole state can be stored after each change. Its
+    /// size is limited by memory alone, of which it takes twice its length.
+    ///
     /// # Errors
     /// [`Error::System`] if there is not enough memory, and [`Error::SupervisorLost`]. The earlier data is intact.
     ///

@@ -37,8 +37,8 @@ pub struct Supervisor {
 impl Supervisor {
     /// Describes a supervisor that restarts the program when it dies, or sends no heartbeat for `interval`.
     ///
-    /// A silent instance gets the [warning signal](Self::warn_signal), and SIGKILL after another interval. The
-    /// interval may be from 1 ms to 24 days.
+    /// A silent instance gets the [warning signal](Self::warn_signal), SIGTERM, which ends most programs. SIGKILL follows
+    /// after another interval. The interval may be from 1 ms to 24 days.
     ///
     /// # Examples
     /// ```
@@ -156,7 +156,8 @@ impl Supervisor {
 
     /// Delays restarts, by a time that doubles from `first` up to `longest` (`SAM_RESTART_DELAY`).
     ///
-    /// By default only a crash loop is delayed. If both times are zero, no restart is.
+    /// By default the delay begins after ten instances that failed within a second each. It grows from 10 ms to 1 s, and
+    /// ends once an instance has been well for ten seconds. If both times are zero, no restart is delayed.
     ///
     /// # Examples
     /// ```

@@ -29,22 +29,14 @@ struct Record {
 /// work of its own calls [`wait_for_workers`](crate::Instance::wait_for_workers).
 ///
 /// Move the handle into its thread. A worker that drops it has finished, also by `?`. If a panic drops it, the worker
-/// counts as silent, and the recovery follows. A supervisor without an interval watches no workers.
+/// counts as silent, and the recovery follows an interval later. **To restart after an error, lend the handle and unwrap the
+/// result**, as below: a function that owns the handle has dropped it before its caller panics.
+///
+/// A supervisor without an interval watches no workers.
 ///
 /// # Examples
-/// ```
-/// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
-/// # use std::time::Duration;
-/// for name in ["mailer", "indexer"] {
-///     let worker = alive.worker(name);
-///     std::thread::spawn(move || {
-///         while worker.sleep(Duration::from_secs(60)).is_ok() {
-///             println!("the {name} does its round");
-///         }
-///     });
-/// }
-/// alive.wait_for_workers()?;
-/// # Ok(()) }
+/// ```no_run
+#[doc = include_str!("../../examples/workers.rs")]
 /// ```
 #[must_use = "a worker that is dropped has finished"]
 pub struct Worker {
@@ -106,7 +98,7 @@ impl Worker {
     /// # use std::io::Write;
     /// # let listener = std::net::TcpListener::bind("127.0.0.1:7000")?;
     /// for client in worker.incoming(&listener) {
-    ///     writeln!(client?, "hello")?;
+    ///     let _ = writeln!(client?, "hello"); // a client that has gone ends no worker
     /// }
     /// # Ok(()) }
     /// ```
