@@ -62,7 +62,8 @@ sources = Cargo.toml Cargo.lock build.rs $(exports) libsam/Cargo.toml \
 demo    = $(target)/demo
 stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 
-building = all library static demo test-packages explore models miri lint dist check-fresh check-builds check-release
+building = all library static-library static demo test-packages explore models miri lint dist \
+    check-fresh check-builds check-release
 .PHONY: $(building) writable install install-static install-strip uninstall header stage check test try faults soak \
     fuzz bench bench-chart deb rpm need-deb need-rpm check-packages check-upgrade check-systemd check-programs \
     check-architectures clean
@@ -83,10 +84,8 @@ with_static = env RUSTFLAGS='$(RUSTFLAGS) -C target-feature=+crt-static' CARGO_T
 small       = --profile $(if $(filter dev,$(PROFILE)),dev,small) --target $(platform)
 
 # cargo knows what is out of date.
-all: library
+all: library static-library
 	tools/cargo-build $(built) $(CARGO) build --profile $(PROFILE) $(TARGET:%=--target %) $(programs:%=--package %)
-	$(with_static) tools/cargo-build $(static)/archive $(CARGO) rustc $(small) --package libsam-c --lib --crate-type staticlib
-	CC='$(CC)' OBJCOPY='$(OBJCOPY)' tools/static-library $(static)/archive/libsam.a $(static)/libsam.a
 	@touch $(stamp)
 
 $(building): writable
@@ -100,6 +99,10 @@ library:
 	@mkdir -p $(dir $(library))
 	$(link) && tools/check-library $(library).$$PPID
 	@cmp -s $(library).$$PPID $(library) && rm $(library).$$PPID || mv $(library).$$PPID $(library)
+
+static-library:
+	$(with_static) tools/cargo-build $(static)/archive $(CARGO) rustc $(small) --package libsam-c --lib --crate-type staticlib
+	CC='$(CC)' OBJCOPY='$(OBJCOPY)' tools/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # sam-run and sam-status as single files, which run on every machine of their architecture and in every container. They need
 # the static C library: package libc6-dev of Debian, glibc-static of Fedora.
