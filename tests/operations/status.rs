@@ -79,7 +79,7 @@ fn start_running(variables: &[(&str, &str)]) -> Running {
 }
 
 pub fn hundred_programs_are_listed_with_all_fields() {
-    let program = program(86_400_000, &["hang"]).with(&[("SAM_LOG", "off")]);
+    let program = program(86_400_000, &["hang"]).with(&[("SAM_LOG", "off"), ("SAM_STANDBY", "0")]);
     let programs: Vec<Running> = (0..100).map(|_| program.start()).collect();
     let supervisors: Vec<String> = programs.iter().map(|program| program.pid().to_string()).collect();
     let names: Vec<&str> = supervisors.iter().map(String::as_str).collect();
@@ -102,7 +102,7 @@ pub fn hundred_programs_are_listed_with_all_fields() {
             "state": "running", "failing": false, "well": true, "policy": "restart", "interval_ms": 86_400_000,
             "heartbeat_age_ms": age, "time_left_ms": left, "restarts": 0, "recent_restarts": 0, "uptime_ms": uptime,
             "last": null, "last_end": null, "library": env!("CARGO_PKG_VERSION"), "library_is_old": false,
-            "service": one["service"],
+            "service": one["service"], "spare": null,
         });
         assert_eq!(*one, expected);
     }
@@ -405,6 +405,10 @@ pub fn heartbeat_age_follows_heartbeats() {
 }
 
 pub fn exit_code_tells_an_error_from_an_absent_program() {
+    let with_spare = start_running(&[("SAM_STANDBY", "1")]);
+    let (one, _) = listed_when(&with_spare, |one| one["spare"].is_u64());
+    let (_, note, code) = said(&[&one["spare"].to_string()]);
+    assert!(code == 3 && note.contains("is the spare"), "{note}");
     let program = start_running(&[]);
     let pid = program.pid().to_string();
     assert_eq!((said(&[&pid]).2, said(&["--nonsense"]).2), (0, 2));
