@@ -22,7 +22,8 @@ function __sam_run_signals
     string replace -r '^\d+ ' '' $__kill_signals
 end
 
-complete -c sam-run -f -a '(complete -C (string join -- " " "" (__sam_run_command) (commandline -ct)))'
+complete -c sam-run -n 'not __sam_run_takes_options; or not string match -q -- "-*" (commandline -ct)' \
+    -f -a '(complete -C (string join -- " " "" (__sam_run_command) (commandline -ct)))'
 complete -c sam-run -n __sam_run_takes_options -s n -l name -x -d 'Name in sam-status and the log'
 complete -c sam-run -n __sam_run_takes_options -s i -l interval -x -d 'Longest silence between two heartbeats'
 complete -c sam-run -n __sam_run_takes_options -l watchdog -d 'Take WATCHDOG=1 as a heartbeat'
