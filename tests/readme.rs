@@ -211,8 +211,8 @@ fn files_that_the_documents_name_exist() {
     let folders =
         ["src", "libsam", "tools", "tests", "c-tests", "docs", "fuzz", "packaging", "examples", "benches"];
     let known: Vec<PathBuf> = folders.iter().flat_map(|folder| files(&root().join(folder))).collect();
-    let mut seen = 0;
     for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"] {
+        let mut seen = 0;
         let text = read(document);
         let names = text
             .split('`')
@@ -224,8 +224,8 @@ fn files_that_the_documents_name_exist() {
             assert!(is_there, "{document} names {name}, which does not exist");
             seen += 1;
         }
+        assert!(seen > 0, "found no name in {document}; does the search still work?");
     }
-    assert!(seen > 50, "found only {seen} names; does the search still work?");
 }
 
 fn measured_times_are_those_of_the_benchmarks() {
