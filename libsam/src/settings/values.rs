@@ -45,7 +45,8 @@ pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
         let (restarts, window) = text.split_once('/')?;
         let restarts =
             usize::try_from(number(restarts)?).ok().filter(|restarts| (1..=100_000).contains(restarts));
-        let window = with_default_unit(window, SECOND_MS)?;
+        let window =
+            with_default_unit(window, SECOND_MS).or_else(|| unit_ms(window).map(Duration::from_millis))?;
         let is_valid = !window.is_zero() && window <= YEAR && window.subsec_nanos() == 0;
         restarts.filter(|_| is_valid).map(|restarts| (restarts, window))
     })
@@ -121,18 +122,21 @@ fn with_units(mut text: &str) -> Option<Duration> {
     loop {
         let (number, rest) = text.split_at(text.find(|c| !is_of_number(c))?);
         let (unit, rest) = rest.split_at(rest.find(is_of_number).unwrap_or(rest.len()));
-        let unit_ms = match unit {
-            "ms" => 1,
-            "s" => SECOND_MS,
-            "m" | "min" => 60 * SECOND_MS,
-            "h" => 3600 * SECOND_MS,
-            _ => return None,
-        };
-        sum_ms = sum_ms.checked_add(multiple(number, unit_ms)?)?;
+        sum_ms = sum_ms.checked_add(multiple(number, unit_ms(unit)?)?)?;
         if rest.is_empty() {
             return Some(Duration::from_millis(sum_ms));
         }
         text = rest;
+    }
+}
+
+fn unit_ms(unit: &str) -> Option<u64> {
+    match unit {
+        "ms" => Some(1),
+        "s" => Some(SECOND_MS),
+        "m" | "min" => Some(60 * SECOND_MS),
+        "h" => Some(3600 * SECOND_MS),
+        _ => None,
     }
 }
 
@@ -193,6 +197,8 @@ mod tests {
         for (text, restarts, seconds) in [
             ("5/60", 5, 60),
             ("5/1min", 5, 60),
+            ("5/min", 5, 60),
+            ("5/H", 5, 3600),
             ("5/0.5m", 5, 30),
             ("007/08", 7, 8),
             ("100000/31536000", 100_000, 31_536_000),
