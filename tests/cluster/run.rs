@@ -58,8 +58,7 @@ pub fn sam_run_runs_program_on_the_quorate_side_only() {
     for cut in 0..3 {
         let node = &cluster.nodes[cut];
         cluster.cut_off(cut);
-        programs[cut].logs("must not run without quorum");
-        programs[cut].logs("passed the warning on: sent SIGTERM");
+        programs[cut].logs("must not run without quorum, sent SIGTERM");
         node.wait("the end of the program without quorum", || !node.namespace.lives(pids[cut]));
         watch_for(2000);
         for (index, program) in programs.iter().enumerate() {
