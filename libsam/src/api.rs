@@ -1,6 +1,5 @@
 //! The safe interface for Rust programs. Like the C functions, it is a thin layer above [`crate::instance::session`].
 
-#![forbid(unsafe_code)]
 #![warn(missing_docs, missing_debug_implementations, clippy::missing_errors_doc)]
 
 mod error;
@@ -15,5 +14,5 @@ pub use self::supervisor::Supervisor;
 pub use self::wait::{Incoming, Listener};
 pub use self::worker::Worker;
 pub use crate::policy::Recovery;
-pub use crate::settings::{Notify, Route as LogTarget};
+pub use crate::settings::{LogTarget, Notify};
 pub use crate::signal::Signal;

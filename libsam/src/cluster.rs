@@ -8,8 +8,6 @@
 //!
 //! An instance wakes the helper through a futex in shared memory, so the instance needs no descriptor.
 
-#![forbid(unsafe_code)]
-
 pub mod helper;
 mod keys;
 pub mod mailbox;

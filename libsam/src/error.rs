@@ -1,7 +1,5 @@
 //! The errors of the engine. The C functions convert them to `cs_error_t`, and the Rust interface to its own type.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 
 /// The reason why a call failed. A call that fails has changed nothing, unless its documentation says otherwise.

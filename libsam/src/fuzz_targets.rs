@@ -1,8 +1,6 @@
 //! Turns any bytes into what a hostile instance may leave for its supervisor and for the next instance, and checks the
 //! answer. Called by the fuzzing targets in `fuzz/`, and by the tests below.
 
-#![forbid(unsafe_code)]
-
 use std::array;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -67,6 +67,7 @@
 //!   crate installs no panic hook and no allocator.
 //! - **`#[test]` functions run in threads**, where `register` refuses. Test a supervised program as a child process.
 
+#![deny(unsafe_code)]
 #![cfg_attr(loom, allow(dead_code, missing_docs, unused_imports))] // the models use a part of the crate
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
@@ -86,6 +87,7 @@ mod shared;
 mod signal;
 #[cfg(not(loom))]
 mod supervisor;
+#[allow(unsafe_code)]
 mod sys;
 mod time;
 
@@ -99,21 +101,23 @@ pub mod engine {
     pub use crate::error::{Error, Result};
     pub use crate::instance::panics::log_panics;
     pub use crate::instance::session;
-    pub use crate::log::{Log, LogId, Priority};
+    pub use crate::log::{Log, LogId, Priority, datagram_socket};
     pub use crate::policy::{Policy, Recovery};
     pub use crate::settings::{Settings, Wrapper, values, variables};
     pub use crate::shared::control_page::{Phase, View};
     pub use crate::shared::status_page;
     pub use crate::signal::{ExitStatus, Pid, Signal};
+    pub use crate::supervisor::{orphans::end_all, service_manager::notify_address};
     pub use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
     pub use crate::sys::heap::Heap;
     pub use crate::sys::proc::{children, field, inspect, parent_of, read, shows_our_pids, values};
     pub use crate::sys::process::{
-        ChildChange, die_of, exit_now, has_children, is_alive, next_change, pidfd,
+        ChildChange, ProcessHandle, die_of, exit_now, has_children, is_alive, next_change, pidfd,
     };
     pub use crate::sys::program::{script, variable};
     pub use crate::sys::set_errno;
-    pub use crate::sys::signals::{kill, kill_through};
+    pub use crate::sys::signals::is_ignored;
     pub use crate::sys::thread::Uncancelled;
+    pub use crate::sys::{clock::poll_until, listeners::null};
     pub use crate::time::MonotonicTime;
 }

@@ -4,8 +4,6 @@
 //! a place where the line is read. The supervisor never waits for the log, because it must not be late. A line that the
 //! log does not take at once is lost. The number of lost lines is written before the next line that succeeds.
 
-#![forbid(unsafe_code)]
-
 mod id;
 mod stderr_writer;
 
@@ -24,7 +22,7 @@ use nix::unistd::Pid;
 
 pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
-use crate::settings::{Route, values};
+use crate::settings::{LogTarget, values};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{application, clock, process, program, stderr};
 
@@ -61,7 +59,7 @@ pub struct Entry {
 /// The log of one process: a supervisor, or the program itself.
 #[derive(Debug)]
 pub struct Log {
-    route: Route,
+    target: LogTarget,
     /// `true` if the journal reads standard error, and SAM_LOG allows lines for the journal.
     stderr_is_journal: bool,
     /// SAM_LOG_TIME. Without it, lines on standard error begin with the time only on a terminal.
@@ -82,20 +80,20 @@ pub struct Log {
 
 impl Log {
     /// Opens the log of a supervisor. Another process writes to standard error, so that the supervisor never waits.
-    pub fn open(route: Route) -> Log {
-        Log { stderr_writer: Some(StderrWriter::default()), ..Log::of_program(route) }
+    pub fn open(target: LogTarget) -> Log {
+        Log { stderr_writer: Some(StderrWriter::default()), ..Log::of_program(target) }
     }
 
     /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
-    pub fn of_program(route: Route) -> Log {
-        let socket = match route {
-            Route::Auto | Route::Syslog | Route::Journal => datagram_socket().ok(),
-            Route::Stderr | Route::Off => None,
+    pub fn of_program(target: LogTarget) -> Log {
+        let socket = match target {
+            LogTarget::Auto | LogTarget::Syslog | LogTarget::Journal => datagram_socket().ok(),
+            LogTarget::Stderr | LogTarget::Off => None,
         };
-        let stderr_is_journal = matches!(route, Route::Auto | Route::Journal)
+        let stderr_is_journal = matches!(target, LogTarget::Auto | LogTarget::Journal)
             && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(parse_stream(&stream)));
         Log {
-            route,
+            target,
             stderr_is_journal,
             shows_time: application::setting("SAM_LOG_TIME")
                 .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok()),
@@ -127,13 +125,10 @@ impl Log {
             writer.finish();
         }
         let Some(socket) = &self.socket else { return };
-        let (deadline, pause) = (clock::now() + END_TIMEOUT, Duration::from_millis(1));
-        while has_unread(socket) && clock::now() < deadline {
-            std::thread::sleep(pause);
-        }
+        clock::poll_until(END_TIMEOUT, || !has_unread(socket));
         // The journal looks for the unit of a sender right after it has read a line, and finds none if the sender has ended.
         // `journalctl -u` would not show the line.
-        std::thread::sleep(pause);
+        std::thread::sleep(Duration::from_millis(1));
     }
 
     /// Writes a line for a process that may end at once. If the journal reads standard error, the line goes there:
@@ -148,7 +143,7 @@ impl Log {
     /// Writes a line as [`Log::say`] does, and also to standard error if no log takes it.
     pub fn insist(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         self.say(priority, id, text);
-        let is_unread = self.route == Route::Off || self.lost > 0;
+        let is_unread = self.target == LogTarget::Off || self.lost > 0;
         if is_unread && stderr::is_as_at_start() {
             let _ = self.write_to_stderr(&text.to_string());
         }
@@ -157,7 +152,7 @@ impl Log {
     /// Writes a line, or drops it if the log does not take it at once. The next line that succeeds is preceded by the
     /// number of lost ones.
     pub fn write(&mut self, entry: &Entry) {
-        if self.route == Route::Off {
+        if self.target == LogTarget::Off {
             return;
         }
         if self.lost > 0 {
@@ -177,19 +172,19 @@ impl Log {
     }
 
     fn send(&mut self, entry: &Entry) -> io::Result<()> {
-        match self.route {
-            Route::Off => Ok(()),
-            Route::Stderr => self.write_to_stderr(&entry.text),
-            Route::Syslog => self.write_to_syslog(entry),
+        match self.target {
+            LogTarget::Off => Ok(()),
+            LogTarget::Stderr => self.write_to_stderr(&entry.text),
+            LogTarget::Syslog => self.write_to_syslog(entry),
             // A sandbox may hide the socket of the journal, but it leaves standard error.
-            Route::Journal | Route::Auto if self.stderr_is_journal => {
+            LogTarget::Journal | LogTarget::Auto if self.stderr_is_journal => {
                 self.write_to_journal(entry).or_else(unless_full(|| self.write_to_journal_stream(entry)))
             }
-            Route::Journal => self.write_to_journal(entry),
+            LogTarget::Journal => self.write_to_journal(entry),
             // In a container, standard error often is the only log. It belongs to the program, which may print something
             // there that others read. So it gets only what went wrong and whether that is over, and nothing if the program
             // has opened a file of its own in its place.
-            Route::Auto => self.write_to_syslog(entry).or_else(unless_full(|| {
+            LogTarget::Auto => self.write_to_syslog(entry).or_else(unless_full(|| {
                 if !stderr::is_as_at_start() {
                     Err(io::ErrorKind::NotFound.into())
                 } else if entry.priority <= Priority::Warning || entry.id.ends_trouble() {

@@ -1,7 +1,5 @@
 //! The recovery policy, which the application passes to `sam_initialize`: it says what follows when an instance fails.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 
 use crate::error::{Error, Result};

@@ -1,7 +1,5 @@
 //! The environment variables SAM_..., by which an administrator configures supervision without a change of the program.
 
-#![forbid(unsafe_code)]
-
 pub mod values;
 
 use std::fmt;
@@ -14,7 +12,7 @@ use self::values::Parsed;
 
 /// The destination of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
-pub enum Route {
+pub enum LogTarget {
     /// The first that is there: the journal if standard error goes to it, the syslog daemon, standard error.
     #[default]
     Auto,
@@ -90,7 +88,7 @@ pub enum Notify {
 /// The settings of one supervisor, from the environment variables that sam_environment(7) explains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct Settings {
-    pub log: Route,
+    pub log: LogTarget,
     pub restart_limit: Option<RestartLimit>,
     pub restart_delay: RestartDelay,
     pub restart_early: bool,
@@ -139,7 +137,7 @@ pub struct Malformed {
     /// The accepted forms, such as `expected 0, 1 or ready`.
     pub expected: &'static str,
     /// The destination of the log line about this error.
-    pub log: Route,
+    pub log: LogTarget,
 }
 
 impl fmt::Display for Malformed {
@@ -155,7 +153,7 @@ struct Variable(&'static str, fn(Settings, &str) -> Parsed<Settings>);
 /// All variables, in the order in which they are read. A variable that refines another one has to follow it, as
 /// SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
 const TABLE: [Variable; 16] = [
-    Variable("SAM_LOG", |to, text| Ok(Settings { log: route(text)?, ..to })),
+    Variable("SAM_LOG", |to, text| Ok(Settings { log: target(text)?, ..to })),
     Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // read by log
     Variable("SAM_NAME", |to, _| Ok(to)),                                  // read by sys::program
     Variable("SAM_RESTART_LIMIT", |to, text| {
@@ -214,7 +212,7 @@ impl Unknown {
         if !name.starts_with("SAM_") || variables().any(|known| known == name) {
             return None;
         }
-        let (distance, nearest) = variables().map(|known| (edit_distance(name, known), known)).min()?;
+        let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;
         // A third of the letters: SAM_HOME and the like belong to other programs.
         let is_near = 3 * distance <= name.len() - "SAM_".len();
         Some(Unknown { name: name.to_owned(), nearest, is_near })
@@ -227,20 +225,6 @@ impl fmt::Display for Unknown {
         write!(f, "{name} is no variable of libsam-rs and has no effect")?;
         if *is_near { write!(f, ", {nearest} may be meant") } else { Ok(()) }
     }
-}
-
-fn edit_distance(a: &str, b: &str) -> usize {
-    // The distances between the beginning of `a` and each beginning of `b`.
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, to) in b.bytes().enumerate() {
-            let changed = diagonal + usize::from(from != to);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 impl Settings {
@@ -260,13 +244,13 @@ impl Settings {
     }
 }
 
-fn route(text: &str) -> Parsed<Route> {
+fn target(text: &str) -> Parsed<LogTarget> {
     values::parse(text, "expected auto, syslog, journal, stderr or off", |text| match text {
-        "auto" => Some(Route::Auto),
-        "syslog" => Some(Route::Syslog),
-        "journal" => Some(Route::Journal),
-        "stderr" => Some(Route::Stderr),
-        "off" => Some(Route::Off),
+        "auto" => Some(LogTarget::Auto),
+        "syslog" => Some(LogTarget::Syslog),
+        "journal" => Some(LogTarget::Journal),
+        "stderr" => Some(LogTarget::Stderr),
+        "off" => Some(LogTarget::Off),
         _ => None,
     })
 }
@@ -294,13 +278,13 @@ mod tests {
         let ms = Duration::from_millis;
         let abort = |timeout| Some(HangSignal { signal: Signal::ABRT, timeout });
         for (environment, expected) in [
-            ("", Settings { log: Route::Auto, notify: Notify::Nothing, ..unset }),
+            ("", Settings { log: LogTarget::Auto, notify: Notify::Nothing, ..unset }),
             ("SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250", unset),
             ("SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0", unset),
-            ("SAM_LOG=syslog", Settings { log: Route::Syslog, ..unset }),
-            ("SAM_LOG=journal", Settings { log: Route::Journal, ..unset }),
-            ("SAM_LOG=stderr", Settings { log: Route::Stderr, ..unset }),
-            ("SAM_LOG=off", Settings { log: Route::Off, ..unset }),
+            ("SAM_LOG=syslog", Settings { log: LogTarget::Syslog, ..unset }),
+            ("SAM_LOG=journal", Settings { log: LogTarget::Journal, ..unset }),
+            ("SAM_LOG=stderr", Settings { log: LogTarget::Stderr, ..unset }),
+            ("SAM_LOG=off", Settings { log: LogTarget::Off, ..unset }),
             ("SAM_HANG_SIGNAL=6", Settings { hang_signal: abort(ms(10_000)), ..unset }),
             ("SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250", Settings { hang_signal: abort(ms(250)), ..unset }),
             ("SAM_CORE_GRACE=2s", Settings { core_grace: Some(ms(2000)), ..unset }),
@@ -403,7 +387,7 @@ mod tests {
     #[test]
     fn complaint_goes_to_the_route_of_the_log() {
         let error = read("SAM_LOG=stderr SAM_RESTART_DELAY=").unwrap_err();
-        assert_eq!(error.log, Route::Stderr);
-        assert_eq!(read("SAM_LOG=stdout").unwrap_err().log, Route::Auto);
+        assert_eq!(error.log, LogTarget::Stderr);
+        assert_eq!(read("SAM_LOG=stdout").unwrap_err().log, LogTarget::Auto);
     }
 }

@@ -1,7 +1,5 @@
 //! Signals, and the ways in which a process ends.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 
 use nix::sys::signal;

@@ -23,8 +23,10 @@ Provides:       bundled(crate(bitflags)) = 2.13.2
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(libc)) = 0.2.191
 Provides:       bundled(crate(libloading)) = 0.8.9
+Provides:       bundled(crate(memoffset)) = 0.9.1
 Provides:       bundled(crate(nix)) = 0.31.3
 Provides:       bundled(crate(once_cell)) = 1.21.4
+Provides:       bundled(crate(strsim)) = 0.11.1
 Source0:        libsam-%{version}.tar.xz
 BuildRequires:  cargo >= 1.85
 BuildRequires:  gcc
@@ -58,8 +60,10 @@ Provides:       bundled(crate(bitflags)) = 2.13.2
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(libc)) = 0.2.191
 Provides:       bundled(crate(libloading)) = 0.8.9
+Provides:       bundled(crate(memoffset)) = 0.9.1
 Provides:       bundled(crate(nix)) = 0.31.3
 Provides:       bundled(crate(once_cell)) = 1.21.4
+Provides:       bundled(crate(strsim)) = 0.11.1
 Requires:       %{name}%{?_isa} = %{version}-%{release}
 Provides:       %{name}-static = %{version}-%{release}
 

@@ -4,8 +4,6 @@
 //! The helper ends after its supervisor has ended. With CMAP, it first writes to cmap how the program ended, unless
 //! corosync has ended, too. While corosync blocks a call, the helper does not notice the end of the supervisor.
 
-#![forbid(unsafe_code)]
-
 use std::os::fd::AsFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;

@@ -4,8 +4,6 @@
 //! `state` last and deletes it first. The watchdog takes every state but "stopped" for running, and may reset the
 //! machine if `last_updated` is missing or old.
 
-#![forbid(unsafe_code)]
-
 use std::ffi::CString;
 
 use super::SupervisorInfo;

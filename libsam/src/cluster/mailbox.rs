@@ -2,8 +2,6 @@
 //! is to show. The helper stores the state of quorum, and what cmap shows. While there is an instance, neither of the
 //! two waits for the other. No instance has the page.
 
-#![forbid(unsafe_code)]
-
 // The supervisor stores a request and then reads what is published, and the helper does the reverse. Only this order keeps
 // both from missing what the other has stored.
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};

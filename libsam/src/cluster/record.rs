@@ -1,7 +1,5 @@
 //! The state of a program in cmap, the key-value store of corosync. It fits in one word of the mailbox.
 
-#![forbid(unsafe_code)]
-
 use std::ffi::CStr;
 use std::time::Duration;
 

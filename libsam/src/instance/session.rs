@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::instance::take_over::take_over;
 use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
-use crate::settings::{HEARTBEATS_PER_INTERVAL, Route, Rules, Settings, Unknown};
+use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, Unknown};
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
@@ -121,9 +121,9 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
 }
 
 pub fn open_log() -> Log {
-    let route = current().map_or_else(Route::default, |session| session.rules.settings.log);
+    let target = current().map_or_else(LogTarget::default, |session| session.rules.settings.log);
     let is_supervisor = current().is_some_and(|session| session.lock.is_closed());
-    if is_supervisor { Log::open(route) } else { Log::of_program(route) }
+    if is_supervisor { Log::open(target) } else { Log::of_program(target) }
 }
 
 impl Session {

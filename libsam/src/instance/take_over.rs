@@ -1,7 +1,5 @@
 //! The first steps of a forked process, until it is an instance.
 
-#![forbid(unsafe_code)]
-
 use crate::signal::Signal;
 use crate::supervisor::event_loop::ForkedInstance;
 use crate::sys::{process, signals};

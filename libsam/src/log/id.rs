@@ -1,7 +1,5 @@
 //! The kinds of log lines. Their names and message ids are a stable interface, which docs/log.md describes.
 
-#![forbid(unsafe_code)]
-
 /// Defines the type `LogId` from a table of steps. Each row has the name, which is the value of the journal field
 /// SAM_STEP, and the MESSAGE_ID.
 macro_rules! log_ids {
@@ -18,16 +16,12 @@ macro_rules! log_ids {
 
             /// Returns the value of the journal field SAM_STEP.
             pub fn name(self) -> &'static str {
-                match self {
-                    $(LogId::$id => $name,)*
-                }
+                [$($name),*][self as usize]
             }
 
             /// Returns the value of the journal field MESSAGE_ID (systemd.journal-fields(7)).
             pub fn message_id(self) -> &'static str {
-                match self {
-                    $(LogId::$id => $message_id,)*
-                }
+                [$($message_id),*][self as usize]
             }
         }
     };

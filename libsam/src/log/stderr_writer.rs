@@ -4,8 +4,6 @@
 //! which a reader holds while it waits for memory. Sending on a Unix socket does not wait. So the supervisor sends each
 //! line through such a socket, and the kernel keeps the lines that are not written yet.
 
-#![forbid(unsafe_code)]
-
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 

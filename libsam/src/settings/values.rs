@@ -3,8 +3,6 @@
 //! Letter case does not matter, nor do blanks and one pair of quotes around a value: `docker --env-file` keeps the quotes
 //! of the file, and a file from Windows has a carriage return at the end of each line.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::signal::Signal;

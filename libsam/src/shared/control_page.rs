@@ -7,8 +7,6 @@
 //! The supervisor makes a [`ControlPage`] before it forks. After the fork the new process turns it into an
 //! [`InstanceSide`], and the supervisor turns it into a [`SupervisorSide`].
 
-#![forbid(unsafe_code)]
-
 mod view;
 mod worker_name;
 

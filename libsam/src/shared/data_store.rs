@@ -11,8 +11,6 @@
 //!
 //! When the data becomes much smaller, the kernel gets the unused memory back.
 
-#![forbid(unsafe_code)]
-
 use std::mem;
 
 use crate::error::{Error, Result};

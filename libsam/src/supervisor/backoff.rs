@@ -1,7 +1,5 @@
 //! The pauses between repeated attempts, which grow from attempt to attempt.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 /// The pauses between repeated attempts, such as to fork. Each is twice as long as the one before, up to a limit.

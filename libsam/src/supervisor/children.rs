@@ -1,8 +1,5 @@
 //! The children of the supervisor that run the program: the instance, and the spare that may become the next one.
 
-#![deny(unsafe_code)]
-
-use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -11,7 +8,7 @@ use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
 use crate::shared::control_page::{self, ControlPage, InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, Subreaper};
+use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::shared_page::SharedPage;
 use crate::sys::{clock, proc, signals};
 
@@ -30,28 +27,12 @@ pub enum ForkResult {
 
 /// A child of the supervisor that runs the program: the instance, or the spare that may become the next one.
 pub struct Child {
-    pub pid: Pid,
+    pub process: ProcessHandle,
     pub control_page: SupervisorSide,
-    /// A descriptor that is readable once the process has ended. `None` if the kernel refused one.
-    pub pidfd: Option<OwnedFd>,
     /// The start of the instance, as the time since boot. The clock is read shortly before the start.
     pub born: Duration,
     /// The real user id of the process and the time of its end since boot. `None` while the process lives.
     exited: Option<(u32, Duration)>,
-}
-
-impl Child {
-    fn new(pid: Pid, control_page: SupervisorSide, born: Duration) -> Child {
-        Child { pid, control_page, pidfd: process::pidfd(pid).ok(), born, exited: None }
-    }
-
-    /// Sends a signal to this process. Uses the pidfd if possible, because the pid may belong to another process.
-    pub fn send(&self, signal: Signal) -> nix::Result<()> {
-        match &self.pidfd {
-            Some(pidfd) => signals::kill_through(pidfd.as_fd(), self.pid, signal),
-            None => signals::kill(self.pid, signal),
-        }
-    }
 }
 
 pub struct Children {
@@ -115,12 +96,12 @@ impl Children {
     pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         let warn_number = warn_signal.map_or(0, Signal::number);
         self.namespace_has_ended |= self.instance.iter().any(|last| last.control_page.is_of_process_1());
-        if let Some(spare) = self.spare.as_mut().filter(|spare| process::is_alive(spare.pid)) {
+        if let Some(spare) = self.spare.as_mut().filter(|spare| process::is_alive(spare.process.pid)) {
             spare.born = clock::since_boot();
             spare.control_page.hold_robust_futex();
             spare.control_page.release(id, warn_number);
             if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
-                let pid = spare.pid;
+                let pid = spare.process.pid;
                 self.instance = self.spare.take();
                 return Ok(ForkResult::Parent(pid));
             }
@@ -156,15 +137,16 @@ impl Children {
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
         let place = if is_spare { &mut self.spare } else { &mut self.instance };
-        *place = Some(Child::new(pid, control_page.into_supervisor_side(), born));
+        let control_page = control_page.into_supervisor_side();
+        *place = Some(Child { process: ProcessHandle::open(pid), control_page, born, exited: None });
         Ok(ForkResult::Parent(pid))
     }
 
     pub fn kill_spare(&mut self) {
         // If another thread of the application has reaped the spare, the pid may be another process's by now.
-        if let Some(spare) = self.spare.take().filter(|spare| process::is_alive(spare.pid)) {
-            let _ = spare.send(Signal::KILL);
-            self.killed_spare = Some(spare.pid);
+        if let Some(spare) = self.spare.take().filter(|spare| process::is_alive(spare.process.pid)) {
+            let _ = spare.process.send(Signal::KILL);
+            self.killed_spare = Some(spare.process.pid);
         }
     }
 
@@ -177,15 +159,15 @@ impl Children {
     /// Sends a signal to the instance, with its value. An instance that has ended is no error.
     pub fn forward(&self, received: Received) -> nix::Result<()> {
         let sent = self.living().map_or(Ok(()), |instance| match received.value {
-            Some(value) => signals::queue(instance.pid, received.signal, value),
-            None => instance.send(received.signal),
+            Some(value) => signals::queue(instance.process.pid, received.signal, value),
+            None => instance.process.send(received.signal),
         });
         if sent == Err(Errno::ESRCH) { Ok(()) } else { sent }
     }
 
     /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
     pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
-        let instance = self.instance.as_mut().filter(|instance| instance.pid == pid);
+        let instance = self.instance.as_mut().filter(|instance| instance.process.pid == pid);
         match change {
             ChildChange::Stopped(signal) => instance.map(|_| Event::Stopped(signal)),
             ChildChange::Ended(status) => {
@@ -199,10 +181,12 @@ impl Children {
 
     /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
     pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
-        let pid =
-            self.living().map(|instance| instance.pid).filter(|&pid| process::is_reaped_by_another(pid));
+        let pid = self
+            .living()
+            .map(|instance| instance.process.pid)
+            .filter(|&pid| process::is_reaped_by_another(pid));
         let died = pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
-        let spare = self.spare.take_if(|spare| process::is_reaped_by_another(spare.pid));
+        let spare = self.spare.take_if(|spare| process::is_reaped_by_another(spare.process.pid));
         died.into_iter().chain(spare.map(|_| Event::SpareLost))
     }
 
@@ -222,13 +206,13 @@ impl Children {
     pub fn adopt(&mut self, pid: Pid) {
         if let Some(instance) = &mut self.instance {
             instance.control_page.set_adopted(pid.as_raw());
-            (instance.pid, instance.pidfd, instance.exited) = (pid, process::pidfd(pid).ok(), None);
+            (instance.process, instance.exited) = (ProcessHandle::open(pid), None);
         }
     }
 
     /// Returns the spare, and the children that the supervisor leaves alone.
     pub fn others(&self) -> impl Iterator<Item = Pid> {
-        let spare = self.spare.iter().map(|spare| spare.pid).chain(self.killed_spare);
+        let spare = self.spare.iter().map(|spare| spare.process.pid).chain(self.killed_spare);
         spare.chain(self.left_alone.iter().copied())
     }
 

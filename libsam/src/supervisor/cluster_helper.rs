@@ -1,8 +1,6 @@
 //! The supervisor's handle on the cluster helper, the process that talks to corosync. Starts the helper, and replaces
 //! one that has ended or that corosync blocks. While it supervises, the supervisor never waits for the helper.
 
-#![forbid(unsafe_code)]
-
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 

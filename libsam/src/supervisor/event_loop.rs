@@ -1,8 +1,6 @@
 //! The event loop of the supervisor. It turns what the kernel reports, such as signals and ended children, into events
 //! for the state machine, and carries out the effects that the state machine returns, such as the fork of an instance.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::iter;
 use std::os::fd::AsFd;
@@ -101,7 +99,7 @@ pub fn supervise(
             return Err(Error::Internal);
         }
         // No error may reach the caller in the supervisor: the application must not go on in this process.
-        let _ = supervisor.children.living().map(|child| child.send(Signal::KILL));
+        let _ = supervisor.children.living().map(|child| child.process.send(Signal::KILL));
         let text = format!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
         supervisor.reporter.log.say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
@@ -217,7 +215,7 @@ impl Supervisor {
                 Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),
             },
             (Effect::Inspect, Some(instance)) => {
-                let found = proc::inspect(instance.pid);
+                let found = proc::inspect(instance.process.pid);
                 events.push_front(Event::Inspected { traced: found.traced, dying: found.dying });
             }
             (Effect::CleanUp(id), Some(instance)) => {
@@ -324,7 +322,7 @@ impl Supervisor {
         let helper = self.helper.as_ref().and_then(ClusterHelper::wake_at);
         let service_manager = self.reporter.due(now);
         let instance = self.children.living();
-        let pidfd = instance.and_then(|instance| instance.pidfd.as_ref());
+        let pidfd = instance.and_then(|instance| instance.process.pidfd.as_ref());
         let look = (instance.is_some() && pidfd.is_none()).then_some(now + NO_PIDFD_PAUSE);
         let wake_at = self.machine.wake_at().into_iter().chain(helper).chain(service_manager).chain(look);
         let wake_at = wake_at.chain(takes_signals_from.filter(|from| *from > now)).min();
@@ -393,7 +391,7 @@ impl Supervisor {
         let killed = ChildChange::Ended(ExitStatus::Killed { signal: Signal::KILL, core: false });
         let is_replaced = change == killed
             && self.children.view().phase == Phase::Finalized
-            && self.children.living().is_some_and(|child| child.pid == pid);
+            && self.children.living().is_some_and(|child| child.process.pid == pid);
         is_replaced.then(|| upgrade::find_successor(&self.other_children()))?
     }
 
@@ -408,7 +406,10 @@ impl Supervisor {
         let shared = received.by_kernel
             && is_of_terminals
             && !is_for_leader
-            && self.children.living().is_some_and(|instance| process::shares_group_with(instance.pid));
+            && self
+                .children
+                .living()
+                .is_some_and(|instance| process::shares_group_with(instance.process.pid));
         Event::Signal { received, shared }
     }
 }

@@ -1,7 +1,5 @@
 //! The past events that sam-status and `systemctl status` show.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::log_event::{InstanceLabel, LogEvent, LogKind};

@@ -1,7 +1,5 @@
 //! The events that the supervisor logs, such as the end of an instance, and the text of their log lines.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::time::Duration;
 

@@ -4,8 +4,6 @@
 //! [`Machine::supervise`] is a table of the states of the supervisor and the events. `health.rs` decides about a living
 //! instance, and `daemonized.rs` about a process that continues in its place.
 
-#![forbid(unsafe_code)]
-
 mod cluster;
 mod cmap;
 mod daemonized;
@@ -164,8 +162,8 @@ pub struct Machine {
     /// The durations of the last fork and of the one before it.
     fork_times: [Duration; 2],
     /// The id of the latest instance, or of the next one once a restart is decided.
-    id: u32,
-    restarted: u64,
+    pub id: u32,
+    pub restarted: u64,
     warn_signal: Option<Signal>,
     /// The last termination signal for the program, such as SIGTERM, see [`Machine::has_obeyed`].
     termination: Option<Received>,
@@ -229,16 +227,6 @@ impl Machine {
 
     pub fn note_fork(&mut self, took: Duration) {
         self.fork_times = [took, self.fork_times[0]];
-    }
-
-    /// Returns the id of the latest instance, or of the next one once a restart is decided.
-    pub fn id(&self) -> u32 {
-        self.id
-    }
-
-    /// Returns the number of restarts so far.
-    pub fn restarted(&self) -> u64 {
-        self.restarted
     }
 
     /// Returns `true` if the program has received SIGTERM or SIGINT. No restart follows, however the instance ends.

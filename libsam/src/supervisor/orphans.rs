@@ -5,8 +5,6 @@
 //! children of the supervisor. So do those that a child from before `sam_register` leaves behind. Only the descendants of the
 //! instance have its control page, until they execute another program.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::machine::Orphan;

@@ -1,7 +1,5 @@
 //! Reports what the supervisor does: to the log, to the service manager, and on the status page for sam-status.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Display;
 
 use super::children::Children;
@@ -95,8 +93,9 @@ impl Reporter {
         let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
         let program = machine.rules.settings.wrapper.map(|_| view.program.map(Pid::from_raw));
-        let label = instance.map(|it| InstanceLabel(Some(machine.id()), program.unwrap_or(Some(it.pid))));
-        let status = self.history.line(label, machine.restarted());
+        let label =
+            instance.map(|it| InstanceLabel(Some(machine.id), program.unwrap_or(Some(it.process.pid))));
+        let status = self.history.line(label, machine.restarted);
         if let Err(error) = manager.tell(now, &ServiceStatus { status, stage, last_heartbeat }) {
             let errno = error.raw_os_error().unwrap_or(0);
             self.log.write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
@@ -122,15 +121,15 @@ impl Reporter {
             interval_ms: machine.rules.interval.map(|interval| interval.as_millis() as u64),
             activity: Some(activity),
             until_ns: until.map(MonotonicTime::as_ns),
-            instance: Some(machine.id()),
-            pid: instance.map(|instance| instance.pid.as_raw()),
+            instance: Some(machine.id),
+            pid: instance.map(|instance| instance.process.pid.as_raw()),
             born_ns: instance.map(|instance| time::ns(instance.born)),
-            spare_pid: children.spare.as_ref().map(|spare| spare.pid.as_raw()),
+            spare_pid: children.spare.as_ref().map(|spare| spare.process.pid.as_raw()),
             control_page_fd,
             control_page_inode,
             end_is_final: Some(machine.end_is_final()),
             takes_successor: Some(true),
-            restarts: Some(machine.restarted()),
+            restarts: Some(machine.restarted),
             recent_restarts: Some(self.history.recent_restarts),
             end_instance: end.and_then(|end| end.id),
             end_pid: end.and_then(|end| end.pid).map(Pid::as_raw),

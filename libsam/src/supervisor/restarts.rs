@@ -1,7 +1,5 @@
 //! The limit on the number of restarts (SAM_RESTART_LIMIT), and the delay before each (SAM_RESTART_DELAY).
 
-#![forbid(unsafe_code)]
-
 use std::collections::{TryReserveError, VecDeque};
 use std::mem;
 use std::time::Duration;

@@ -4,8 +4,6 @@
 //! `LastSent` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
 //! message that the service manager cannot take now is sent later.
 
-#![forbid(unsafe_code)]
-
 use std::ffi::OsStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -173,7 +171,7 @@ impl ServiceManager {
         if notify == Notify::Nothing {
             return None;
         }
-        let address = address(&variable("NOTIFY_SOCKET")?)?;
+        let address = notify_address(&variable("NOTIFY_SOCKET")?)?;
         let number = |name| String::from_utf8(variable(name)?).ok()?.parse::<u64>().ok();
         let is_ours = variable("WATCHDOG_PID").is_none()
             || number("WATCHDOG_PID") == u64::try_from(own_pid.as_raw()).ok();
@@ -252,7 +250,7 @@ impl ServiceManager {
 }
 
 /// Parses the value of NOTIFY_SOCKET: a path, or `@` and the name of an abstract socket.
-fn address(text: &[u8]) -> Option<SocketAddr> {
+pub fn notify_address(text: &[u8]) -> Option<SocketAddr> {
     match text {
         [b'/', _, ..] => SocketAddr::from_pathname(OsStr::from_bytes(text)).ok(),
         [b'@', name @ ..] if !name.is_empty() => SocketAddr::from_abstract_name(name).ok(),

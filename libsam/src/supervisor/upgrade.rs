@@ -4,10 +4,8 @@
 //! pid that the service manager knows. With the next upgrade there is a second one that only waits, between the two. The new
 //! supervisor kills it, and the first one goes on with the new supervisor, which is its child then.
 
-#![forbid(unsafe_code)]
-
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::fs::{self, File};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::shared::control_page::{self, Phase, View};
@@ -59,13 +57,7 @@ fn finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>> {
     let is_status_page = |path: &PathBuf| is_memory_file(path, status_page::FILE);
     let page = fs::read_dir(&folder).ok()?.flatten().map(|entry| entry.path()).find(is_status_page)?;
     let status = Status::read(&fs::read(page).ok()?);
-    let view = view(&folder.join(status.control_page_fd?.to_string()))?;
+    let link = folder.join(status.control_page_fd?.to_string());
+    let view = is_memory_file(&link, control_page::FILE).then(|| View::read(&File::open(&link).ok()?))??;
     (status.pid == Some(instance.as_raw()) && view.phase == Phase::Finalized).then_some(status)
-}
-
-fn view(control_page: &Path) -> Option<View> {
-    let bytes = is_memory_file(control_page, control_page::FILE).then(|| fs::read(control_page).ok())??;
-    let words: Vec<u64> =
-        bytes.chunks_exact(8).filter_map(|word| word.try_into().ok()).map(u64::from_ne_bytes).collect();
-    (words.len() >= View::WORDS).then(|| View::of(|word| words[word]))
 }

@@ -42,13 +42,9 @@ fn read(clock: libc::clockid_t) -> u64 {
 }
 
 /// Converts a duration for a system call. On a 32-bit machine, a duration of more than 68 years becomes 68 years.
-pub(super) fn timespec(duration: Duration) -> libc::timespec {
-    let seconds = duration.as_secs().try_into().unwrap_or(libc::time_t::MAX);
-    libc::timespec { tv_sec: seconds, tv_nsec: duration.subsec_nanos() as _ }
-}
-
 pub fn time_spec(duration: Duration) -> TimeSpec {
-    timespec(duration).into()
+    let seconds = duration.as_secs().try_into().unwrap_or(libc::time_t::MAX);
+    TimeSpec::new(seconds, duration.subsec_nanos() as _)
 }
 
 /// Returns the local date and time in the format of syslog, such as `Nov 22 04:05:06`.
@@ -94,8 +90,8 @@ mod tests {
 
     #[test]
     fn duration_beyond_the_system_calls_is_the_longest_they_take() {
-        let time = timespec(Duration::MAX);
-        assert_eq!((time.tv_sec, time.tv_nsec), (libc::time_t::MAX, 999_999_999));
-        assert_eq!(timespec(Duration::from_millis(2500)).tv_nsec, 500_000_000);
+        let time = time_spec(Duration::MAX);
+        assert_eq!((time.tv_sec(), time.tv_nsec()), (libc::time_t::MAX, 999_999_999));
+        assert_eq!(time_spec(Duration::from_millis(2500)).tv_nsec(), 500_000_000);
     }
 }

@@ -50,10 +50,13 @@ impl InBuf<'_> {
     /// Reads one byte of each memory page. Called before the library blocks all signals: an application that handles
     /// SIGSEGV to make its pages accessible does so now.
     pub fn touch(&self) {
-        for place in (0..self.length).step_by(PAGE).chain(self.length.checked_sub(1)) {
-            // SAFETY: new() was promised readable bytes.
-            unsafe { self.start.add(place).read_volatile() };
-        }
+        // SAFETY: new() was promised readable bytes.
+        self.pages().for_each(|byte| _ = unsafe { byte.read_volatile() });
+    }
+
+    /// Returns a byte of each memory page.
+    fn pages(&self) -> impl Iterator<Item = *const u8> {
+        (0..self.length).step_by(PAGE).chain(self.length.checked_sub(1)).map(|at| self.start.wrapping_add(at))
     }
 
     /// Copies all bytes to `target`.
@@ -75,11 +78,7 @@ impl<'a> From<&'a [u8]> for InBuf<'a> {
 
 /// A buffer that the application passed for writing, such as that of `sam_data_restore`.
 #[derive(Debug)]
-pub struct OutBuf<'a> {
-    start: *mut u8,
-    length: usize,
-    _lent: PhantomData<&'a mut [u8]>,
-}
+pub struct OutBuf<'a>(InBuf<'a>);
 
 impl OutBuf<'_> {
     /// Describes memory of the application, and does not access it yet.
@@ -88,29 +87,22 @@ impl OutBuf<'_> {
     /// `start` points to as many writable bytes as the call writes, which are `length` at most. Nothing else uses them
     /// during the call.
     pub unsafe fn new(start: *mut u8, length: usize) -> Self {
-        OutBuf { start, length, _lent: PhantomData }
+        OutBuf(InBuf { start, length, _lent: PhantomData })
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.length
+        self.0.length
     }
 
     /// Returns the room for the bytes whose indexes are in `range`. Indexes beyond the end of the room are left out.
     pub fn part(&mut self, range: Range<usize>) -> OutBuf<'_> {
-        let start = range.start.min(self.length);
-        let length = range.end.clamp(start, self.length) - start;
-        OutBuf { start: self.start.wrapping_add(start), length, _lent: PhantomData }
+        OutBuf(self.0.part(range))
     }
 
     /// Writes one byte of each memory page, without changing it, for the same reason as [`InBuf::touch`].
     pub fn touch(&mut self) {
-        for place in (0..self.length).step_by(PAGE).chain(self.length.checked_sub(1)) {
-            // SAFETY: new() was promised writable bytes, which are the call's alone.
-            unsafe {
-                let byte = self.start.add(place);
-                byte.write_volatile(byte.read_volatile());
-            }
-        }
+        // SAFETY: new() was promised writable bytes, which are the call's alone.
+        self.0.pages().for_each(|byte| unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) });
     }
 
     /// Fills the whole room with bytes from `source`.
@@ -119,7 +111,7 @@ impl OutBuf<'_> {
     /// `source` has as many readable bytes, and does not overlap the room.
     pub(crate) unsafe fn fill(&mut self, source: *const u8) {
         // SAFETY: new() was promised the room, this function the source.
-        unsafe { self.start.copy_from_nonoverlapping(source, self.length) };
+        unsafe { self.0.start.cast_mut().copy_from_nonoverlapping(source, self.0.length) };
     }
 }
 

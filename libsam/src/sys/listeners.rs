@@ -1,10 +1,10 @@
 //! The listening sockets of this process, see listen(2).
 
-use std::os::fd::{AsRawFd, RawFd};
-use std::ptr;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
 use nix::fcntl::{OFlag, open};
 use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::socket::{getsockopt, sockopt::AcceptConn};
 use nix::sys::stat::Mode;
 
 use super::proc;
@@ -17,9 +17,7 @@ const WITHOUT_PROC: RawFd = 1024;
 ///
 /// All other descriptors stay. To close a file would release the locks that the program has on it (fcntl(2)).
 pub fn release() {
-    let nothing = open(c"/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty());
-    // The program may have another root directory, without devices.
-    let Ok(nothing) = nothing.or_else(|_| memfd_create(c"sam-null", MFdFlags::MFD_CLOEXEC)) else { return };
+    let Ok(nothing) = null() else { return };
     let mut descriptors = proc::descriptors();
     if descriptors.is_empty() {
         descriptors.extend(0..WITHOUT_PROC);
@@ -30,15 +28,15 @@ pub fn release() {
     }
 }
 
+/// Opens /dev/null, or a file in memory if the root directory has no devices.
+pub fn null() -> nix::Result<OwnedFd> {
+    let null = open(c"/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty());
+    null.or_else(|_| memfd_create(c"sam-null", MFdFlags::MFD_CLOEXEC))
+}
+
 fn is_listening(fd: RawFd) -> bool {
-    let mut accepts: libc::c_int = 0;
-    let mut length = size_of_val(&accepts) as libc::socklen_t;
-    // SAFETY: the kernel writes a number of this length. It refuses a descriptor that is no socket.
-    unsafe {
-        let accepts = ptr::from_mut(&mut accepts).cast();
-        libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_ACCEPTCONN, accepts, &mut length);
-    }
-    accepts != 0
+    // SAFETY: the number is not -1, and goes to one call, which refuses anything but an open socket.
+    fd >= 0 && getsockopt(&unsafe { BorrowedFd::borrow_raw(fd) }, AcceptConn) == Ok(true)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::ffi::CStr;
 use std::num::NonZeroUsize;
-use std::os::fd::{AsFd, IntoRawFd, RawFd};
+use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
@@ -80,8 +80,8 @@ impl MemoryFile {
 
     /// Returns the descriptor, so that a test can damage the file as a hostile instance can.
     #[cfg(any(test, fuzzing))]
-    pub(crate) fn exposed(&self) -> impl AsFd + use<> {
-        Borrowed(self.file.expect("a file").fd)
+    pub(crate) fn exposed(&self) -> BorrowedFd<'static> {
+        borrowed(self.file.expect("a file").fd)
     }
 
     /// Copies `data` to the memory, from the byte `start` on.
@@ -210,8 +210,7 @@ impl MemoryFile {
         if let Some(length) = mapped.checked_sub(start).filter(|&length| length > 0) {
             // Before the memory is gone, also for a process that another thread forks now.
             self.mapped.store(start, Ordering::SeqCst);
-            let unused = NonNull::new(self.mapping.load(Ordering::Relaxed).wrapping_add(start));
-            if let Some(unused) = unused {
+            if let Some(unused) = NonNull::new(self.mapping.load(Ordering::Relaxed).wrapping_add(start)) {
                 unmap(unused, length);
             }
         }
@@ -259,8 +258,8 @@ impl Identified {
     ///
     /// # Errors
     /// `DescriptorLost` if the application has closed the descriptor.
-    fn checked(self) -> Result<(Borrowed, usize)> {
-        let file = Borrowed(self.fd);
+    fn checked(self) -> Result<(BorrowedFd<'static>, usize)> {
+        let file = borrowed(self.fd);
         match Attributes::of(&file) {
             Ok(found) if (found.device, found.inode) == (self.device, self.inode) => {
                 Ok((file, found.length.min(found.allocated).try_into().unwrap_or(usize::MAX)))
@@ -270,7 +269,7 @@ impl Identified {
     }
 }
 
-fn map(file: Option<&Borrowed>, length: usize) -> Result<NonNull<u8>> {
+fn map(file: Option<&BorrowedFd<'_>>, length: usize) -> Result<NonNull<u8>> {
     let length = NonZeroUsize::new(length).ok_or(Error::Internal)?;
     // SAFETY: a new mapping at an address of the kernel's choice touches nothing that exists.
     let mapping = unsafe {
@@ -287,14 +286,10 @@ fn unmap(mapping: NonNull<u8>, length: usize) {
     let _ = unsafe { munmap(mapping.cast(), length) };
 }
 
-/// The number of a descriptor, for one system call. The call fails if the application has closed the descriptor.
-struct Borrowed(RawFd);
-
-impl AsFd for Borrowed {
-    fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
-        // SAFETY: the number is not -1. Where it is no open descriptor, the call says EBADF.
-        unsafe { std::os::fd::BorrowedFd::borrow_raw(self.0) }
-    }
+/// Borrows a descriptor by its number, for one system call. The call fails if the application has closed the descriptor.
+fn borrowed(fd: RawFd) -> BorrowedFd<'static> {
+    // SAFETY: the number is not -1. Where it is no open descriptor, the call says EBADF.
+    unsafe { BorrowedFd::borrow_raw(fd) }
 }
 
 /// Returns the number of bytes that a process can still take before the machine runs out of memory.

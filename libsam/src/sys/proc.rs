@@ -174,7 +174,13 @@ pub fn children() -> Vec<Pid> {
     let list = |thread| read(Pid::this(), &format!("task/{thread}/children"));
     let pids =
         |list: String| heap::gather(list.split(' ').filter_map(|pid| pid.parse().ok()).map(Pid::from_raw));
-    heap::gather(threads().into_iter().map(list).flat_map(pids))
+    let listed = heap::gather(threads().into_iter().map(list).flat_map(pids));
+    if !listed.is_empty() || !process::has_children() || !shows_our_pids() {
+        return listed;
+    }
+    // The kernel was built without these lists (CONFIG_PROC_CHILDREN).
+    let all = numbers(c"/proc").into_iter().map(Pid::from_raw);
+    heap::gather(all.filter(|&pid| !process::is_reaped_by_another(pid)))
 }
 
 /// Returns the ids of all threads of this process. If memory is short, some are missing.

@@ -2,7 +2,7 @@
 
 use std::ffi::CStr;
 use std::fs::{self, File};
-use std::os::fd::{AsFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -47,6 +47,33 @@ pub fn pidfd(process: Pid) -> nix::Result<OwnedFd> {
     let fd = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, process.as_raw(), 0) })?;
     // SAFETY: the kernel just made this descriptor for us.
     super::above_standard(unsafe { OwnedFd::from_raw_fd(fd as i32) })
+}
+
+/// A process that is watched and gets signals.
+pub struct ProcessHandle {
+    pub pid: Pid,
+    /// `None` if the kernel has refused the descriptor.
+    pub pidfd: Option<OwnedFd>,
+}
+
+impl ProcessHandle {
+    pub fn open(pid: Pid) -> ProcessHandle {
+        ProcessHandle { pid, pidfd: pidfd(pid).ok() }
+    }
+
+    /// Sends a signal, if possible through the pidfd: the pid may belong to another process by now.
+    pub fn send(&self, signal: Signal) -> nix::Result<()> {
+        let Some(fd) = self.pidfd.as_ref().map(OwnedFd::as_raw_fd) else {
+            return signals::kill(self.pid, signal);
+        };
+        // SAFETY: pidfd_send_signal touches no memory of ours where it is given no info.
+        let sent = unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), 0_usize, 0) };
+        match Errno::result(sent) {
+            // A filter of system calls (seccomp(2)) may allow kill(2) alone.
+            Err(errno) if errno != Errno::ESRCH => signals::kill(self.pid, signal),
+            sent => sent.map(drop),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,10 +130,6 @@ pub fn is_alive(child: Pid) -> bool {
     look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Ok(false)
 }
 
-pub fn has_dead_child() -> bool {
-    look_at_children(libc::P_ALL, 0) == Ok(true)
-}
-
 /// Returns `true` if `child` is no child of this process any more, because another thread has reaped it.
 pub fn is_reaped_by_another(child: Pid) -> bool {
     look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
@@ -117,12 +140,8 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
     /// The pause between two looks if the process has no free descriptor for a pidfd.
     const PAUSE: Duration = Duration::from_millis(1);
     let ending = pidfd(child).ok();
-    loop {
-        match waitpid(child, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => {}
-            // The child has ended, or another thread has reaped it.
-            _ => return true,
-        }
+    // An error means that another thread has reaped the child.
+    while waitpid(child, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
         let left = deadline.saturating_since(clock::now());
         if left.is_zero() {
             return false;
@@ -135,6 +154,7 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
             None => std::thread::sleep(left.min(PAUSE)),
         }
     }
+    true
 }
 
 /// Keeps SIGCHLD at its default action until this value is dropped. If the application ignored SIGCHLD, the kernel
@@ -165,7 +185,7 @@ impl Drop for ChildSignal {
         }
         // SAFETY: it was in force before, for the same process image.
         let _ = unsafe { sigaction(SIGCHLD, &self.before) };
-        if has_had_children && has_dead_child() {
+        if has_had_children && look_at_children(libc::P_ALL, 0) == Ok(true) {
             signals::send_to_self(Signal::CHLD);
         }
     }
@@ -349,13 +369,11 @@ extern "C" fn raise_final_signal() {
 pub fn die_of(signal: Signal) {
     // The limit of core files does not apply to those that core_pattern pipes to a program (core(5)).
     let _ = prctl::set_dumpable(false);
-    // SAFETY: setrlimit reads a structure. All zeros is a valid sigaction and a valid sigset_t, and the pointers to them are
+    // SAFETY: setrlimit reads a structure. All zeros is a valid sigset_t, and the pointers are
     // valid during the calls. The default disposition runs no handler.
     unsafe {
         libc::setrlimit(libc::RLIMIT_CORE, &libc::rlimit { rlim_cur: 0, rlim_max: 0 });
-        let mut default = std::mem::zeroed::<libc::sigaction>();
-        default.sa_sigaction = libc::SIG_DFL;
-        libc::sigaction(signal.number(), &default, ptr::null_mut());
+        libc::signal(signal.number(), libc::SIG_DFL);
         let mut set = std::mem::zeroed::<libc::sigset_t>();
         libc::sigemptyset(&mut set);
         libc::sigaddset(&mut set, signal.number());

@@ -1,7 +1,7 @@
 //! Signals: blocking them in the library, and receiving and sending them in the supervisor.
 
 use std::marker::PhantomData;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::{iter, ptr};
 
 use nix::errno::Errno;
@@ -144,7 +144,7 @@ impl SignalQueue {
     }
 }
 
-fn is_ignored(signal: Signal) -> bool {
+pub fn is_ignored(signal: Signal) -> bool {
     // SAFETY: all zeros is a valid value of this plain structure, which the kernel fills in. No action is set.
     unsafe {
         let mut action = std::mem::zeroed::<libc::sigaction>();
@@ -174,7 +174,7 @@ fn concerns_receiver_alone(signal: Signal, code: i32) -> bool {
     code == libc::SI_TIMER || own.contains(&signal) && code == libc::SI_KERNEL
 }
 
-/// Sends a signal to the process with this pid. Where there is a pidfd, [`kill_through`] is safer: another process may
+/// Sends a signal to the process with this pid. A `ProcessHandle` is safer: another process may
 /// have got the pid by now.
 ///
 /// # Errors
@@ -182,23 +182,6 @@ fn concerns_receiver_alone(signal: Signal, code: i32) -> bool {
 pub fn kill(process: Pid, signal: Signal) -> nix::Result<()> {
     // SAFETY: kill touches no memory of ours.
     Errno::result(unsafe { libc::kill(process.as_raw(), signal.number()) }).map(drop)
-}
-
-/// Sends a signal to the process behind `pidfd`, and to no other one that has got its pid. Where the kernel does not
-/// allow that, signals `process`, which is the pid.
-///
-/// # Errors
-/// The errors of kill(2): the signal did not arrive.
-pub fn kill_through(pidfd: BorrowedFd<'_>, process: Pid, signal: Signal) -> nix::Result<()> {
-    let (fd, no_info) = (pidfd.as_raw_fd(), ptr::null::<libc::siginfo_t>());
-    // SAFETY: pidfd_send_signal touches no memory of ours where it is given no info.
-    let sent = unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), no_info, 0) };
-    match Errno::result(sent) {
-        Ok(_) => Ok(()),
-        Err(Errno::ESRCH) => Err(Errno::ESRCH),
-        // A filter of system calls (seccomp(2)) may allow kill(2) alone.
-        Err(_) => kill(process, signal),
-    }
 }
 
 pub fn send_to_self(signal: Signal) {

@@ -77,8 +77,7 @@ pub fn spawn_detached(body: fn()) -> Result<(), i32> {
         body();
         ptr::null_mut()
     }
-    // SAFETY: the attributes are initialised before their use and destroyed after it. All zeros is a valid value for
-    // the memory of both structures. The thread gets its only argument by value. The transmute changes the ABI from
+    // SAFETY: the thread is detached once, and gets its only argument by value. The transmute changes the ABI from
     // C-unwind to C, as the type in the libc crate demands. Both call in the same way, and the C library, which may
     // unwind the function when the thread ends, calls it as C code.
     unsafe {
@@ -86,15 +85,8 @@ pub fn spawn_detached(body: fn()) -> Result<(), i32> {
             extern "C-unwind" fn(*mut c_void) -> *mut c_void,
             extern "C" fn(*mut c_void) -> *mut c_void,
         >(run);
-        let mut attributes = std::mem::zeroed::<libc::pthread_attr_t>();
-        let mut thread = std::mem::zeroed::<libc::pthread_t>();
-        let failed = libc::pthread_attr_init(&mut attributes);
-        if failed != 0 {
-            return Err(failed);
-        }
-        libc::pthread_attr_setdetachstate(&mut attributes, libc::PTHREAD_CREATE_DETACHED);
-        let failed = libc::pthread_create(&mut thread, &attributes, run, body as *mut c_void);
-        libc::pthread_attr_destroy(&mut attributes);
-        if failed == 0 { Ok(()) } else { Err(failed) }
+        let mut thread = 0;
+        let failed = libc::pthread_create(&mut thread, ptr::null(), run, body as *mut c_void);
+        (failed == 0).then(|| _ = libc::pthread_detach(thread)).ok_or(failed)
     }
 }

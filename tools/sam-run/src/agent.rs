@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine::{self, ChildChange, ExitStatus, Signal, exit_now, next_change};
+use libsam::engine::{self, ChildChange, ExitStatus, ProcessHandle, Signal, exit_now, next_change};
 use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
@@ -19,7 +19,7 @@ use sam_run::state::{Effect, Event, Rules, State};
 use crate::check::Check;
 use crate::log::Log;
 use crate::notify::{NotifySocket, Received, ServiceManager};
-use crate::process::{self, Watched};
+use crate::process;
 use crate::program::{self, Setup};
 use crate::warning;
 
@@ -56,19 +56,6 @@ const CORE_GRACE: Duration = Duration::from_secs(30);
 /// The time in which a process that the program leaves behind may turn out to be the program in the background. daemon(3)
 /// needs some 100 us from the end of the first process to the new session.
 const DAEMONIZE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A clock that stands still while the agent is stopped: by a signal, by the freezer of a control group, or with the
-/// machine.
-#[derive(Debug, Default)]
-struct Clock {
-    lost: Duration,
-}
-
-impl Clock {
-    fn now(&self) -> Instant {
-        Instant::now() - self.lost
-    }
-}
 
 /// A main process that has exited with 0, and may go on in another one.
 #[derive(Debug)]
@@ -108,18 +95,17 @@ pub fn run(
         }
     }
     let main = match program::start(setup) {
-        Ok(pid) => Watched::child(pid),
+        Ok(pid) => ProcessHandle::open(pid),
         Err(error) => give_up(log, program::explain(&setup.options.command[0], &error)),
     };
     setup.session.set_program(main.pid.as_raw());
     if setup.options.restart == Restart::Never {
-        setup.sockets.let_go();
+        setup.sockets.release();
     }
     // The terminal signals the group, and the agent has to know.
     let _ = setpgid(Pid::from_raw(0), main.pid);
     log.info(format_args!("instance {instance} has pid {}", main.pid));
-    let clock = Clock::default();
-    let now = clock.now();
+    let now = Instant::now();
     let check = setup.options.check.as_deref();
     let check_times = setup.options.check_times();
     let mut agent = Agent {
@@ -135,7 +121,7 @@ pub fn run(
         own_period: interval.map(|interval| interval / HEARTBEATS_PER_INTERVAL),
         next_own: now,
         state: State::new(rules, now),
-        clock,
+        lost: Duration::ZERO,
         main,
         dump_begin: None,
         refused: Vec::new(),
@@ -153,14 +139,15 @@ struct Agent {
     signals: SignalFd,
     notify: NotifySocket,
     state: State,
-    clock: Clock,
+    /// The time for which the agent was stopped: by a signal, by the freezer of a control group, or with the machine.
+    lost: Duration,
     check: Option<Check>,
     is_first: bool,
     started: Instant,
     /// The time between two heartbeats of the agent itself. `None`: the silence has no limit.
     own_period: Option<Duration>,
     next_own: Instant,
-    main: Watched,
+    main: ProcessHandle,
     dump_begin: Option<Instant>,
     /// The reasons for which messages were refused so far.
     refused: Vec<&'static str>,
@@ -170,6 +157,10 @@ struct Agent {
 }
 
 impl Agent {
+    fn now(&self) -> Instant {
+        Instant::now() - self.lost
+    }
+
     fn watch(&mut self) -> ! {
         loop {
             self.run_due();
@@ -194,7 +185,7 @@ impl Agent {
 
     /// Sleeps until something happens, or something is due.
     fn wait(&mut self) {
-        let now = self.clock.now();
+        let now = self.now();
         let own = self.own_period.filter(|_| self.state.agent_sends_heartbeats(now)).map(|_| self.next_own);
         let check = self.check.as_ref().filter(|_| self.state.wants_checks()).map(Check::due);
         let daemonizing = self.daemonizing.as_ref().map(|_| now + Duration::from_millis(5));
@@ -210,13 +201,13 @@ impl Agent {
         let main = self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none()).map(AsFd::as_fd);
         let fds = [self.signals.as_fd(), self.notify.socket.as_fd(), self.channel.as_fd()];
         process::wait_for_input(fds.into_iter().chain(main), timeout.unwrap_or(PollTimeout::NONE));
-        let slept = self.clock.now().saturating_duration_since(now);
+        let slept = self.now().saturating_duration_since(now);
         let late = slept.saturating_sub(sleep.unwrap_or(slept));
         if self.is_held() {
-            self.clock.lost += slept;
+            self.lost += slept;
             self.call(Call::Beat);
         } else if late > LONGEST_SLEEP {
-            self.clock.lost += late;
+            self.lost += late;
         }
     }
 
@@ -235,7 +226,7 @@ impl Agent {
 
     fn run_due(&mut self) {
         self.handle(Event::Tick);
-        let now = self.clock.now();
+        let now = self.now();
         if let Some(period) = self.own_period.filter(|_| self.state.agent_sends_heartbeats(now)) {
             if now >= self.next_own {
                 self.call(Call::Beat);
@@ -251,18 +242,18 @@ impl Agent {
     }
 
     fn handle(&mut self, event: Event) {
-        for effect in self.state.handle(self.clock.now(), event) {
+        for effect in self.state.handle(self.now(), event) {
             match effect {
                 Effect::Start => self.call(Call::Start),
                 Effect::Stop => {
                     self.call(Call::Stop);
-                    self.setup.sockets.let_go();
+                    self.setup.sockets.release();
                 }
                 Effect::Beat => self.call(Call::Beat),
                 Effect::Works => self.call(Call::Works),
-                Effect::Send(signal) => self.main.send(signal),
+                Effect::Send(signal) => _ = self.main.send(signal),
                 Effect::Continue => {
-                    self.main.send(Signal::CONT);
+                    _ = self.main.send(Signal::CONT);
                     // The program may wait for its workers, which are in its group.
                     let _ = killpg(getpgrp(), SIGCONT);
                 }
@@ -360,14 +351,14 @@ impl Agent {
         if pid == self.main.pid {
             return;
         }
-        match Watched::descendant(pid) {
+        match process::open_descendant(pid) {
             Ok(main) => {
                 self.setup.session.set_program(pid.as_raw());
                 self.log.warn(format_args!("pid {pid} is the main process of the program now"));
                 (self.main, self.daemonizing) = (main, None);
                 if self.state.is_told_to_end() {
                     // The signal went to the process before it.
-                    self.main.send(self.setup.options.stop_signal.unwrap_or(Signal::TERM));
+                    _ = self.main.send(self.setup.options.stop_signal.unwrap_or(Signal::TERM));
                 }
             }
             Err(reason) => self.log.warn(format_args!("ignored MAINPID={pid}: {reason}")),
@@ -408,7 +399,7 @@ impl Agent {
         let may_go_on = status == ExitStatus::Exited(0) && !self.state.is_ending();
         match name.filter(|name| may_go_on && is_namesake(name)) {
             Some(name) => {
-                self.daemonizing = Some(Daemonizing { name, until: self.clock.now() + DAEMONIZE_TIMEOUT })
+                self.daemonizing = Some(Daemonizing { name, until: self.now() + DAEMONIZE_TIMEOUT })
             }
             None => self.finish(),
         }
@@ -417,7 +408,7 @@ impl Agent {
     /// Returns the processes that the program has left behind.
     fn left_behind(&self) -> impl Iterator<Item = Pid> + use<> {
         let check = self.check.as_ref().and_then(Check::pid);
-        process::children().into_iter().filter(move |&pid| Some(pid) != check)
+        engine::children().into_iter().filter(move |&pid| Some(pid) != check && engine::is_alive(pid))
     }
 
     /// Looks whether the program goes on in the background, as daemon(3) makes it: with its name, in another session.
@@ -437,8 +428,9 @@ impl Agent {
     }
 
     fn check_ended(&mut self, pid: Pid, status: ExitStatus) {
+        let is_excused = self.state.is_excused(self.now());
         let Some(check) = self.check.as_mut().filter(|check| check.pid() == Some(pid)) else { return };
-        let line = check.ended(status, self.state.is_excused(self.clock.now()));
+        let line = check.ended(status, is_excused);
         line.into_iter().for_each(|line| self.log.warn(line));
         if status == ExitStatus::Exited(0) {
             self.handle(Event::CheckPassed);
@@ -465,11 +457,7 @@ impl Agent {
     /// Ends the agent as the program has ended. The guard ends what the program has left behind.
     fn finish(&mut self) -> ! {
         let has_failed = matches!(self.status, ExitStatus::Exited(1..)) && !self.state.is_ending();
-        if has_failed
-            && self.is_first
-            && self.clock.now() < self.started + EARLY
-            && self.setup.sockets.has_own()
-        {
+        if has_failed && self.is_first && self.now() < self.started + EARLY && self.setup.sockets.has_own() {
             self.log.warn(
                 "program failed at its start. If its address is in use: --listen has opened the port, and the program must \
                  take the socket from descriptor 3, see LISTEN_FDS in sam-run(1)",

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use libsam::engine::{ChildChange, ExitStatus, exit_now, next_change};
+use libsam::engine::{self, ExitStatus, exit_now};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{ForkResult, Pid, fork};
@@ -115,7 +115,7 @@ fn run(words: &[OsString], inherited: &Inherited) -> ! {
     let _ = prctl::set_pdeathsig(Signal::SIGTERM);
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]);
-    let null = || process::null().map_or_else(|_| Stdio::null(), Stdio::from);
+    let null = || engine::null().map_or_else(|_| Stdio::null(), Stdio::from);
     command.stdin(null()).stdout(null()).stderr(null());
     command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC");
     command.process_group(0);
@@ -126,14 +126,12 @@ fn run(words: &[OsString], inherited: &Inherited) -> ! {
         Err(_) => exit_now(126),
     };
     let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
-    let status = 'ended: loop {
+    let status = loop {
         if signals.wait() == Ok(Signal::SIGTERM) {
             break ExitStatus::Exited(1);
         }
-        while let Some((pid, _, change)) = next_change() {
-            if let (true, ChildChange::Ended(status)) = (pid == main, change) {
-                break 'ended status;
-            }
+        if let Some(status) = process::reap(main) {
+            break status;
         }
     };
     // Where /proc cannot be read, its group is all that is found.

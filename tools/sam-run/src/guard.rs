@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine::{self, ChildChange, ExitStatus, next_change};
+use libsam::engine::{self, ExitStatus};
 use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
@@ -45,7 +45,7 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
             }
             ForkResult::Parent { child } => {
                 if setup.options.restart == Restart::Never {
-                    setup.sockets.let_go();
+                    setup.sockets.release();
                 }
                 Ok(Guard { setup, signals, channel, notify, agent: child, deadline: None })
             }
@@ -110,10 +110,8 @@ impl Guard {
                     self.pass_on(info.ssi_signo as i32);
                 }
             }
-            while let Some((pid, _, change)) = next_change() {
-                if let (true, ChildChange::Ended(status)) = (pid == self.agent, change) {
-                    self.finish(status);
-                }
+            if let Some(status) = process::reap(self.agent) {
+                self.finish(status);
             }
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 self.finish(ExitStatus::Killed { signal: engine::Signal::KILL, core: false });
@@ -158,7 +156,7 @@ impl Guard {
                     let _ = session.heartbeat();
                 } else if call == Call::Stop as u8 {
                     let _ = session.stop();
-                    self.setup.sockets.let_go();
+                    self.setup.sockets.release();
                 } else if call == Call::Works as u8 {
                     session.set_starting(false);
                 } else if let Err(error) = session.start() {

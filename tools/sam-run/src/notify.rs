@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 
+use libsam::engine::{datagram_socket, notify_address};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -179,14 +180,8 @@ pub struct ServiceManager {
 impl ServiceManager {
     /// Returns the service manager that NOTIFY_SOCKET names.
     pub fn from_environment() -> Option<ServiceManager> {
-        let name = env::var_os("NOTIFY_SOCKET")?;
-        let address = match name.as_bytes() {
-            [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
-            _ => SocketAddr::from_pathname(&name),
-        };
-        let socket = UnixDatagram::unbound().ok()?;
-        socket.set_nonblocking(true).ok()?;
-        Some(ServiceManager { socket, address: address.ok()?, unsent: VecDeque::new() })
+        let address = notify_address(env::var_os("NOTIFY_SOCKET")?.as_bytes())?;
+        Some(ServiceManager { socket: datagram_socket().ok()?, address, unsent: VecDeque::new() })
     }
 
     /// Sends a message, or keeps it for [`Self::send_unsent`].

@@ -1,15 +1,12 @@
 //! Watches the processes of the program, and ends those that it leaves behind.
 
-use std::fs::{self, File};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, iter, mem};
 
-use libsam::engine::{self, ExitStatus, Signal, exit_now, next_change, parent_of, pidfd};
+use libsam::engine::{self, ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, parent_of, pidfd};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, getpid, getsid};
 
@@ -30,40 +27,17 @@ pub fn wait_for_input<'a>(fds: impl IntoIterator<Item = BorrowedFd<'a>>, timeout
     poll(&mut fds, timeout).is_ok_and(|count| count > 0)
 }
 
-/// A process that is watched and gets signals.
-#[derive(Debug)]
-pub struct Watched {
-    pub pid: Pid,
-    /// `None` if no descriptor was left, or the kernel has none. Then the process is a child of this one, so that its pid
-    /// stays its own until it is reaped.
-    pub pidfd: Option<OwnedFd>,
-}
-
-impl Watched {
-    pub fn child(pid: Pid) -> Watched {
-        Watched { pid, pidfd: pidfd(pid).ok() }
+/// Opens a descendant of this process.
+///
+/// # Errors
+/// The reason why the process cannot be watched.
+pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
+    let pidfd = pidfd(pid).map_err(|error| format!("it cannot be watched: {error}"))?;
+    // After the descriptor was opened: the process that is looked at now has not ended, so it is the one behind it.
+    if !descends_from(pid.as_raw(), getpid()) || has_ended(&pidfd) {
+        return Err("it is no process of the program, or /proc cannot be read".to_owned());
     }
-
-    /// Watches a descendant of this process.
-    ///
-    /// # Errors
-    /// The reason why the process cannot be watched.
-    pub fn descendant(pid: Pid) -> Result<Watched, String> {
-        let pidfd = pidfd(pid).map_err(|error| format!("it cannot be watched: {error}"))?;
-        // After the descriptor was opened: the process that is looked at now has not ended, so it is the one behind it.
-        if !descends_from(pid.as_raw(), getpid()) || has_ended(&pidfd) {
-            return Err("it is no process of the program, or /proc cannot be read".to_owned());
-        }
-        Ok(Watched { pid, pidfd: Some(pidfd) })
-    }
-
-    /// Sends the process a signal. No other process can get it, also if the pid is in use again.
-    pub fn send(&self, signal: Signal) {
-        let _ = match &self.pidfd {
-            Some(pidfd) => engine::kill_through(pidfd.as_fd(), self.pid, signal),
-            None => engine::kill(self.pid, signal),
-        };
-    }
+    Ok(ProcessHandle { pid, pidfd: Some(pidfd) })
 }
 
 /// Returns `true` if `process` descends from `ancestor`. Orphans among the descendants are children of the agent,
@@ -84,18 +58,6 @@ pub fn user_of(pid: Pid) -> Option<u32> {
     engine::values(&engine::read(pid, "status"), "Uid").next()?.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the children of this process that live, if /proc shows them.
-pub fn children() -> Vec<Pid> {
-    let mut pids = engine::children();
-    if pids.is_empty() && engine::has_children() {
-        // The kernel was built without this list (CONFIG_PROC_CHILDREN).
-        let names = fs::read_dir("/proc").into_iter().flatten().flatten().map(|entry| entry.file_name());
-        pids.extend(names.filter_map(|name| name.to_str()?.parse().ok()).map(Pid::from_raw));
-    }
-    pids.retain(|&pid| engine::is_alive(pid));
-    pids
-}
-
 /// Returns the name of a process, also of one that has ended and is not reaped.
 pub fn name_of(pid: Pid) -> Option<String> {
     Some(engine::read(pid, "comm")).filter(|name| !name.is_empty())
@@ -109,23 +71,25 @@ pub fn has_left_session(pid: Pid) -> bool {
 /// Kills all descendants of this process, and waits a second at most until they have ended. Orphans among them become
 /// children of this process, which is their subreaper. Returns those that live on.
 pub fn end_children() -> Vec<Pid> {
-    let deadline = Instant::now() + END_TIMEOUT;
-    let mut pause = Duration::from_micros(100);
-    loop {
-        let left = children();
-        // Only this process reaps its children, so each pid is still the child's.
-        let killed = left.iter().filter(|&&pid| engine::kill(pid, Signal::KILL).is_ok()).count();
+    let all_have_ended = || {
         while next_change().is_some() {}
-        if !engine::has_children() {
-            return Vec::new();
-        }
-        let is_another_users = killed == 0 && !left.is_empty();
-        if is_another_users || Instant::now() >= deadline {
-            return left;
-        }
-        sleep(pause);
-        pause = (pause * 2).min(Duration::from_millis(20));
+        !engine::has_children()
+    };
+    let mut left = Vec::new();
+    if !all_have_ended() {
+        engine::end_all(&mut left);
+        // Without /proc none was found, but the caller has killed their group.
+        engine::poll_until(END_TIMEOUT, || !left.is_empty() || all_have_ended());
     }
+    left
+}
+
+/// Reaps the children that have ended. Returns the exit status of `child` if it is among them.
+pub fn reap(child: Pid) -> Option<ExitStatus> {
+    iter::from_fn(next_change).find_map(|(pid, _, change)| match change {
+        ChildChange::Ended(status) if pid == child => Some(status),
+        _ => None,
+    })
 }
 
 /// Ends the calling process as another one has ended, without exit handlers, which belong to the supervisor.
@@ -140,18 +104,12 @@ pub fn exit_as(status: ExitStatus) -> ! {
     }
 }
 
-/// Opens /dev/null, or, where there is none, a file in memory.
-pub fn null() -> io::Result<File> {
-    let null = File::options().read(true).write(true).open("/dev/null");
-    null.or_else(|_| Ok(memfd_create(c"null", MFdFlags::MFD_CLOEXEC)?.into()))
-}
-
 /// Fills the places of standard descriptors that are closed, so that no other descriptor of sam-run gets these numbers.
 /// The program finds them closed, because they are close-on-exec.
 pub fn occupy_standard_descriptors() -> io::Result<()> {
     // A new descriptor has the lowest free number.
     loop {
-        let file = null()?;
+        let file = engine::null()?;
         if file.as_raw_fd() > 2 {
             return Ok(());
         }

@@ -75,13 +75,9 @@ pub struct Inherited {
 
 impl Inherited {
     pub fn current() -> nix::Result<Inherited> {
-        let mut ignored = Vec::new();
-        for one in [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGCHLD, Signal::SIGPIPE] {
-            if set_ignored(one, false)? {
-                set_ignored(one, true)?;
-                ignored.extend(engine::Signal::from_number(one as i32));
-            }
-        }
+        let changed =
+            engine::Signal::TERMINATION.into_iter().chain([engine::Signal::CHLD, engine::Signal::PIPE]);
+        let ignored = changed.filter(|&signal| engine::is_ignored(signal)).collect();
         Ok(Inherited { mask: SigSet::thread_get_mask()?, ignored })
     }
 
@@ -109,11 +105,10 @@ impl Inherited {
     }
 }
 
-/// Ignores a signal, or gives it its default action. Returns `true` if it was ignored before.
-pub fn set_ignored(which: Signal, is_ignored: bool) -> nix::Result<bool> {
+/// Ignores a signal, or gives it its default action.
+pub fn set_ignored(which: Signal, is_ignored: bool) -> nix::Result<()> {
     // SAFETY: neither disposition runs code.
-    let before = unsafe { signal(which, if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl }) }?;
-    Ok(matches!(before, SigHandler::SigIgn))
+    unsafe { signal(which, if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl }) }.map(drop)
 }
 
 /// Removes from the environment what is meant for sam-run and not for the program.
@@ -143,12 +138,12 @@ pub fn start(setup: &'static Setup) -> io::Result<Pid> {
         }
         let own_pid = getpid().to_string();
         let sockets = &setup.sockets;
-        if sockets.count() > 0 {
-            set_variable(c"LISTEN_FDS", &sockets.count().to_string())?;
+        if sockets.count > 0 {
+            set_variable(c"LISTEN_FDS", &sockets.count.to_string())?;
             set_variable(c"LISTEN_PID", &own_pid)?;
             sockets.pass_on()?;
         }
-        if let Some(names) = sockets.names() {
+        if let Some(names) = &sockets.names {
             set_variable(c"LISTEN_FDNAMES", names)?;
         }
         if setup.options.watchdog {

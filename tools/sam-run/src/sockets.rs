@@ -18,7 +18,6 @@ use nix::unistd::getpid;
 use sam_run::values::{Address, Listen};
 
 use crate::files::OwnFile;
-use crate::process;
 
 /// The first descriptor of sd_listen_fds(3).
 const FIRST: RawFd = 3;
@@ -29,11 +28,11 @@ const UNNAMED: &str = "unknown";
 /// Sockets for the program, at the descriptors from 3 on.
 #[derive(Debug, Clone)]
 pub struct Sockets {
-    count: usize,
+    pub count: usize,
     /// The number of those that a service manager has opened.
     inherited: usize,
     /// The value of LISTEN_FDNAMES. `None`: no socket has a name.
-    names: Option<String>,
+    pub names: Option<String>,
 }
 
 impl Sockets {
@@ -74,10 +73,6 @@ impl Sockets {
         Ok(Sockets { count: inherited + addresses.len(), inherited, names })
     }
 
-    pub fn count(&self) -> usize {
-        self.count
-    }
-
     /// Returns `true` if sam-run has opened a socket itself.
     pub fn has_own(&self) -> bool {
         self.count > self.inherited
@@ -97,14 +92,10 @@ impl Sockets {
         }
     }
 
-    pub fn names(&self) -> Option<&str> {
-        self.names.as_deref()
-    }
-
     /// Replaces the sockets in the calling process, because no instance follows that needs them. When the program closes them,
     /// too, the kernel refuses new clients, which then go elsewhere.
-    pub fn let_go(&self) {
-        let Ok(null) = process::null() else { return };
+    pub fn release(&self) {
+        let Ok(null) = libsam::engine::null() else { return };
         for place in FIRST..self.end() {
             // SAFETY: as in `open`, no object of this process owns the places.
             unsafe { libc::dup3(null.as_raw_fd(), place, libc::O_CLOEXEC) };

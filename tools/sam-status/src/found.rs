@@ -240,12 +240,7 @@ fn read(
 fn control_page(descriptors: &OwnedFd, files: &MemoryFiles, status: &Status<String>) -> Option<View> {
     status.pid?;
     let file = files.open(descriptors, DecInt::new(status.control_page_fd?))?;
-    if file.metadata().ok()?.ino() != status.control_page_inode? {
-        return None;
-    }
-    let mut words = [[0; 8]; View::WORDS];
-    file.read_exact_at(words.as_flattened_mut(), 0).ok()?;
-    Some(View::of(|word| u64::from_ne_bytes(words[word])))
+    (file.metadata().ok()?.ino() == status.control_page_inode?).then(|| View::read(&file))?
 }
 
 #[cfg(test)]

@@ -143,16 +143,13 @@ impl Process {
     pub fn mappings(&self) -> Vec<u8> {
         let mut mappings = Vec::with_capacity(TEXT);
         // A list that ends early, because the process has ended, is as good as none.
-        let _ = self.file("maps").map(|maps| maps.take(MAX_MAPPINGS).read_to_end(&mut mappings));
+        let maps = open(&self.folder, "maps", OFlags::empty()).map(File::from);
+        let _ = maps.map(|maps| maps.take(MAX_MAPPINGS).read_to_end(&mut mappings));
         mappings
     }
 
     fn link(&self, name: &str) -> Option<CString> {
         readlinkat(&self.folder, name, vec![]).ok()
-    }
-
-    fn file(&self, name: &str) -> Option<File> {
-        open(&self.folder, name, OFlags::empty()).ok().map(File::from)
     }
 }
 
@@ -225,12 +222,8 @@ pub fn mapped_files(mappings: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Returns `true` if a mapped file is a deleted libsam.so.4.
 pub fn is_deleted_library(file: &[u8]) -> bool {
-    file.strip_suffix(b" (deleted)").and_then(|file| file.rsplit(|&byte| byte == b'/').next()).is_some_and(
-        |file| {
-            let version = file.strip_prefix(b"libsam.so.4");
-            version.is_some_and(|rest| rest.is_empty() || rest.starts_with(b"."))
-        },
-    )
+    let name = file.rsplit(|&byte| byte == b'/').next().and_then(|name| name.strip_suffix(b" (deleted)"));
+    name.is_some_and(|name| name == b"libsam.so.4" || name.starts_with(b"libsam.so.4."))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The format of the control page: memory that an instance shares with its supervisor. sam-status only reads the page.
 
+use std::{fs::File, os::unix::fs::FileExt};
+
 use crate::time::MonotonicTime;
 
 /// The phase of health checking that the instance last entered by a call of the library.
@@ -94,6 +96,13 @@ impl View {
 
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
     pub const WORDS: usize = 16;
+
+    /// Reads the memory file of a control page.
+    pub fn read(file: &File) -> Option<View> {
+        let mut words = [[0; 8]; View::WORDS];
+        file.read_exact_at(words.as_flattened_mut(), 0).ok()?;
+        Some(View::of(|word| u64::from_ne_bytes(words[word])))
+    }
 
     pub fn of(word: impl Fn(usize) -> u64) -> View {
         let word = |place: Word| word(place as usize);

@@ -1,8 +1,6 @@
 //! The updates of cmap, the key-value store of corosync: the state of the program that cmap is to show, and the times
 //! at which a heartbeat is worth an update.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::cluster::record::{CmapRecord, CmapState};

@@ -140,7 +140,7 @@ impl Machine {
         self.rules.interval.map(|interval| now + interval)
     }
 
-    fn quorum_grace(&self) -> Duration {
+    pub(super) fn quorum_grace(&self) -> Duration {
         self.rules.interval.unwrap_or(QUORUM_GRACE)
     }
 

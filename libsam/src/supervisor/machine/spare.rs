@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::health::QUORUM_GRACE;
 use super::{Context, Effect, Event, Machine, State};
 use crate::shared::status_page::Activity;
 use crate::time::MonotonicTime;
@@ -26,25 +25,20 @@ impl Machine {
     /// Returns the time at which the next spare has to be forked. `None` if no spare is needed.
     pub(super) fn spare_due(&self) -> Option<MonotonicTime> {
         let SpareState::Due(at) = self.spare else { return None };
-        let is_warned = || self.activity().0 == Activity::Warned;
-        at.filter(|_| self.keeps_spare() || self.replaces_warned() && is_warned())
+        at.filter(|_| self.wants_spare())
     }
 
-    /// Returns `true` if a warned instance gets a spare: a fork takes long, but is over well before the kill.
-    fn replaces_warned(&self) -> bool {
-        let grace = self.rules.interval.unwrap_or(QUORUM_GRACE);
-        let is_worth_it = (SLOW_FORK..=grace / 4).contains(&self.fork_times[0]);
-        self.rules.settings.standby.is_none() && is_worth_it
+    /// Returns `true` after two slow forks in a row, unless SAM_STANDBY decides. For a warned instance one is enough, if
+    /// the fork is over well before the kill.
+    fn wants_spare(&self) -> bool {
+        let [last, before] = self.fork_times;
+        let fits = self.activity().0 == Activity::Warned && last <= self.quorum_grace() / 4;
+        self.rules.settings.standby.unwrap_or(last >= SLOW_FORK && (before >= SLOW_FORK || fits))
     }
 
-    fn keeps_spare(&self) -> bool {
-        self.rules.settings.standby.unwrap_or(self.fork_times.iter().all(|&took| took >= SLOW_FORK))
-    }
-
-    /// Requests a spare if one is due, and drops it if the instance has recovered. To be called after each event.
+    /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
     pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut Context<'_>) {
-        let may_replace = self.keeps_spare() || self.replaces_warned() || self.spare == SpareState::Ready;
-        if !may_replace || self.has_released {
+        if self.has_released {
             return;
         }
         match event {
@@ -56,13 +50,11 @@ impl Machine {
         if !matches!(self.state, State::Watching(_)) {
             return;
         }
+        let is_healthy = self.activity().0 == Activity::Watched;
         if self.spare_due().is_some_and(|at| cx.now >= at) {
             self.spare = SpareState::Ready;
             cx.ask_for(Effect::MakeSpare);
-        } else if !self.keeps_spare()
-            && self.spare == SpareState::Ready
-            && self.activity().0 == Activity::Watched
-        {
+        } else if self.spare == SpareState::Ready && is_healthy && !self.wants_spare() {
             self.spare = SpareState::Due(Some(cx.now));
             cx.ask_for(Effect::DropSpare);
         }
