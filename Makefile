@@ -101,7 +101,8 @@ library:
 	@cmp -s $(library).$$PPID $(library) && rm $(library).$$PPID || mv $(library).$$PPID $(library)
 
 static-library:
-	$(with_static) tools/cargo-build $(static)/archive $(CARGO) rustc $(small) --package libsam-c --lib --crate-type staticlib
+	$(with_static) tools/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
+	    --package libsam-c --lib --crate-type staticlib
 	CC='$(CC)' OBJCOPY='$(OBJCOPY)' tools/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # sam-run and sam-status as single files, which run on every machine of their architecture and in every container. They need

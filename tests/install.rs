@@ -165,7 +165,8 @@ fn addr2line_finds_source_of_stripped_library_in_debug_file() {
     let address = symbol.split(' ').next().expect("an address");
     let source = || {
         let mut addr2line = Command::new("addr2line");
-        addr2line.arg("-e").arg(&library).arg(address);
+        // After link-time optimisation, the addr2line of binutils 2.44 may fail for its first address.
+        addr2line.arg("-e").arg(&library).args([address, address]);
         run(addr2line).1
     };
     assert!(source().contains("src/capi.rs:"), "{}", source());
