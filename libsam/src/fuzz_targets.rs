@@ -143,7 +143,7 @@ pub fn store(bytes: &[u8]) {
     // Data that can be damaged.
     store.store([7; 5000][..].into()).expect("room for a little");
     // The largest size that a mapping may have seen.
-    let mut most = allocated(&mut store);
+    let mut most = crate::shared::data_store::SMALL.max(allocated(&mut store));
     while !input.is_empty() {
         let (header, files) = store.exposed();
         let file = files[usize::from(input.byte()) % files.len()].exposed();

@@ -25,7 +25,7 @@ const PART: usize = 256 * 1024;
 
 /// The number of bytes for which each slot has memory from `sam_register` on. Each instance has it mapped, so data that is this
 /// small needs no descriptor. Many daemons close all that they do not know.
-const SMALL: usize = 64 * 1024;
+pub const SMALL: usize = 64 * 1024;
 
 #[derive(Debug)]
 pub struct DataStore(Lock<Slots>);

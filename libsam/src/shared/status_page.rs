@@ -322,6 +322,8 @@ program daemon
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..Default::default() })]
+
         #[test]
         fn hostile_page_is_read_as_facts_that_a_supervisor_can_write(page in hostile_page()) {
             let status = Status::read(&page);

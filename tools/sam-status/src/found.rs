@@ -183,7 +183,7 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
             service: process.service(),
             library_was_replaced: mapped_files(&mappings).any(is_deleted_library),
             instance: status.pid.and_then(|pid| process.program(pid, view.and_then(|view| view.program))),
-            spare: status.spare_pid.and_then(|pid| Some(process.child(pid)?.pid)),
+            spare: status.spare_pid.and_then(|pid| Some(process.child(pid)?.0.pid)),
             status,
             view,
             seen_at,

@@ -85,8 +85,8 @@ impl Process {
     /// Returns the pid of the program whose supervisor this process is: that of the instance, or below sam-run that of its
     /// descendant `named`. The arguments are pids in the supervisor's namespace, the result is one in that of sam-status.
     pub fn program(&self, instance: i32, named: Option<i32>) -> Option<u32> {
-        let instance = self.child(instance)?;
-        if instance.kernel_name()? != GUARD {
+        let (instance, status) = self.child(instance)?;
+        if values(&status, "Name").next()? != GUARD {
             return Some(instance.pid);
         }
         let agent = Process::of(*instance.children().first()?)?;
@@ -102,13 +102,15 @@ impl Process {
         None
     }
 
-    /// Returns the child that has the pid `own` in its own PID namespace.
-    pub fn child(&self, own: i32) -> Option<Process> {
-        let is_it =
-            |child: &Process| child.status(|text| own_pid(text).zip(parent(text))) == Some((own, self.pid));
+    /// Returns the child that has the pid `own` in its own PID namespace, and its `status` file.
+    pub fn child(&self, own: i32) -> Option<(Process, String)> {
+        let if_it = |pid| {
+            let child = Process::of(pid)?;
+            let status = text(&child.folder, "status")?;
+            (own_pid(&status)? == own && parent(&status)? == self.pid).then_some((child, status))
+        };
         // Without PID namespaces, both pids are the same.
-        let same = Process::of(own.try_into().ok()?).filter(is_it);
-        same.or_else(|| self.children().into_iter().filter_map(Process::of).find(is_it))
+        if_it(own.try_into().ok()?).or_else(|| self.children().into_iter().find_map(if_it))
     }
 
     fn status<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
@@ -179,7 +181,8 @@ fn parent(status: &str) -> Option<u32> {
 /// Returns the pid of a process in its own PID namespace, in the text of its `/proc/PID/status` file. The line has the
 /// pids from the outermost PID namespace to the innermost (proc(5)).
 fn own_pid(status: &str) -> Option<i32> {
-    values(status, "NSpid").next()?.split_whitespace().last()?.parse().ok()
+    // Linux has NSpid since 4.1, and only if it was built with PID namespaces.
+    values(status, "NSpid").chain(values(status, "Pid")).next()?.split_whitespace().last()?.parse().ok()
 }
 
 /// Returns the user who owns the files that a process makes, in the text of its `/proc/PID/status` file. The line has the
