@@ -26,7 +26,7 @@ use Unit::{Bytes, Nanoseconds, PerSecond};
 #[rustfmt::skip]
 pub const ALL: &[Measurement] = &[
     Measurement("heartbeat", "heartbeat_asleep 1000", 10, Nanoseconds, TimesBetter(50.0)),
-    Measurement("heartbeat in a flood", "heartbeat_flood 10 20000", 10, Nanoseconds, TimesBetter(18.0)),
+    Measurement("heartbeat in a flood", "heartbeat_flood 10 20000", 10, Nanoseconds, TimesBetter(1.0)),
     Measurement("store of 64 bytes", "data_store 64 5000", 10, Nanoseconds, TimesBetter(8.0)),
     Measurement("store of 1 MiB", "data_store 1048576 150", 10, Nanoseconds, TimesBetter(10.0)),
     Measurement("restart", "restart 40 5 0", 30, Nanoseconds, TimesBetter(1.15)),

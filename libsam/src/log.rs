@@ -202,6 +202,10 @@ impl Log {
     }
 
     fn write_to_syslog(&mut self, entry: &Entry) -> io::Result<()> {
+        if self.stream.is_none() {
+            // Without a daemon, the local date is not worth its cost: it writes two pages of the C library.
+            nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK)?;
+        }
         let (date, priority) = (clock::local_date(), (DAEMON << 3) | entry.priority as u8);
         let (program, pid, text) = (&self.program, self.pid, &entry.text);
         self.send_to_syslog(format!("<{priority}>{date} {program}[{pid}]: sam: {text}\0").as_bytes())

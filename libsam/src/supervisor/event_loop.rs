@@ -62,7 +62,9 @@ pub fn supervise(
     warn_signal: Option<Signal>,
     become_supervisor: &dyn Fn(),
 ) -> Result<RegisterOutcome> {
-    let mut supervisor = Supervisor::new(rules, warn_signal)?;
+    // Borrowed, because a move would leave a second copy on the stack.
+    let mut made = Supervisor::new(rules, warn_signal);
+    let supervisor = made.as_mut().map_err(|error| *error)?;
     upgrade::end_needless_supervisor();
     let robust_list = RobustList::current();
     // A thread may end as soon as the instance runs.

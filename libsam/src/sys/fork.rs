@@ -9,15 +9,17 @@ use super::{priority, signals};
 use crate::error::{Error, Result};
 use crate::signal::Pid;
 
-/// `true` in a process that was forked from the instance, and has not taken its place.
-static IS_FORKED: AtomicBool = AtomicBool::new(false);
-/// The pid of this process, as the fork handler or [`become_instance`] has stored it. 0 before that.
-static OWN: AtomicI32 = AtomicI32::new(0);
-static PARENT: AtomicI32 = AtomicI32::new(0);
+// Each fork writes these. None begins at 0, so they share a page with other data that it writes, and no further one is copied.
+
+/// `false` in a process that was forked from the instance, and has not taken its place.
+static IS_INSTANCE: AtomicBool = AtomicBool::new(true);
+/// The pid of this process, as the fork handler or [`become_instance`] has stored it.
+static OWN: AtomicI32 = AtomicI32::new(-1);
+static PARENT: AtomicI32 = AtomicI32::new(-1);
 /// The generation of this process: 1 where the library was loaded, and one more after each fork.
 static GENERATION: AtomicU32 = AtomicU32::new(1);
-/// The thread that is calling [`fork`], as pthread_self(3) identifies it. 0 if there is none.
-static FORKING: AtomicUsize = AtomicUsize::new(0);
+/// The thread that is calling [`fork`], as pthread_self(3) identifies it. `usize::MAX` if there is none.
+static FORKING: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 
@@ -40,7 +42,7 @@ pub fn install_handler() -> Result<()> {
 unsafe extern "C" fn in_child() {
     PARENT.store(OWN.load(Relaxed), Relaxed);
     OWN.store(own_pid().as_raw(), Relaxed);
-    IS_FORKED.store(true, Relaxed);
+    IS_INSTANCE.store(false, Relaxed);
     // After fork() the generation begins when all handlers have run.
     if FORKING.load(Relaxed) != this_thread() {
         GENERATION.fetch_add(1, Relaxed);
@@ -68,7 +70,7 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
     FORKING.store(this_thread(), Relaxed);
     // SAFETY: the caller keeps to the conditions above.
     let child = Errno::result(unsafe { libc::fork() });
-    FORKING.store(0, Relaxed);
+    FORKING.store(usize::MAX, Relaxed);
     if child == Ok(0) {
         GENERATION.fetch_add(1, Relaxed);
         priority::restore();
@@ -88,13 +90,13 @@ pub fn generation() -> u32 {
 /// Marks this process as the instance: from now on, [`is_forked`] returns `false`.
 pub fn become_instance() {
     OWN.store(own_pid().as_raw(), Relaxed);
-    IS_FORKED.store(false, Relaxed);
+    IS_INSTANCE.store(true, Relaxed);
 }
 
 /// Returns `true` in a process that was forked from the instance, and has not taken its place.
 #[inline]
 pub fn is_forked() -> bool {
-    IS_FORKED.load(Relaxed)
+    !IS_INSTANCE.load(Relaxed)
 }
 
 pub fn own_pid() -> Pid {

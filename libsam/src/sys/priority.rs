@@ -54,14 +54,14 @@ pub fn remember() -> i32 {
 /// Returns the highest real-time priority of the threads of this process. `None` if it is not higher than before.
 pub fn risen() -> Option<i32> {
     let highest = highest();
-    (highest > HIGHEST.fetch_max(highest, Relaxed)).then_some(highest)
+    (highest > 0 && highest > HIGHEST.fetch_max(highest, Relaxed)).then_some(highest)
 }
 
 fn highest() -> i32 {
     // SAFETY: the flag is a byte of the C library, which is never unloaded, and changes only while there is one thread.
-    let is_alone =
-        unsafe { SINGLE_THREADED.load(Relaxed).as_ref() }.is_some_and(|flag| flag.load(Relaxed) != 0);
-    // The first look of a process at /proc takes a tenth of the time of a restart.
+    let flag = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() };
+    let is_alone = flag.is_some_and(|flag| flag.load(Relaxed) != 0);
+    // The first look of a process at /proc would slow each restart down.
     let threads = if is_alone { Vec::new() } else { proc::threads() };
     threads.into_iter().chain([THIS]).map(|thread| of(thread).1).max().unwrap_or(0)
 }
