@@ -85,6 +85,10 @@ pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless
             Program::steps(&[begin, "await R; raise KILL", "await R; stop"]).through(&choose).start();
         for begin in ["# pid of 1 ", "# pid of 2 "] {
             let instance = program.wait_for(begin);
+            // The supervisor lowers its score after the fork.
+            crate::common::wait_for(|| {
+                (score(&program.pid().to_string()).trim() == supervisor).then_some(())
+            });
             let scores = [score(&program.pid().to_string()), score(&instance)];
             assert_eq!(scores.each_ref().map(|score| score.trim()), [supervisor, chosen]);
             signal(instance, SIGTERM);

@@ -33,7 +33,8 @@ use crate::common::{
 /// `sam_start`, and the last ones are repeated.
 fn program(interval_ms: u32, instances: &[&str]) -> Program {
     let begin = format!("on TERM set R; initialize {interval_ms}; register; start; pid");
-    Program::steps(&[&[&*begin], instances].concat()).built(Built::WithOriginal)
+    let built = if crate::common::has_original() { Built::WithOriginal } else { Built::WithOurs };
+    Program::steps(&[&[&*begin], instances].concat()).built(built)
 }
 
 /// Returns a program whose first instances fail at once, so many, without a delay. The last one executes `then`.

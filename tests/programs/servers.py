@@ -34,6 +34,7 @@ class Server:
     is_behind_haproxy: bool = False
     # It refuses to run as root.
     needs_user: bool = False
+    options: tuple[str, ...] = ()
 
 
 def write(path: str, text: str) -> str:
@@ -92,13 +93,15 @@ def php_fpm(find: Find, folder: str, port: int) -> list[str]:
 
 
 def mariadb(find: Find, folder: str, port: int) -> list[str]:
-    data, share = f"{folder}/data", find("usr/share/mysql")
+    # Folder and files are named after mysql before version 11, and after mariadb since.
+    system_tables = find("usr/share/m*/m*_system_tables.sql")
+    data, share = f"{folder}/data", os.path.dirname(system_tables)
     options = [find("usr/sbin/mariadbd"), "--no-defaults", f"--datadir={data}", f"--lc-messages-dir={share}",
                f"--socket={folder}/socket", "--skip-grant-tables", "--innodb-buffer-pool-size=8M"]
     os.mkdir(data)
     tables = "create database mysql;\nuse mysql;\n"
-    for name in ["mysql_system_tables.sql", "mysql_system_tables_data.sql"]:
-        with open(f"{share}/{name}", encoding="utf-8") as file:
+    for name in [system_tables, system_tables.replace(".sql", "_data.sql")]:
+        with open(name, encoding="utf-8") as file:
             tables += file.read()
     root = ["--user=root"] if os.geteuid() == 0 else []
     subprocess.run([*options, *root, "--bootstrap"], input=tables, text=True, capture_output=True, check=True)
@@ -122,7 +125,7 @@ def redis(find: Find, folder: str, port: int) -> list[str]:
 def servers(postgres: Callable[[str, int], list[str]]) -> list[Server]:
     """Returns the ten servers. `postgres` makes a database in a folder."""
     return [
-        Server("nginx", nginx, reload=signal.SIGHUP, stop="QUIT"),
+        Server("nginx", nginx, reload=signal.SIGHUP, stop="QUIT", options=("--non-blocking",)),
         Server("apache", apache, reload=signal.SIGUSR1, stop="WINCH", is_behind_haproxy=True),
         Server("haproxy", haproxy, reload=signal.SIGUSR2, stop="USR1"),
         Server("lighttpd", lighttpd, reload=signal.SIGUSR1, stop="INT"),

@@ -36,6 +36,7 @@ complete -c sam-run -n __sam_run_takes_options -l ready -d 'Begin supervision wi
 complete -c sam-run -n __sam_run_takes_options -l start-timeout -x -d 'Longest time until READY=1'
 complete -c sam-run -n __sam_run_takes_options -l listen -x -d 'Pass a socket to every instance'
 complete -c sam-run -n __sam_run_takes_options -l socket-mode -x -d 'Mode of Unix sockets'
+complete -c sam-run -n __sam_run_takes_options -l non-blocking -d 'Pass the sockets with O_NONBLOCK'
 complete -c sam-run -n __sam_run_takes_options -l quorum -d 'Run only with quorum'
 complete -c sam-run -n __sam_run_takes_options -l cmap -d 'Show the state to the watchdog of corosync'
 complete -c sam-run -n __sam_run_takes_options -l restart -x -a 'always on-failure never' -d 'Ends that a restart follows'

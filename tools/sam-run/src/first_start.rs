@@ -16,7 +16,7 @@ use nix::unistd::{Whence, lseek64};
 #[derive(Debug)]
 pub struct FirstStart {
     /// The flags of the descriptors that the program inherits, such as O_NONBLOCK.
-    flags: Vec<(RawFd, OFlag)>,
+    flags: Vec<(RawFd, i32)>,
     /// The offset of the standard input, if that is a file.
     input_offset: Option<i64>,
     /// The working directory by its name, which may be another one after an upgrade.
@@ -25,20 +25,18 @@ pub struct FirstStart {
 
 impl FirstStart {
     /// Records the state of this process. The program inherits the descriptors below `end`.
-    pub fn record(end: RawFd) -> FirstStart {
-        let flags =
-            |fd: RawFd| Some((fd, OFlag::from_bits_retain(fcntl(borrow(fd), FcntlArg::F_GETFL).ok()?)));
-        FirstStart {
-            flags: (0..end).filter_map(flags).collect(),
-            input_offset: input_offset(),
-            folder: folder(),
-        }
+    /// With `non_blocking`, it gets the sockets among them with O_NONBLOCK.
+    pub fn record(end: RawFd, non_blocking: bool) -> FirstStart {
+        let added = |fd| if non_blocking && fd > libc::STDERR_FILENO { libc::O_NONBLOCK } else { 0 };
+        let flags = |fd| Some((fd, fcntl(borrow(fd), FcntlArg::F_GETFL).ok()? | added(fd)));
+        let flags = (0..end).filter_map(flags).collect();
+        FirstStart { flags, input_offset: input_offset(), folder: folder() }
     }
 
     /// Restores the state, as far as the kernel allows it. To be called outside the supervisor, before each start.
     pub fn restore(&self) {
         for &(fd, flags) in &self.flags {
-            let _ = fcntl(borrow(fd), FcntlArg::F_SETFL(flags));
+            let _ = fcntl(borrow(fd), FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)));
         }
         if let Some(offset) = self.input_offset {
             let _ = lseek64(io::stdin(), offset, Whence::SeekSet);

@@ -82,7 +82,7 @@ fn run(options: Options) -> Result<Infallible, String> {
     // The agent sends the warning signal to the program.
     let wrapper = Some(Wrapper { warn_signal: state::warn_signal(&settings) });
     let of_supervisor = Settings { warn_signal: Some(warning()), wrapper, ..settings };
-    let (first_start, terminal) = (FirstStart::record(sockets.end()), Terminal::open());
+    let (first_start, terminal) = (FirstStart::record(sockets.end(), options.non_blocking), Terminal::open());
     let (supervisor, supervisor_pidfd) = (getpid(), engine::pidfd(getpid()).ok());
     let builder = options.interval().map_or_else(Supervisor::without_interval, Supervisor::new);
     let builder = builder.recovery(recovery).quorum(options.quorum).cmap(options.cmap);

@@ -103,6 +103,9 @@ pub struct Options {
     /// Mode of the Unix sockets of --listen: by default every user can connect
     #[arg(long, value_name = "MODE", value_parser = values::mode, requires = "listen", default_value = "0666")]
     pub socket_mode: u32,
+    /// Pass the sockets with O_NONBLOCK, as nginx expects them
+    #[arg(long)]
+    pub non_blocking: bool,
     /// Run the program only while the cluster partition is quorate
     #[arg(long)]
     pub quorum: bool,
