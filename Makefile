@@ -223,7 +223,7 @@ $(target)/bench/empty-linked: benches/empty.c | test-packages
 	$(CC) -std=c99 -Wall -Wextra -O2 $< -o $@ -Wl,--no-as-needed -lsam
 
 lint:
-	@CARGO='$(CARGO)' tools/lint $(target)
+	@CARGO='$(CARGO)' tests/lint $(target)
 
 # The sources with all crates in one file, from which packages are built without a network.
 dist:

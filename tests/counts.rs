@@ -14,23 +14,23 @@ use crate::common::{
     wait_for,
 };
 
-// Each bound on page faults and memory is half as much again as what was measured, because the addresses of stack and
+// Each bound on page faults and memory has room of half and more, because the addresses of stack and
 // libraries decide how many pages they touch. Bounds on instructions have a quarter more, for other compilers.
 
-/// The page faults of the new instance until sam_register returns, beyond those of the least supervisor: 15.
-const FAULTS_OF_INSTANCE: i64 = 22;
+/// The page faults of the new instance until sam_register returns, beyond those of the least supervisor: 8.
+const FAULTS_OF_INSTANCE: i64 = 13;
 
-/// The page faults of the supervisor for each restart, beyond those of the least supervisor: 9.
-const FAULTS_OF_SUPERVISOR: i64 = 14;
+/// The page faults of the supervisor for each restart, beyond those of the least supervisor: 6.
+const FAULTS_OF_SUPERVISOR: i64 = 10;
 
-/// The pages that only the supervisor has written, beyond those of the least supervisor: 11.
-const PAGES_OF_SUPERVISOR: i64 = 16;
+/// The pages that only the supervisor has written, beyond those of the least supervisor: 5.
+const PAGES_OF_SUPERVISOR: i64 = 10;
 
 /// The system calls of fork(3) in the C library. Their number differs between versions, so none of these is counted for a
 /// restart.
 const CALLS_OF_FORK: [&str; 6] = ["clone", "clone3", "fork", "rseq", "rt_sigprocmask", "set_robust_list"];
 
-/// The system calls of the library in the new instance until sam_register returns: 15.
+/// The system calls of the library in the new instance until sam_register returns: 16.
 const CALLS_OF_INSTANCE: usize = 22;
 
 /// The system calls of the library in the supervisor for each restart: 18, and two if it wakes up once more.

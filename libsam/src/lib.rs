@@ -94,7 +94,7 @@ mod time;
 #[cfg(not(loom))]
 pub use api::*;
 
-/// What the C library and the tools use of this one. It may change with every version.
+/// The internals that the C library and the tools use. They may change with every version.
 #[cfg(not(loom))]
 #[doc(hidden)]
 pub mod engine {

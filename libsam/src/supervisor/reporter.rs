@@ -20,6 +20,10 @@ use crate::time::{self, MonotonicTime};
 /// The most log lines that wait while the supervisor has more urgent work. If there are more, it writes them at once.
 const MAX_PENDING_LOG: usize = 4;
 
+/// The facts on the status page that can change without a log event: the activity and its end, whether the end of the
+/// program is final, and the pids of instance and spare.
+type UnloggedFacts = (Activity, Option<MonotonicTime>, bool, [Option<i32>; 2]);
+
 pub struct Reporter {
     pub log: Log,
     pending: Vec<LogEvent>,
@@ -27,6 +31,8 @@ pub struct Reporter {
     program: String,
     /// `None` if the kernel refused the memory file. sam-status does not show the program then.
     status_page: Option<SharedPage>,
+    /// `None` after a log event. Most wake-ups change nothing, and do not format the page.
+    shown: Option<UnloggedFacts>,
     service_manager: Option<ServiceManager>,
 }
 
@@ -40,6 +46,7 @@ impl Reporter {
             program: program::name(),
             // No instance may write to the page.
             status_page: page.and_then(|mut page| page.keep_to_this_process().map(|()| page)).ok(),
+            shown: None,
             service_manager: ServiceManager::open(settings.notify, program::variable, process::own_pid()),
         })
     }
@@ -50,6 +57,7 @@ impl Reporter {
             self.write_log();
         }
         self.pending.push(event);
+        self.shown = None;
     }
 
     /// Notes a signal that the instance has got, which may be a request of the service manager to reload.
@@ -102,10 +110,15 @@ impl Reporter {
         }
     }
 
-    fn write_status_page(&self, machine: &Machine, children: &Children) {
+    fn write_status_page(&mut self, machine: &Machine, children: &Children) {
         let Some(page) = &self.status_page else { return };
         let (activity, until) = machine.activity();
         let instance = children.living();
+        let [pid, spare_pid] = [instance, children.spare.as_ref()].map(|it| Some(it?.process.pid.as_raw()));
+        let facts = (activity, until, machine.end_is_final(), [pid, spare_pid]);
+        if self.shown.replace(facts) == Some(facts) {
+            return;
+        }
         let (control_page_fd, control_page_inode) = instance.and_then(|it| it.control_page.file()).unzip();
         let (last, last_at) = self.history.last.unzip();
         let (end, end_at) = self.history.last_end.unzip();
@@ -122,9 +135,9 @@ impl Reporter {
             activity: Some(activity),
             until_ns: until.map(MonotonicTime::as_ns),
             instance: Some(machine.id),
-            pid: instance.map(|instance| instance.process.pid.as_raw()),
+            pid,
             born_ns: instance.map(|instance| time::ns(instance.born)),
-            spare_pid: children.spare.as_ref().map(|spare| spare.process.pid.as_raw()),
+            spare_pid,
             control_page_fd,
             control_page_inode,
             end_is_final: Some(machine.end_is_final()),

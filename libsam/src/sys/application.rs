@@ -1,4 +1,4 @@
-//! What the safe interface needs to know of a Rust application, and what it hands over for it.
+//! The system calls of the Rust interface, and the defaults that a Rust application has chosen.
 
 use std::ffi::c_int;
 use std::fs;

@@ -11,7 +11,7 @@ use libsam::engine::values;
 use rustix::fs::{CWD, MemfdFlags, OFlags, memfd_create};
 use rustix::path::{Arg, DecInt};
 
-use crate::process::{folder, open, text};
+use crate::process::{folder, open};
 
 /// Distinguishes memory files from other files. All memory files are on one internal mount of the kernel, which has no
 /// path.
@@ -64,8 +64,10 @@ impl MemoryFiles {
 /// The id is read from that folder (proc(5)), which does not ask the file system. A FUSE file system is a process,
 /// which may not answer.
 fn mount(facts: &OwnedFd, file: &OwnedFd) -> Option<u64> {
-    let info = text(facts, DecInt::from_fd(file))?;
-    values(&info, "mnt_id").next()?.parse().ok()
+    let mut info = [0; 256];
+    let length =
+        rustix::io::read(open(facts, DecInt::from_fd(file), OFlags::empty()).ok()?, &mut info).ok()?;
+    values(&String::from_utf8_lossy(&info[..length]), "mnt_id").next()?.parse().ok()
 }
 
 #[cfg(test)]
