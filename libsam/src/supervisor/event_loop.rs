@@ -270,7 +270,8 @@ impl Supervisor {
         self.children.kill_spare();
         listeners::release();
         if self.children.view().phase == Phase::Finalized {
-            // sam_finalize returns next, and the program may bind the address again.
+            // sam_finalize returns next, and the program may bind the address again. Its next version reads the status page.
+            self.reporter.report(&self.machine, &self.children);
             self.children.reap_killed_spare();
             self.reporter.log.finish();
         }
