@@ -59,17 +59,6 @@ static inline void spin_until(uint64_t due)
 	}
 }
 
-/* Returns the processor time in ns that all threads of a process have used. */
-static inline uint64_t cpu_of(pid_t process)
-{
-	clockid_t clock;
-	struct timespec time;
-
-	MUST(clock_getcpuclockid(process, &clock) == 0);
-	MUST(clock_gettime(clock, &time) == 0);
-	return (uint64_t)time.tv_sec * SECOND + (uint64_t)time.tv_nsec;
-}
-
 /* Returns memory that all instances share. */
 static inline void *shared(size_t size)
 {

@@ -46,9 +46,7 @@ fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outco
     };
     let (mut theirs, mut ours) = (vec![], vec![]);
     for _ in 0..if quick { 1 } else { turns } {
-        // When the machine stalls, corosync's libsam kills healthy programs, and the turn has no result.
-        let run = || programs.run(other, command).inspect_err(|error| eprintln!("{error}"));
-        theirs.extend(run().or_else(|_| run()).or_else(|_| run())?);
+        theirs.extend(programs.run(other, command)?);
         ours.extend(programs.run(Library::Ours, &our_command)?);
     }
     Ok(Row { name, unit, goal, theirs: median(theirs)?, ours: median(ours)? })

@@ -1,11 +1,16 @@
 /* Measures many supervised programs, each with a callback: ns of processor time per second, of all supervisors and
- * instances together.
+ * instances together. An overloaded machine makes corosync's libsam restart some: these count as the average of the others.
  * usage: many PROGRAMS INTERVAL_MS SECONDS */
 #include "bench.h"
+
+#include <math.h>
 
 struct program {
 	pid_t supervisor;
 	volatile pid_t instance;
+	pid_t measured;
+	double used;
+	uint64_t began;
 };
 
 static int healthy(void)
@@ -15,6 +20,7 @@ static int healthy(void)
 
 static void run(struct program *program, int interval_ms)
 {
+	signal(SIGTERM, SIG_IGN);
 	MUST(sam_initialize(interval_ms, SAM_RECOVERY_POLICY_RESTART) == CS_OK);
 	MUST(sam_register(NULL) == CS_OK);
 	MUST(sam_hc_callback_register(healthy) == CS_OK);
@@ -25,14 +31,16 @@ static void run(struct program *program, int interval_ms)
 	}
 }
 
-static uint64_t cpu_of_all(const struct program *programs, unsigned long count)
+/* Returns the processor time in ns that all threads of a process have used, or NAN if it has ended. */
+static double cpu_of(pid_t process)
 {
-	uint64_t sum = 0;
+	clockid_t clock;
+	struct timespec time;
 
-	for (unsigned long i = 0; i < count; i++) {
-		sum += cpu_of(programs[i].supervisor) + cpu_of(programs[i].instance);
+	if (clock_getcpuclockid(process, &clock) != 0 || clock_gettime(clock, &time) != 0) {
+		return NAN;
 	}
-	return sum;
+	return (double)time.tv_sec * SECOND + (double)time.tv_nsec;
 }
 
 int main(int argc, char **argv)
@@ -41,7 +49,7 @@ int main(int argc, char **argv)
 	int interval_ms = (int)argument(argc, argv, 2);
 	unsigned long duration = argument(argc, argv, 3) * SECOND;
 	struct program *programs = shared(count * sizeof(*programs));
-	uint64_t began, used, took;
+	double load = 0, survivors = 0;
 
 	for (unsigned long i = 0; i < count; i++) {
 		pid_t child = fork();
@@ -58,12 +66,22 @@ int main(int argc, char **argv)
 	}
 	sleep_ns(SECOND / 2);
 
-	used = cpu_of_all(programs, count);
-	began = now();
+	for (struct program *it = programs; it < programs + count; it++) {
+		it->measured = it->instance;
+		it->used = cpu_of(it->supervisor) + cpu_of(it->measured);
+		it->began = now();
+	}
 	sleep_ns(duration);
-	used = cpu_of_all(programs, count) - used;
-	took = now() - began;
-	print((double)used * (double)SECOND / (double)took);
+	for (struct program *it = programs; it < programs + count; it++) {
+		double used = cpu_of(it->supervisor) + cpu_of(it->measured) - it->used;
+
+		if (!isnan(used)) {
+			load += used / (double)(now() - it->began);
+			survivors++;
+		}
+	}
+	MUST(survivors > 0);
+	print(load / survivors * (double)count * SECOND);
 
 	for (unsigned long i = 0; i < count; i++) {
 		kill(programs[i].supervisor, SIGKILL);
