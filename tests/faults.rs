@@ -279,19 +279,20 @@ fn listeners() -> Vec<Row> {
         let instance = format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
         row(format!("the listening socket is closed after SIG{signal}"))
             .steps(&[&format!("{listens}; register"), &instance])
+            .with(&[("SAM_LOG", "off")]) // a log writer has the socket, too, until it runs for the first time
             .theirs_goes_wrong() // the supervisor dies of the signal, or restarts the program
             .ours(Exit(6), "instance 1, a client is accepted, a client is refused")
     };
     vec![
         told("TERM"),
         told("INT"),
-        row("the listening socket is closed after SIGTERM, with a warm spare")
+        row("the listening socket is closed after SIGTERM, with a spare and a log writer")
             .steps(&[
                 &format!("{listens}; register"),
-                &format!("start; children 2; kill supervisor TERM; await A; children 1; {closes}; exit 6"),
+                "start; children 3; kill supervisor TERM; await A; close_listener; refusal; children 2; exit 6",
             ])
-            .with(&[("SAM_STANDBY", "1"), ("SAM_LOG", "off")])
-            .ours(Exit(6), "instance 1, a client is refused"),
+            .with(&[("SAM_STANDBY", "1")])
+            .ours(Exit(6), "instance 1"),
         row("the listening socket is closed with policy QUIT")
             .steps(&[&format!("{listens} quit; register; start; close_listener; refusal; stop")])
             .theirs(Never, "instance 1")
