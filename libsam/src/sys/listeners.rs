@@ -41,22 +41,21 @@ fn is_listening(fd: RawFd) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream};
-    use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
+    use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, UnixAddr, bind, listen, socket};
 
     use super::*;
 
+    /// Packages are built without a network, so no socket connects.
     #[test]
     fn sockets_that_listen_are_recognised() {
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let client = TcpStream::connect(tcp.local_addr().unwrap()).unwrap();
-        let path = std::env::temp_dir().join(format!("sam-test-{}", std::process::id()));
-        let unix = UnixListener::bind(&path).unwrap();
-        std::fs::remove_file(path).unwrap();
-        assert!(is_listening(tcp.as_raw_fd()) && is_listening(unix.as_raw_fd()));
-        let others =
-            [UnixDatagram::unbound().unwrap().into(), UnixStream::pair().unwrap().0.into(), client.into()];
-        assert!(!others.iter().any(|other: &std::os::fd::OwnedFd| is_listening(other.as_raw_fd())));
-        assert!(!is_listening(std::io::stdin().as_raw_fd()) && !is_listening(-1));
+        let [tcp, unix] = [AddressFamily::Inet, AddressFamily::Unix]
+            .map(|family| socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None).unwrap());
+        bind(unix.as_raw_fd(), &UnixAddr::new_unnamed()).unwrap();
+        for socket in [tcp, unix] {
+            assert!(!is_listening(socket.as_raw_fd()));
+            listen(&socket, Backlog::MAXCONN).unwrap();
+            assert!(is_listening(socket.as_raw_fd()));
+        }
+        assert!(!is_listening(null().unwrap().as_raw_fd()) && !is_listening(-1));
     }
 }
