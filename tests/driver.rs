@@ -1,44 +1,37 @@
 //! The test driver (`tests/common`): it ends every process that a program has started, and it protects programs from
 //! the settings of the caller of the tests.
 
-use std::{
-    fs,
-    process::{Command, Stdio},
-    time::Duration,
-};
+use std::{process::Stdio, time::Duration};
 
-use crate::common::{Ended, Running};
 use nix::sys::signal::{SigHandler, Signal, signal};
+
+use crate::common::{Ended, PATIENCE, Process, Running, tools::command};
 
 /// Starts a shell script with one pipe for standard output and standard error.
 fn start(script: &str) -> Running {
-    let mut shell = Command::new("sh");
+    let mut shell = command("sh");
     shell.args(["-c", script]).stdin(Stdio::piped());
     Running::start_with_one_pipe(shell)
 }
 
-/// Returns `true` if the process exists and is not a zombie.
-fn lives(pid: &str) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
-}
+/// Starts a process that leaves the group and the pipe, and prints its pid. The shell waits until sleep(1) has begun,
+/// because a process has no environment, and so no mark, during exec.
+const LEAVES: &str = "setsid sleep 600 >/dev/null 2>&1 &
+    until grep -qs '(sleep) S' /proc/$!/stat; do sleep 0.01; done; echo $!";
 
 fn process_that_left_group_and_pipe_is_reported_and_ended() {
-    // The shell waits until sleep(1) has begun, because a process has no environment, and so no mark, during exec.
-    let script = "setsid sleep 600 >/dev/null 2>&1 & echo $!
-        until grep -qs '(sleep) S' /proc/$!/stat; do sleep 0.01; done
-        exit 3";
-    let outcome = start(script).finish(Duration::from_secs(60));
+    let outcome = start(&format!("{LEAVES}; exit 3")).finish(PATIENCE);
     let pid = outcome.says()[0];
     assert_eq!(outcome.ended, Ended::Exit(3), "{outcome}");
     assert_eq!(outcome.left_behind, [format!("{pid} (sleep) S")], "{outcome}");
-    assert!(!lives(pid), "{outcome}");
+    assert!(!Process::of(pid).lives(), "{outcome}");
 }
 
 fn dropped_program_is_ended_with_its_descendants() {
-    let program = start("setsid sleep 600 & echo $!; sleep 600 & echo $!; wait");
-    let pids = [program.wait_for(""), program.wait_for("")];
+    let mut program = start(&format!("{LEAVES}; sleep 600 & echo $!; wait"));
+    let pids = [program.next_line().unwrap(), program.next_line().unwrap()];
     drop(program);
-    assert!(!pids.iter().any(|pid| lives(pid)), "{pids:?}");
+    assert!(!pids.iter().any(|pid| Process::of(pid).lives()), "{pids:?}");
 }
 
 fn program_that_only_sleeps_is_stuck_and_one_that_runs_is_not() {
@@ -66,7 +59,7 @@ fn signals_ignored_by_caller_are_reset_in_program() {
         }
     };
     handle(SigHandler::SigIgn);
-    let outcome = start("exec cat /proc/self/status").finish(Duration::from_secs(60));
+    let outcome = start("exec cat /proc/self/status").finish(PATIENCE);
     handle(SigHandler::SigDfl);
     // Signals 32 and 33 are reserved for the C library (signal(7)).
     let reserved = 3_u64 << 31;

@@ -25,8 +25,7 @@ mod tools;
 
 use std::process::ExitCode;
 
-// tests/cluster/cmap.rs names them without the module.
-use cluster::{CMAP, QUIT, QUORUM, RESTART, corosync, namespace, now_ms, program};
+use cluster::program; // for tests/soak.rs
 
 fn main() -> ExitCode {
     if !common::prefix().join("lib/libsam.so.4").exists() {

@@ -1,108 +1,78 @@
 //! The keys in cmap after each step of a program.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::process::Command;
+use nix::sys::signal::Signal::SIGTERM;
 
-use crate::common::{Built, build};
-use crate::corosync::Node;
-use crate::namespace::Namespace;
-use crate::program::Program;
-use crate::{CMAP, QUIT, QUORUM, RESTART, now_ms};
+use super::{CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, now_ms, program::Program};
+use crate::common::{Built, build, wait_until};
 
-/// Returns the keys of a supervisor as corosync-cmapctl shows them.
-fn keys_of(node: &Node, supervisor: i64) -> BTreeMap<String, String> {
-    node.keys(&format!("resources.process.{supervisor}."))
+/// Returns the value of `last_updated`, which cmap has in ns.
+fn last_updated_ms(node: &Node, program: &Program) -> u64 {
+    let value = &node.keys_of(program)["last_updated"];
+    value.strip_prefix("(u64) = ").expect("last_updated is a u64").parse::<u64>().unwrap() / 1_000_000
 }
 
-/// Returns the value of `last_updated` in ms.
-// The key is in ns.
-fn last_updated_ms(keys: &BTreeMap<String, String>) -> u64 {
-    let value = keys.get("last_updated").unwrap_or_else(|| panic!("no last_updated in {keys:?}"));
-    let ns: u64 = value.strip_prefix("(u64) = ").expect("last_updated is a u64").parse().unwrap();
-    ns / 1_000_000
-}
-
-/// Checks the value of `state`.
-fn assert_state(keys: &BTreeMap<String, String>, state: &str) {
-    assert_eq!(keys.get("state"), Some(&format!("(str) = {state}")), "{keys:?}");
+/// Lets the program execute commands. The state must be readable as soon as they return.
+fn assert_state_after(node: &Node, program: &mut Program, commands: &[&str], state: &str) {
+    program.do_all(commands);
+    assert_eq!(node.keys_of(program)["state"], format!("(str) = {state}"), "after {commands:?}");
 }
 
 pub fn keys_follow_every_call_and_restart() {
     let node = Node::alone();
     let before = now_ms();
-    let mut program = Program::steps(&node.namespace, &["initialize 4000 18", "register"]);
-    let supervisor = program.hear("supervisor").number;
-    let keys = keys_of(&node, supervisor);
-    assert_state(&keys, "stopped");
-    assert_eq!(keys["poll_period"], "(u64) = 4000");
-    assert_eq!(keys["recovery"], "(str) = restart");
-    assert_eq!(last_updated_ms(&keys), 0, "last_updated before sam_start");
+    let mut program = node.register(4000, RESTART | CMAP);
+    assert_eq!(node.keys_of(&program)["state"], "(str) = stopped");
+    assert_eq!(node.keys_of(&program)["poll_period"], "(u64) = 4000");
+    assert_eq!(node.keys_of(&program)["recovery"], "(str) = restart");
+    assert_eq!(last_updated_ms(&node, &program), 0, "last_updated before sam_start");
 
-    program.do_all(&["callback", "start"]);
-    let keys = keys_of(&node, supervisor);
-    assert_state(&keys, "running");
-    let first = last_updated_ms(&keys);
-    assert!(
-        first >= before && first <= now_ms(),
-        "last_updated is {first} ms, sam_start was called after {before} ms"
-    );
-    node.wait("a later heartbeat", || last_updated_ms(&keys_of(&node, supervisor)) > first + 500);
-    let later = last_updated_ms(&keys_of(&node, supervisor));
+    assert_state_after(&node, &mut program, &["callback", "start"], "running");
+    let first = last_updated_ms(&node, &program);
+    assert!((before..=now_ms()).contains(&first), "{first} ms, sam_start was called after {before} ms");
+    wait_until("a later heartbeat", || last_updated_ms(&node, &program) > first + 500);
+    let later = last_updated_ms(&node, &program);
     assert!(later <= now_ms(), "last_updated must not be in the future");
 
-    program.do_all(&["stop"]);
-    assert_state(&keys_of(&node, supervisor), "stopped");
-    program.do_all(&["start"]);
-    assert_state(&keys_of(&node, supervisor), "running");
+    assert_state_after(&node, &mut program, &["stop"], "stopped");
+    assert_state_after(&node, &mut program, &["start"], "running");
 
     program.tell("raise 9");
     assert_eq!(program.hear("instance").number, 2);
-    node.wait("the next instance", || keys_of(&node, supervisor)["state"] == "(str) = stopped");
-    program.do_all(&["start"]);
-    assert_state(&keys_of(&node, supervisor), "running");
-    program.do_all(&["stop", "finalize"]);
-    assert_state(&keys_of(&node, supervisor), "stopped");
-    program.tell("exit 3");
-    assert_eq!(program.ends(), 3, "{program}");
+    node.wait_for_state(&program, "stopped");
+    assert_state_after(&node, &mut program, &["start"], "running");
+    assert_state_after(&node, &mut program, &["stop", "finalize"], "stopped");
+    program.exit(3);
     node.wait_for_no_keys();
 }
 
 pub fn program_built_for_corosyncs_libsam_runs_unchanged() {
     let node = Node::alone();
-    let policy = RESTART | QUORUM | CMAP;
-    let mut program =
-        Program::relinked_steps(&node.namespace, &[&format!("initialize 1500 {policy}"), "register"]);
-    let supervisor = program.hear("supervisor").number;
-    let maps = fs::read_to_string(node.namespace.path(&format!("/proc/{supervisor}/maps"))).unwrap();
+    let program = Program::start(&node.namespace, &[], build(Built::WithOriginal, "steps"));
+    let mut program = program.register(1500, RESTART | QUORUM | CMAP);
+    let maps = node.namespace.process(program.supervisor).read("maps");
     assert!(maps.contains("/lib/libsam.so.4.4.0") && !maps.contains("libcorosync_common"), "{maps}");
-    program.do_all(&["start", "note", "beat"]);
-    assert_state(&keys_of(&node, supervisor), "running");
+    assert_state_after(&node, &mut program, &["start", "note", "beat"], "running");
     node.lose_quorum();
     program.hear("warned");
     assert_eq!(program.hear("instance").number, 2);
     program.tell_all(&["start", "mark_failed"]);
-    node.wait("the state 'waiting for quorum'", || {
-        keys_of(&node, supervisor).get("state").is_some_and(|state| state == "(str) = waiting for quorum")
-    });
+    node.wait_for_state(&program, "waiting for quorum");
     node.regain_quorum();
     assert_eq!(program.hear("start").number, 1);
-    assert_eq!(program.ends(), 128 + 9);
-    node.wait("the last state", || keys_of(&node, supervisor)["state"] == "(str) = failed");
+    program.ends_with(128 + 9);
+    node.wait_for_state(&program, "failed");
 }
 
 pub fn last_updated_is_time_of_heartbeat_not_of_publication() {
     let node = Node::alone();
-    let mut program = Program::steps(&node.namespace, &["initialize 6000 17", "register"]);
-    let supervisor = program.hear("supervisor").number;
+    let mut program = node.register(6000, QUIT | CMAP);
     let begin = now_ms();
     program.do_all(&["start"]);
     let end = now_ms();
     // The supervisor publishes the keys again after 1.5 s and 3 s. Without a heartbeat, last_updated must not change.
     while now_ms() < end + 3500 {
-        let keys = keys_of(&node, supervisor);
-        assert_state(&keys, "running");
-        let shown = last_updated_ms(&keys);
+        assert_eq!(node.keys_of(&program)["state"], "(str) = running");
+        let shown = last_updated_ms(&node, &program);
         assert!((begin..=end).contains(&shown), "last_updated is {shown} ms, expected {begin} to {end} ms");
     }
 }
@@ -117,19 +87,14 @@ pub fn instance_lost_without_restart_leaves_state_failed() {
         (RESTART, vec!["mark_failed"], 128 + 9),
         (RESTART, vec!["start", "stop", "mark_failed"], 128 + 9),
     ] {
-        let initialize = format!("initialize 10000 {}", policy | CMAP);
-        let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-        let supervisor = program.hear("supervisor").number;
+        let mut program = node.register(10000, policy | CMAP);
         let before = now_ms();
-        for step in &steps {
-            program.tell(step);
-        }
-        assert_eq!(program.ends(), status, "{steps:?} {program}");
-        node.wait("the last state", || keys_of(&node, supervisor)["state"] == "(str) = failed");
-        let keys = keys_of(&node, supervisor);
-        assert!(last_updated_ms(&keys) >= before, "{keys:?}");
+        program.tell_all(&steps);
+        program.ends_with(status);
+        node.wait_for_state(&program, "failed");
+        assert!(last_updated_ms(&node, &program) >= before);
         let recovery = if policy == QUIT { "(str) = quit" } else { "(str) = restart" };
-        assert_eq!(keys["recovery"], recovery);
+        assert_eq!(node.keys_of(&program)["recovery"], recovery);
     }
 }
 
@@ -143,27 +108,21 @@ pub fn orderly_end_removes_keys() {
         (RESTART, vec!["start", "stop", "exit 0"], 0),
         (RESTART, vec!["start", "finalize", "exit 5"], 5),
     ] {
-        let initialize = format!("initialize 0 {}", policy | CMAP);
-        let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-        for step in &steps {
-            program.tell(step);
-        }
-        assert_eq!(program.ends(), status, "{steps:?} {program}");
+        let mut program = node.register(0, policy | CMAP);
+        program.tell_all(&steps);
+        program.ends_with(status);
         node.wait_for_no_keys();
     }
 }
 
 pub fn end_after_sigterm_to_supervisor_removes_keys() {
-    use nix::sys::signal::Signal::SIGTERM;
     let node = Node::alone();
     for (policy, handler, status) in [(QUIT, "leave", 0), (RESTART, "leave", 0), (RESTART, "beat", 128 + 15)]
     {
-        let initialize = format!("initialize 2000 {}", policy | CMAP);
-        let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-        let supervisor = program.hear("supervisor").number;
+        let mut program = node.register(2000, policy | CMAP);
         program.do_all(&["start", "beat", handler]);
-        node.namespace.signal(supervisor as i32, SIGTERM);
-        assert_eq!(program.ends(), status, "{program}");
+        node.namespace.signal(program.supervisor, SIGTERM);
+        program.ends_with(status);
         node.wait_for_no_keys();
     }
 }
@@ -171,109 +130,72 @@ pub fn end_after_sigterm_to_supervisor_removes_keys() {
 pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
     let node = Node::alone();
     let mut program = Program::steps(&node.namespace, &[]);
-    let supervisor = program.does("initialize 4000 18").pid;
-    for (key, kind, value) in
-        [("recovery", "str", "quit"), ("last_updated", "u64", "5"), ("state", "str", "failed")]
-    {
-        node.namespace
-            .must(&format!("corosync-cmapctl -s resources.process.{supervisor}.{key} {kind} {value}"));
+    assert_eq!(program.initialize(4000, RESTART | CMAP), 1);
+    for key in ["recovery str quit", "last_updated u64 5", "state str failed"] {
+        node.namespace.must(&format!("corosync-cmapctl -s resources.process.{}.{key}", program.supervisor));
     }
-    program.do_all(&["register", "callback", "start"]);
-    let keys = keys_of(&node, supervisor.into());
-    assert_state(&keys, "running");
-    assert_eq!(keys["recovery"], "(str) = restart");
+    assert_state_after(&node, &mut program, &["register", "callback", "start"], "running");
+    assert_eq!(node.keys_of(&program)["recovery"], "(str) = restart");
     // The watchdog service tracks the state as a new resource only if the old key was deleted.
-    let cleared = format!("resource \"{supervisor}\" deleted from cmap!");
-    node.wait(&cleared, || node.log().contains(&cleared));
+    node.logs(&format!("resource \"{}\" deleted from cmap!", program.supervisor));
+}
+
+/// Checks that `sam_register` with CMAP returns `code` in the calling process.
+pub fn assert_register_fails(program: &mut Program, code: i64) {
+    assert_eq!(program.initialize(1000, RESTART | CMAP), 1);
+    let register = program.does("register");
+    assert_eq!((register.number, register.pid), (code, program.supervisor));
 }
 
 pub fn policies_that_need_corosync_are_refused_without_it() {
     let machine = Namespace::new();
     let mut program = Program::steps(&machine, &[]);
-    for policy in [QUIT | QUORUM, RESTART | QUORUM, QUIT | QUORUM | CMAP] {
-        let said = program.does(&format!("initialize 1000 {policy}"));
-        assert_eq!(said.number, 2, "CS_ERR_LIBRARY from libquorum\n{program}");
-    }
     // A failed sam_initialize leaves no session open, so the next call may succeed.
-    assert_eq!(program.does(&format!("initialize 1000 {}", RESTART | CMAP)).number, 1);
-    let register = program.does("register");
-    assert_eq!(register.number, 9, "{program}");
-    assert_eq!(
-        program.does("start").pid,
-        register.pid,
-        "the caller must keep its pid after a failed sam_register"
-    );
-    let caller = register.pid;
-    let children =
-        fs::read_to_string(machine.path(&format!("/proc/{caller}/task/{caller}/children"))).unwrap();
-    assert_eq!(children, "", "children left behind by a failed sam_register");
-
+    for policy in [QUIT | QUORUM, RESTART | QUORUM, QUIT | QUORUM | CMAP] {
+        assert_eq!(program.initialize(1000, policy), 2, "CS_ERR_LIBRARY from libquorum");
+    }
+    assert_register_fails(&mut program, 9);
+    assert_eq!(program.does("start").pid, program.supervisor);
+    assert_eq!(machine.process(program.supervisor).children(), [0; 0]);
     for policy in [QUIT, RESTART] {
-        let mut program =
-            Program::steps(&machine, &[&format!("initialize 10000 {policy}"), "register", "start"]);
-        program.do_all(&["stop"]);
+        Program::steps(&machine, &[]).register(10_000, policy).do_all(&["start", "stop"]);
     }
 }
 
 pub fn failed_fork_of_first_instance_leaves_no_key_and_no_process() {
     let node = Node::alone();
     // The first fork makes the cluster helper, so the second one fails.
-    let strace = [
-        "strace",
-        "-o",
-        "/dev/null",
-        "-e",
-        "trace=clone,clone3",
-        "-e",
-        "inject=clone,clone3:error=EAGAIN:when=2",
-    ];
-    let mut program = Program::start_under(&node.namespace, &strace, &build(Built::WithOurs, "steps"));
-    let caller = program.does(&format!("initialize 1000 {}", RESTART | CMAP)).pid;
-    let register = program.does("register");
-    assert_eq!((register.number, register.pid), (2, caller), "{program}");
+    let inject = "--inject=clone,clone3:error=EAGAIN:when=2";
+    let strace = ["strace", "-o", "/dev/null", "--trace=clone,clone3", inject];
+    let mut program = Program::steps(&node.namespace, &strace);
+    assert_register_fails(&mut program, 2);
     node.wait_for_no_keys();
-    let children = fs::read_to_string(node.namespace.path(&format!("/proc/{caller}/task/{caller}/children")));
-    assert_eq!(children.unwrap(), "", "children left behind by a failed sam_register");
-    let register = program.does("register");
-    assert_eq!(register.number, 1, "{program}");
-    assert_state(&keys_of(&node, caller.into()), "stopped");
+    assert_eq!(node.namespace.process(program.supervisor).children(), [0; 0]);
+    assert_state_after(&node, &mut program, &["register"], "stopped");
 }
 
 pub fn policies_that_need_client_libraries_are_not_supported_without_them() {
     let node = Node::alone();
-    for library in ["libquorum.so.5", "libcmap.so.4"] {
-        let file = file_of(library);
+    let cache = node.namespace.run("ldconfig -p");
+    for library in ["/libquorum.so.5", "/libcmap.so.4"] {
+        let file = cache.split_whitespace().find(|word| word.ends_with(library)).expect(library);
         node.namespace.must(&format!("mount --bind /dev/null {file}"));
     }
     let mut program = Program::steps(&node.namespace, &[]);
-    assert_eq!(program.does(&format!("initialize 1000 {}", RESTART | QUORUM)).number, 19, "{program}");
+    assert_eq!(program.initialize(1000, RESTART | QUORUM), 19);
     program.logs("libquorum.so.5");
-    assert_eq!(program.does(&format!("initialize 1000 {}", RESTART | CMAP)).number, 1, "{program}");
-    assert_eq!(program.does("register").number, 19, "{program}");
+    assert_register_fails(&mut program, 19);
     program.logs("libcmap.so.4");
-    Program::steps(&node.namespace, &["initialize 10000 2", "register", "start", "stop"]);
-}
-
-/// Returns the file that the loader uses for a library.
-fn file_of(library: &str) -> String {
-    let cache = Command::new("/sbin/ldconfig").arg("-p").output().expect("run ldconfig");
-    let cache = String::from_utf8(cache.stdout).unwrap();
-    let line =
-        cache.lines().find(|line| line.trim_start().starts_with(library)).expect("the library is installed");
-    let path = line.rsplit(" => ").next().unwrap();
-    fs::canonicalize(path).unwrap().display().to_string()
+    node.register(10_000, RESTART).do_all(&["start", "stop"]);
 }
 
 pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
     let node = Node::alone();
-    let policy = RESTART | QUORUM | CMAP;
-    let mut program =
-        Program::steps(&node.namespace, &[&format!("initialize 10000 {policy}"), "register", "start"]);
+    let mut program = node.register(10_000, RESTART | QUORUM | CMAP);
+    program.do_all(&["start"]);
     program.tell("raise 9");
-    let instance = program.hear("register").pid;
-    let supervisor = program.hear("supervisor").number;
-    for pid in [i64::from(instance), supervisor] {
-        let maps = fs::read_to_string(node.namespace.path(&format!("/proc/{pid}/maps"))).unwrap();
+    for pid in [program.hear("register").pid, program.supervisor] {
+        let maps = node.namespace.process(pid).read("maps");
         assert!(maps.contains("libsam.so.4"), "{maps}");
         for library in ["libcmap", "libquorum", "libqb"] {
             assert!(!maps.contains(library), "pid {pid} has mapped {library}:\n{maps}");
@@ -287,9 +209,7 @@ pub fn start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_seco
     const ACK_TIMEOUT_MS: u64 = 1000 - 2;
     let node = Node::alone();
     for interval in [0, 800] {
-        let initialize = format!("initialize {interval} {}", RESTART | CMAP);
-        let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-        let supervisor = program.hear("supervisor").number;
+        let mut program = node.register(interval, RESTART | CMAP);
         program.do_all(&["note"]);
 
         // While corosync is frozen, a call returns late only if it waits for the state.
@@ -298,30 +218,19 @@ pub fn start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_seco
             let begin = program.does("time").at_ms;
             let end = program.does(call);
             let took = end.at_ms - begin;
-            assert_eq!(end.number, 1, "{call}\n{program}");
-            assert!(took >= ACK_TIMEOUT_MS, "interval {interval}: {call} took {took} ms\n{program}");
-            assert!(took < ACK_TIMEOUT_MS + 5000, "interval {interval}: {call} took {took} ms\n{program}");
+            assert_eq!(end.number, 1, "{call}");
+            assert!((ACK_TIMEOUT_MS..ACK_TIMEOUT_MS + 5000).contains(&took), "{call} took {took} ms");
         }
-        assert!(
-            !program.text().contains("warned"),
-            "the instance was warned while a call waited for corosync\n{program}"
-        );
+        assert!(!program.text().contains("warned"), "warned while a call waited for corosync");
         node.thaw();
-        node.wait("the last state", || {
-            keys_of(&node, supervisor).get("state").is_some_and(|state| state == "(str) = stopped")
-        });
-        program.tell("exit 0");
-        assert_eq!(program.ends(), 0, "{program}");
+        node.wait_for_state(&program, "stopped");
+        program.exit(0);
         node.wait_for_no_keys();
 
-        let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-        let supervisor = program.hear("supervisor").number;
-        program.do_all(&["note", "start", "beat"]);
-        assert_state(&keys_of(&node, supervisor), "running");
-        program.do_all(&["silence", "finalize"]);
-        assert_state(&keys_of(&node, supervisor), "stopped");
-        program.tell("exit 0");
-        assert_eq!(program.ends(), 0, "{program}");
+        let mut program = node.register(interval, RESTART | CMAP);
+        assert_state_after(&node, &mut program, &["note", "start", "beat"], "running");
+        assert_state_after(&node, &mut program, &["silence", "finalize"], "stopped");
+        program.exit(0);
         node.wait_for_no_keys();
     }
 }

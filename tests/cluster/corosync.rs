@@ -1,16 +1,16 @@
 //! Real corosync daemons, each in a namespace of its own, and clusters of them.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::{collections::BTreeMap, fs, thread};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 
-use super::namespace::{Namespace, only_child};
-use crate::common::{PATIENCE, Running, wait_for};
+use super::{namespace::Namespace, program::Program};
+use crate::common::tools::{command_of, output_of};
+use crate::common::{Process, Running, runner::explain_failure, signal, wait_until};
 
 const CONFIG: &str = "/run/corosync/corosync.conf";
 const LOG: &str = "/run/corosync/corosync.log";
+const QUORATE: &str = "Quorate:          Yes";
 
 /// The time without a token after which corosync declares a node lost.
 pub const TOKEN_MS: u64 = 1000;
@@ -18,28 +18,23 @@ pub const TOKEN_MS: u64 = 1000;
 /// A namespace with a corosync daemon.
 pub struct Node {
     // Dropped before the namespace, which ends only when all its processes have been reaped.
-    daemon: Option<Daemon>,
+    daemon: Option<Running>,
     pub namespace: Namespace,
-}
-
-/// A running corosync daemon.
-struct Daemon {
-    _outside: Running,
-    pid: Pid,
 }
 
 impl Node {
     /// Starts a node that is alone in its cluster, and waits until it is quorate.
     pub fn alone() -> Node {
-        let mut node = Node::silent();
+        let mut node = Node::prepare(&["127.0.0.1"]);
         node.start();
-        node.wait_quorate(true);
         node
     }
 
-    /// Makes the same node without starting corosync.
-    pub fn silent() -> Node {
-        Node::prepare(&["127.0.0.1"])
+    /// Starts the same node, and makes it lose quorum.
+    pub fn without_quorum() -> Node {
+        let node = Node::alone();
+        node.lose_quorum();
+        node
     }
 
     /// Makes a namespace in which corosync is configured and not started.
@@ -49,18 +44,27 @@ impl Node {
         node
     }
 
-    /// Starts corosync and waits until it answers.
-    pub fn start(&mut self) {
+    fn spawn(&mut self) {
         // Started by a shell, because nsenter itself would stop together with a frozen child, and never reap it.
-        let mut shell = self.namespace.command("sh");
-        shell.args(["-c", "corosync -f -c \"$0\" & wait", CONFIG]);
-        let outside = Running::start_with_one_pipe(shell);
-        let pid = only_child(outside.pid()).and_then(|shell| only_child(shell as u32));
-        let pid = Pid::from_raw(pid.unwrap_or_else(|| panic!("corosync did not start: {}", self.log())));
-        self.daemon = Some(Daemon { _outside: outside, pid });
-        self.wait("corosync to answer", || {
-            self.namespace.run("corosync-quorumtool -s").status.code() != Some(1)
-        });
+        let shell = self.namespace.command(&["sh", "-c", "corosync -f -c \"$0\" & wait", CONFIG]);
+        self.daemon = Some(Running::start_with_one_pipe(shell));
+    }
+
+    /// Starts corosync, and waits until it is quorate.
+    pub fn start(&mut self) {
+        self.spawn();
+        self.wait_for_status(&[QUORATE]);
+    }
+
+    /// Starts `c-tests/steps.c` on this node, and lets it register.
+    pub fn register(&self, interval_ms: u64, policy: u32) -> Program {
+        Program::steps(&self.namespace, &[]).register(interval_ms, policy)
+    }
+
+    /// Returns the pid of corosync, as seen from outside.
+    fn pid(&self) -> i32 {
+        let shell = Process::of(self.daemon.as_ref().expect("corosync runs").pid()).first_child();
+        Process::of(shell).first_child()
     }
 
     /// Kills corosync.
@@ -70,54 +74,58 @@ impl Node {
 
     /// Stops corosync by SIGSTOP, so that it does not answer.
     pub fn freeze(&self) {
-        kill(self.daemon.as_ref().expect("corosync runs").pid, Signal::SIGSTOP).unwrap();
+        signal(self.pid(), SIGSTOP);
+        wait_until("corosync to stop", || Process::of(self.pid()).status("State").starts_with('T'));
     }
 
     /// Continues a frozen corosync.
     pub fn thaw(&self) {
-        kill(self.daemon.as_ref().expect("corosync runs").pid, Signal::SIGCONT).unwrap();
+        signal(self.pid(), SIGCONT);
     }
 
-    /// Sets the number of votes that the cluster expects. This node has one vote.
-    pub fn expect_votes(&self, votes: u32) {
-        self.namespace.must(&format!("corosync-cmapctl -s quorum.expected_votes u32 {votes}"));
-    }
-
-    /// Makes the node lose quorum.
+    /// Makes the node, which has one vote, lose quorum.
     pub fn lose_quorum(&self) {
-        self.expect_votes(3);
-        self.wait_quorate(false);
+        self.namespace.must("corosync-cmapctl -s quorum.expected_votes u32 3");
+        self.wait_for_status(&["Quorate:          No"]);
     }
 
     /// Makes the node quorate again.
     pub fn regain_quorum(&self) {
-        self.expect_votes(1);
-        self.wait_quorate(true);
+        self.namespace.must("corosync-cmapctl -s quorum.expected_votes u32 1");
+        self.wait_for_status(&[QUORATE]);
     }
 
-    /// Waits until the node is quorate, or not quorate.
-    pub fn wait_quorate(&self, quorate: bool) {
-        let wanted = if quorate { "Quorate:          Yes" } else { "Quorate:          No" };
-        self.wait(wanted, || {
-            let output = self.namespace.run("corosync-quorumtool -s");
-            String::from_utf8_lossy(&output.stdout).contains(wanted)
+    fn wait_for_status(&self, lines: &[&str]) {
+        wait_until(&lines.join(", "), || {
+            let status = self.namespace.run("corosync-quorumtool -s");
+            lines.iter().all(|line| status.contains(line))
         });
     }
 
-    /// Returns the keys below a prefix as corosync-cmapctl shows them. Maps the name without the prefix to "(type) =
-    /// value".
-    pub fn keys(&self, prefix: &str) -> BTreeMap<String, String> {
-        let output = self.namespace.run(&format!("corosync-cmapctl -b {prefix}"));
-        String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .filter_map(|line| line.strip_prefix(prefix)?.split_once(' '))
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .collect()
+    /// Returns the keys below `resources.process.` and `below`. Maps the rest of each name to "(type) = value".
+    pub fn keys(&self, below: &str) -> BTreeMap<String, String> {
+        let prefix = format!("resources.process.{below}");
+        let shown = self.namespace.run(&format!("corosync-cmapctl -b {prefix}"));
+        let keys = shown.lines().filter_map(|line| line.strip_prefix(&prefix)?.split_once(' '));
+        keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    pub fn keys_of(&self, program: &Program) -> BTreeMap<String, String> {
+        self.keys(&format!("{}.", program.supervisor))
+    }
+
+    /// Waits until cmap has all keys of a program, with this state.
+    pub fn wait_for_state(&self, program: &Program, state: &str) {
+        wait_until(&format!("the state {state:?}"), || {
+            let keys = self.keys_of(program);
+            let is_whole = keys.keys().eq(["last_updated", "poll_period", "recovery", "state"]);
+            is_whole && keys["state"] == format!("(str) = {state}")
+        });
     }
 
     /// Waits until cmap has no keys of any supervisor.
     pub fn wait_for_no_keys(&self) {
-        self.wait("the keys to go", || self.keys("resources.process.").is_empty());
+        wait_until("the keys to go", || self.keys("").is_empty());
     }
 
     /// Returns all that corosync has logged.
@@ -125,21 +133,22 @@ impl Node {
         fs::read_to_string(self.namespace.path(LOG)).unwrap_or_default()
     }
 
-    /// Returns the failures that corosync's watchdog service has logged.
-    pub fn failures(&self) -> Vec<String> {
-        let of_interest =
-            |line: &&str| line.contains("[WD ") && (line.contains("failed!") || line.contains("too late"));
-        self.log().lines().filter(of_interest).map(str::to_owned).collect()
+    /// Waits until corosync has logged `text`.
+    pub fn logs(&self, text: &str) {
+        wait_until(text, || self.log().contains(text));
     }
 
-    /// Waits until a condition is true. `what` describes it for the message on failure.
-    pub fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
-        if wait_for(|| condition().then_some(())).is_none() {
-            panic!(
-                "waited {PATIENCE:?} for {what}\nkeys: {:#?}\ncorosync: {}",
-                self.keys("resources.process."),
-                self.log()
-            );
+    /// Fails if corosync's watchdog service has logged a failure.
+    pub fn assert_no_failure(&self) {
+        let is_failure = |line: &str| line.contains("failed!") || line.contains("too late");
+        assert_eq!(self.log().lines().find(|line| line.contains("[WD ") && is_failure(line)), None);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            explain_failure(&format!("keys: {:#?}\ncorosync: {}", self.keys(""), self.log()));
         }
     }
 }
@@ -179,19 +188,15 @@ impl Cluster {
         let mut nodes = Vec::new();
         for (index, address) in ADDRESSES.iter().enumerate() {
             let mut node = Node::prepare(&ADDRESSES);
-            let ip = |arguments: &str| {
-                // Runs in the network namespace of the bridge, but with the pids of the test's namespace.
-                let status = std::process::Command::new("nsenter")
-                    .args(["--net", "--target", &bridge.first.to_string(), "--", "ip"])
-                    .args(arguments.split_whitespace())
-                    .status();
-                assert!(status.unwrap().success(), "ip {arguments}");
-            };
-            ip(&format!("link add port{index} type veth peer name eth0 netns {}", node.namespace.first));
-            ip(&format!("link set port{index} master bridge up"));
+            // Runs in the network namespace of the bridge, but with the pids of the test's namespace.
+            let mut enter = command_of(&["nsenter", "--net", "--target", &bridge.first.to_string(), "--"]);
+            let link =
+                format!("ip link add port{index} type veth peer name eth0 netns {}", node.namespace.first);
+            output_of(enter.args(link.split(' ')));
+            bridge.must(&format!("ip link set port{index} master bridge up"));
             node.namespace.must(&format!("ip address add {address}/24 dev eth0"));
             node.namespace.must("ip link set eth0 up");
-            node.start();
+            node.spawn();
             nodes.push(node);
         }
         let cluster = Cluster { bridge, nodes };
@@ -212,12 +217,6 @@ impl Cluster {
 
     /// Waits until every node sees three votes and is quorate.
     fn wait_whole(&self) {
-        for node in &self.nodes {
-            node.wait("all three nodes", || {
-                let output = node.namespace.run("corosync-quorumtool -s");
-                let text = String::from_utf8_lossy(&output.stdout);
-                text.contains("Quorate:          Yes") && text.contains("Total votes:      3")
-            });
-        }
+        self.nodes.iter().for_each(|node| node.wait_for_status(&[QUORATE, "Total votes:      3"]));
     }
 }

@@ -7,7 +7,6 @@ pub mod namespace;
 pub mod program;
 
 mod cmap;
-mod example;
 mod outage;
 mod partition;
 mod quorum;
@@ -30,8 +29,7 @@ const LATE_MS: u64 = 20_000;
 
 /// Returns the CLOCK_MONOTONIC time in ms.
 pub fn now_ms() -> u64 {
-    let now = clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the time");
-    now.tv_sec() as u64 * 1000 + now.tv_nsec() as u64 / 1_000_000
+    Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC).expect("the time")).as_millis() as u64
 }
 
 /// Sleeps, so that an event that must not happen would have the time to happen.
@@ -52,7 +50,7 @@ crate::common::runner::tests![
     cmap::failed_fork_of_first_instance_leaves_no_key_and_no_process,
     cmap::policies_that_need_client_libraries_are_not_supported_without_them,
     cmap::client_libraries_are_mapped_in_neither_instance_nor_supervisor,
-    example::quorum_example_works_once_quorum_is_regained,
+    cmap::start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_second,
     outage::frozen_corosync_delays_no_recovery,
     outage::dead_corosync_delays_no_recovery,
     outage::restarted_corosync_gets_keys_of_running_programs_again,
@@ -63,6 +61,7 @@ crate::common::runner::tests![
     outage::frozen_corosync_makes_quorum_initialize_and_cmap_register_fail,
     partition::node_cut_off_loses_its_instance_in_time_and_others_keep_running,
     partition::hung_group_member_is_restarted_and_joins_again,
+    quorum::quorum_example_works_once_quorum_is_regained,
     quorum::start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats,
     quorum::wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start,
     quorum::quorum_loss_without_interval_kills_instance_after_a_second,
@@ -72,22 +71,17 @@ crate::common::runner::tests![
     quorum::quorum_loss_does_not_affect_instance_that_is_not_started,
     quorum::instance_waiting_for_quorum_handles_signals_and_can_be_ended,
     quorum::death_of_corosync_counts_as_quorum_loss_until_it_is_restarted,
+    quorum::calls_that_try_corosync_cause_no_sigchld_in_the_program,
     run::sam_run_runs_program_on_the_quorate_side_only,
     run::sam_run_that_waits_for_quorum_starts_no_program_and_can_be_ended,
     run::sam_run_shows_its_state_in_cmap,
-    watchdog::program_that_is_not_started_is_not_reported,
-    watchdog::program_that_waits_for_quorum_is_not_reported,
-    watchdog::program_without_interval_and_heartbeats_is_not_reported,
+    watchdog::programs_that_owe_no_heartbeat_are_not_reported,
     watchdog::program_that_stops_and_starts_health_checking_is_not_reported,
     watchdog::program_that_recovers_after_its_warning_is_not_reported,
-    watchdog::hang_under_quit_is_reported,
-    watchdog::crash_under_quit_is_reported,
-    watchdog::mark_failed_is_reported,
-    cmap::start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_second,
-    quorum::calls_that_try_corosync_cause_no_sigchld_in_the_program,
+    watchdog::hang_or_crash_under_quit_and_mark_failed_are_reported,
 ];
 
 /// Marks a test whose subject is a time.
 fn measures_time() {
-    crate::common::runner::allow_lateness(std::time::Duration::from_millis(100));
+    crate::common::runner::allow_lateness(Duration::from_millis(100));
 }

@@ -3,16 +3,13 @@
 //! The namespace ends with all its processes when the value is dropped, or when the test process dies for any reason.
 //! Its first process reads from a pipe that the test holds, and the kernel kills the others when that process ends.
 
-use std::fs;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal;
 
-use crate::common::{
-    Running, forget_settings,
-    machine::{Ability, require, with_corosync},
-    wait_for,
-};
+use crate::common::machine::{Ability, require, with_corosync};
+use crate::common::tools::{command_of, output_of};
+use crate::common::{Process, Running};
 
 /// The script of the first process. It is run by bash, because bash reaps orphans.
 const FIRST_PROCESS: &str = "
@@ -41,43 +38,26 @@ impl Namespace {
         unshare.stdin(Stdio::piped());
         let outside = Running::start_with_one_pipe(unshare);
         outside.wait_for("ready");
-        let first = only_child(outside.pid()).expect("the first process has started");
+        let first = Process::of(outside.pid()).first_child();
         Namespace { _outside: outside, first }
     }
 
     /// Returns a command that runs a program in the namespace.
-    pub fn command(&self, program: &str) -> Command {
-        let mut command = Command::new("nsenter");
-        command.args([
-            "--mount",
-            "--net",
-            "--pid",
-            "--root",
-            "--target",
-            &self.first.to_string(),
-            "--",
-            program,
-        ]);
-        forget_settings(&mut command);
-        with_corosync(&mut command);
-        command.stdin(Stdio::null());
+    pub fn command(&self, words: &[&str]) -> Command {
+        let mut command = command_of(&["nsenter", "--mount", "--net", "--pid", "--root", "--target"]);
+        with_corosync(&mut command).args([&self.first.to_string(), "--"]).args(words);
         command
     }
 
-    /// Runs a command in the namespace, at most for 40 s.
-    pub fn run(&self, line: &str) -> Output {
-        self.command("timeout")
-            .arg("40")
-            .args(line.split_whitespace())
-            .output()
-            .expect("nsenter (util-linux)")
+    /// Runs a command in the namespace, at most for 40 s. Returns its output, also if it fails.
+    pub fn run(&self, line: &str) -> String {
+        let output = self.command(&["timeout", "40"]).args(line.split(' ')).output().expect("run nsenter");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// Runs a command in the namespace, which must succeed. Returns its output.
-    pub fn must(&self, line: &str) -> String {
-        let output = self.run(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8(output.stdout).unwrap()
+    /// Runs a command in the namespace, which must succeed within 40 s.
+    pub fn must(&self, line: &str) {
+        output_of(self.command(&["timeout", "40"]).args(line.split(' ')));
     }
 
     /// Sends a signal to a process, given by its pid in the namespace.
@@ -85,27 +65,13 @@ impl Namespace {
         self.must(&format!("kill -s {} {pid}", signal.as_str().trim_start_matches("SIG")));
     }
 
-    /// Returns `true` if a process lives, given by its pid in the namespace.
-    pub fn lives(&self, pid: i32) -> bool {
-        lives(&format!("{}/{pid}", self.path("/proc")))
+    /// Returns a process, given by its pid in the namespace.
+    pub fn process(&self, pid: i32) -> Process {
+        Process(self.path(&format!("/proc/{pid}")))
     }
 
     /// Returns the path outside of a path inside the namespace.
     pub fn path(&self, inside: &str) -> String {
         format!("/proc/{}/root{inside}", self.first)
     }
-}
-
-/// Waits until a process has one child, and returns the pid of the child.
-pub fn only_child(parent: u32) -> Option<i32> {
-    wait_for(|| {
-        fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?.trim().parse().ok()
-    })
-}
-
-/// Returns `true` if the process with this folder in /proc lives and is not a zombie.
-pub fn lives(folder: &str) -> bool {
-    let stat = fs::read_to_string(format!("{folder}/stat")).unwrap_or_default();
-    let state = stat.rsplit(") ").next().and_then(|rest| rest.chars().next());
-    !matches!(state, None | Some('Z' | 'X'))
 }

@@ -3,54 +3,10 @@
 
 use nix::sys::signal::Signal;
 
-use super::corosync::Node;
-use super::program::Program;
-use super::{CMAP, LATE_MS, QUIT, QUORUM, RESTART, now_ms, watch_for};
+use super::{CMAP, LATE_MS, QUIT, QUORUM, RESTART, corosync::Node, now_ms, program::Program};
+use crate::common::{eventually, wait_until};
 
 const INTERVAL_MS: u64 = 2000;
-
-/// The ways in which corosync does not answer.
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Outage {
-    Frozen,
-    Dead,
-}
-
-impl Outage {
-    fn begin(self, node: &mut Node) {
-        match self {
-            Outage::Frozen => node.freeze(),
-            Outage::Dead => node.kill(),
-        }
-    }
-
-    fn end(self, node: &mut Node) {
-        match self {
-            Outage::Frozen => node.thaw(),
-            Outage::Dead => node.start(),
-        }
-        node.wait_quorate(true);
-    }
-}
-
-/// Starts a program with this policy, registered. Returns it and the pid of its supervisor.
-fn register(node: &Node, policy: u32) -> (Program, i64) {
-    let initialize = format!("initialize {INTERVAL_MS} {policy}");
-    let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
-    let supervisor = program.hear("supervisor").number;
-    (program, supervisor)
-}
-
-/// Waits until cmap has all keys of a supervisor, with this state.
-fn wait_for_state(node: &Node, supervisor: i64, state: &str) {
-    let (key, value) = (format!("{supervisor}.state"), format!("(str) = {state}"));
-    node.wait(&format!("the state {state:?} of {supervisor}"), || {
-        let keys = node.keys("resources.process.");
-        let whole = ["recovery", "poll_period", "last_updated"];
-        keys.get(&key) == Some(&value)
-            && whole.iter().all(|key| keys.contains_key(&format!("{supervisor}.{key}")))
-    });
-}
 
 /// Checks that a crash leads to a restart, and silence to a warning and a restart, each in time, twice.
 fn assert_supervised(program: &mut Program) {
@@ -59,190 +15,143 @@ fn assert_supervised(program: &mut Program) {
         let begin = program.does("time").at_ms;
         program.tell("raise 11");
         let next = program.hear("register");
-        assert!(
-            next.at_ms < begin + LATE_MS,
-            "restart after a crash took {} ms\n{program}",
-            next.at_ms - begin
-        );
+        assert!(next.at_ms < begin + LATE_MS, "the restart after a crash was late");
+        program.do_all(&["note"]);
         // With CMAP, sam_start may wait up to 1 s for corosync.
         let start = program.does("start");
-        assert_eq!(start.number, 1, "{program}");
-        assert!(
-            start.at_ms < next.at_ms + 1000 + LATE_MS,
-            "sam_start took {} ms\n{program}",
-            start.at_ms - next.at_ms
-        );
-
-        program.do_all(&["note"]);
-        let warned = program.hear("warned");
-        let silent = warned.at_ms - start.at_ms;
+        assert!(start.number == 1 && start.at_ms < next.at_ms + 1000 + LATE_MS, "{start:?}");
+        let (warned, _) = program.is_warned_and_replaced(INTERVAL_MS);
         // The interval begins within sam_start, which may have waited for corosync after that.
-        assert!(silent < INTERVAL_MS + LATE_MS, "warned {silent} ms after sam_start\n{program}");
-        let next = program.hear("register");
-        // The program may report the warning late.
-        let took = next.at_ms - warned.at_ms;
-        assert!(
-            (INTERVAL_MS / 2..INTERVAL_MS + LATE_MS).contains(&took),
-            "killed {took} ms after the warning\n{program}"
-        );
+        assert!(warned.at_ms < start.at_ms + INTERVAL_MS + LATE_MS, "the warning was late");
         program.do_all(&["start", "beat"]);
     }
 }
 
 /// Checks that supervision continues during an outage, and that the keys are right after it.
-fn supervision_goes_on(outage: Outage) {
+fn supervision_goes_on(begin: fn(&mut Node), end: fn(&mut Node), logged: &[&str]) {
     let mut node = Node::alone();
-    let (mut program, supervisor) = register(&node, RESTART | CMAP);
+    let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
     program.do_all(&["start", "beat"]);
-    outage.begin(&mut node);
+    begin(&mut node);
     assert_supervised(&mut program);
     let stop = program.does("time").at_ms;
-    let stopped = {
-        program.do_all(&["stop"]);
-        program.does("time").at_ms
-    };
-    assert!(stopped < stop + 1000 + LATE_MS, "sam_stop took {} ms", stopped - stop);
-    outage.end(&mut node);
-    wait_for_state(&node, supervisor, "stopped");
-    if outage == Outage::Dead {
-        program.logs("connection to corosync lost");
-        program.logs("connection to corosync regained");
-    }
-    program.do_all(&["start"]);
-    wait_for_state(&node, supervisor, "running");
+    program.do_all(&["stop"]);
+    assert!(program.does("time").at_ms < stop + 1000 + LATE_MS, "sam_stop returned late");
+    end(&mut node);
+    node.wait_for_state(&program, "stopped");
+    logged.iter().for_each(|text| program.logs(text));
+    program.do_all(&["start", "beat"]);
+    node.wait_for_state(&program, "running");
     program.do_all(&["silence", "stop"]);
-    program.tell("exit 0");
-    assert_eq!(program.ends(), 0);
+    program.exit(0);
     node.wait_for_no_keys();
 }
 
 pub fn frozen_corosync_delays_no_recovery() {
-    supervision_goes_on(Outage::Frozen);
+    supervision_goes_on(|node| node.freeze(), |node| node.thaw(), &[]);
 }
 
 pub fn dead_corosync_delays_no_recovery() {
-    supervision_goes_on(Outage::Dead);
+    let logged = ["connection to corosync lost", "connection to corosync regained"];
+    supervision_goes_on(Node::kill, Node::start, &logged);
 }
 
 pub fn restarted_corosync_gets_keys_of_running_programs_again() {
     let mut node = Node::alone();
-    let (mut running, running_pid) = register(&node, RESTART | CMAP);
+    let mut running = node.register(INTERVAL_MS, RESTART | CMAP);
     running.do_all(&["start", "beat"]);
-    let (_registered, registered_pid) = register(&node, QUIT | CMAP);
-    let (mut over, over_pid) = register(&node, RESTART | CMAP);
-    over.tell("exit 0");
-    over.ends();
+    let registered = node.register(INTERVAL_MS, QUIT | CMAP);
+    let mut over = node.register(INTERVAL_MS, RESTART | CMAP);
+    over.exit(0);
     node.kill();
     node.start();
-    wait_for_state(&node, running_pid, "running");
-    wait_for_state(&node, registered_pid, "stopped");
-    assert!(!node.keys("resources.process.").contains_key(&format!("{over_pid}.state")));
-    assert_eq!(node.failures(), [""; 0], "{}", node.log());
+    node.wait_for_state(&running, "running");
+    node.wait_for_state(&registered, "stopped");
+    assert!(node.keys_of(&over).is_empty());
+    node.assert_no_failure();
 }
 
 pub fn frozen_corosync_leaves_last_quorum_state_in_force() {
     let node = Node::alone();
-    let (mut program, _) = register(&node, RESTART | QUORUM | CMAP);
+    let mut program = node.register(INTERVAL_MS, RESTART | QUORUM | CMAP);
     program.do_all(&["start", "beat"]);
     node.freeze();
     assert_supervised(&mut program);
-    assert!(!program.text().contains("refused"), "{program}");
+    assert!(!program.text().contains("refused"));
     node.thaw();
     node.lose_quorum();
     program.hear("register");
     program.tell("start");
-    watch_for(1000);
-    assert!(!program.has_said("start"), "{program}");
-    node.regain_quorum();
-    assert_eq!(program.hear("start").number, 1);
+    program.starts_only_with_quorum(&node, 1000);
 }
 
 pub fn blocked_or_killed_cluster_helper_is_restarted() {
     let node = Node::alone();
-    let (mut program, supervisor) = register(&node, RESTART | CMAP);
+    let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
     program.do_all(&["start", "beat"]);
-    let helper = cluster_helper(&node, supervisor).expect("the supervisor has a cluster helper");
+    let helper = cluster_helper(&node, &program);
     node.freeze();
-    node.wait("another cluster helper", || {
-        cluster_helper(&node, supervisor).is_some_and(|next| next != helper)
-    });
+    wait_until("another cluster helper", || cluster_helper(&node, &program) != helper);
     program.logs("no answer from corosync for ");
     node.thaw();
     program.do_all(&["stop"]);
-    wait_for_state(&node, supervisor, "stopped");
+    node.wait_for_state(&program, "stopped");
 
     // The supervisor also replaces a cluster helper that dies.
-    let helper = cluster_helper(&node, supervisor).expect("the supervisor has a cluster helper");
+    let helper = cluster_helper(&node, &program);
     node.namespace.signal(helper, Signal::SIGKILL);
-    program.do_all(&["start"]);
-    wait_for_state(&node, supervisor, "running");
-    assert_ne!(cluster_helper(&node, supervisor), Some(helper));
+    program.do_all(&["start", "beat"]);
+    node.wait_for_state(&program, "running");
+    assert_ne!(cluster_helper(&node, &program), helper);
 }
 
 pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
     super::measures_time();
     let node = Node::alone();
-    let (mut clean, clean_pid) = register(&node, RESTART | CMAP);
-    let (mut failed, failed_pid) = register(&node, QUIT | CMAP);
-    for program in [&mut clean, &mut failed] {
-        program.do_all(&["start", "beat"]);
-    }
-    let helpers = [clean_pid, failed_pid]
-        .map(|pid| cluster_helper(&node, pid).expect("the supervisor has a cluster helper"));
+    let mut clean = node.register(INTERVAL_MS, RESTART | CMAP);
+    let mut failed = node.register(INTERVAL_MS, QUIT | CMAP);
+    clean.do_all(&["start", "beat"]);
+    failed.do_all(&["start", "beat"]);
+    let helpers = [&clean, &failed].map(|program| cluster_helper(&node, program));
     node.freeze();
     let begin = clean.does("time").at_ms;
     clean.do_all(&["silence", "stop"]);
-    clean.tell("exit 0");
-    assert_eq!(clean.ends(), 0);
-    assert!(
-        now_ms() < begin + 1000 + INTERVAL_MS + LATE_MS,
-        "the end took {} ms while corosync was frozen",
-        now_ms() - begin
-    );
+    clean.exit(0);
+    let took = now_ms() - begin;
+    assert!(took < 1000 + INTERVAL_MS + LATE_MS, "the end took {took} ms while corosync was frozen");
     failed.tell("raise 11");
-    assert_eq!(failed.ends(), 128 + 11);
+    failed.ends_with(128 + 11);
     node.thaw();
-    wait_for_state(&node, failed_pid, "failed");
-    node.wait("the keys to go", || node.keys("resources.process.").len() == 4);
+    node.wait_for_state(&failed, "failed");
+    wait_until("the keys to go", || node.keys("").len() == 4);
     for helper in helpers {
-        node.wait("the end of the cluster helper", || !node.namespace.lives(helper));
+        wait_until("the end of the cluster helper", || !node.namespace.process(helper).lives());
     }
 }
 
-/// Returns the pid of the cluster helper, which is the child of the supervisor named sam-corosync.
-fn cluster_helper(node: &Node, supervisor: i64) -> Option<i32> {
-    let read = |path: String| std::fs::read_to_string(node.namespace.path(&path)).unwrap_or_default();
-    let children = read(format!("/proc/{supervisor}/task/{supervisor}/children"));
-    let mut children = children.split_whitespace();
-    children.find(|pid| read(format!("/proc/{pid}/comm")).trim() == "sam-corosync")?.parse().ok()
+/// Waits for the cluster helper, which is the child of the supervisor named sam-corosync, and returns its pid.
+fn cluster_helper(node: &Node, program: &Program) -> i32 {
+    let supervisor = node.namespace.process(program.supervisor);
+    let is_helper = |pid: &i32| node.namespace.process(*pid).status("Name") == "sam-corosync";
+    eventually("a cluster helper", || supervisor.children().into_iter().find(is_helper))
 }
 
 pub fn cluster_helper_holds_no_pipe_of_application_and_ends_with_supervisor() {
     let node = Node::alone();
-    let (program, supervisor) = register(&node, RESTART | CMAP | QUORUM);
-    let helper = cluster_helper(&node, supervisor).expect("the supervisor has a cluster helper");
-    let folder = node.namespace.path(&format!("/proc/{helper}/fd"));
-    for entry in std::fs::read_dir(&folder).unwrap() {
-        let entry = entry.unwrap();
-        let target = std::fs::read_link(entry.path()).unwrap_or_default().display().to_string();
-        assert!(
-            !target.starts_with("pipe:"),
-            "descriptor {:?} of the cluster helper is {target}",
-            entry.file_name()
-        );
-    }
-    node.namespace.signal(supervisor as i32, Signal::SIGKILL);
-    node.wait("the end of the cluster helper", || !node.namespace.lives(helper));
-    drop(program);
+    let program = node.register(INTERVAL_MS, RESTART | CMAP | QUORUM);
+    let helper = cluster_helper(&node, &program);
+    let descriptors = node.namespace.process(helper).descriptors();
+    assert!(!descriptors.iter().any(|(_, file)| file.starts_with("pipe:")), "{descriptors:#?}");
+    node.namespace.signal(program.supervisor, Signal::SIGKILL);
+    wait_until("the end of the cluster helper", || !node.namespace.process(helper).lives());
 }
 
 pub fn frozen_corosync_makes_quorum_initialize_and_cmap_register_fail() {
     let node = Node::alone();
     node.freeze();
     let mut program = Program::steps(&node.namespace, &[]);
-    assert_eq!(program.does(&format!("initialize 1000 {}", RESTART | QUORUM)).number, 5, "{program}");
-    assert_eq!(program.does(&format!("initialize 1000 {}", RESTART | CMAP)).number, 1);
-    assert_eq!(program.does("register").number, 9, "{program}");
+    assert_eq!(program.initialize(1000, RESTART | QUORUM), 5);
+    super::cmap::assert_register_fails(&mut program, 9);
     node.thaw();
     program.do_all(&["register", "start"]);
 }

@@ -1,11 +1,9 @@
 //! A program under test that executes commands and reports each step.
 
-use std::fmt;
-use std::path::Path;
-use std::process::Stdio;
+use std::{ffi::OsStr, iter, process::Stdio};
 
-use super::namespace::Namespace;
-use crate::common::{Built, Ended, Running, build, prefix, wait_for};
+use super::{LATE_MS, corosync::Node, measures_time, namespace::Namespace, watch_for};
+use crate::common::{Built, Ended, Running, build, wait_until};
 
 /// A line of the program: `<CLOCK_MONOTONIC in ms> <pid> <what> <number>`.
 #[derive(Debug, Clone)]
@@ -27,40 +25,43 @@ impl Said {
 }
 
 /// A running program that reads commands.
-pub struct Program(Running);
+pub struct Program {
+    pub running: Running,
+    /// The pid in the namespace of the process that has called `initialize`.
+    pub supervisor: i32,
+}
 
 impl Program {
-    /// Starts a program in a namespace with this library.
-    pub fn start(namespace: &Namespace, program: &Path) -> Program {
-        Program::start_under(namespace, &[], program)
+    /// Starts a program in a namespace with this library. The words `before` it are variables, or a command that runs it.
+    pub fn start(namespace: &Namespace, before: &[&str], program: impl AsRef<OsStr>) -> Program {
+        let mut command = namespace.command(&["env", "SAM_LOG=stderr"]);
+        command.args(before).arg(program).stdin(Stdio::piped());
+        Program { running: Running::start_with_one_pipe(command), supervisor: 0 }
     }
 
-    /// Starts a program through another command, given by its words, which runs the program.
-    pub fn start_under(namespace: &Namespace, words: &[&str], program: &Path) -> Program {
-        let libraries = prefix().join("lib");
-        let mut command = namespace.command("env");
-        command.arg(format!("LD_LIBRARY_PATH={}", libraries.display())).arg("SAM_LOG=stderr");
-        command.args(words).arg(program).stdin(Stdio::piped());
-        Program(Running::start_with_one_pipe(command))
+    /// Starts `c-tests/steps.c` in the same way.
+    pub fn steps(namespace: &Namespace, before: &[&str]) -> Program {
+        Program::start(namespace, before, build(Built::WithOurs, "steps"))
     }
 
-    /// Starts `c-tests/steps.c` and lets it execute `first`. Each command must succeed.
-    pub fn steps(namespace: &Namespace, first: &[&str]) -> Program {
-        let mut program = Program::start(namespace, &build(Built::WithOurs, "steps"));
-        program.do_all(first);
-        program
+    /// Lets the program call `sam_initialize`, and returns the code.
+    pub fn initialize(&mut self, interval_ms: u64, policy: u32) -> i64 {
+        let said = self.does(&format!("initialize {interval_ms} {policy}"));
+        self.supervisor = said.pid;
+        said.number
     }
 
-    /// Starts `c-tests/steps.c` in the same way, built for corosync's libsam.
-    pub fn relinked_steps(namespace: &Namespace, first: &[&str]) -> Program {
-        let mut program = Program::start(namespace, &build(Built::WithOriginal, "steps"));
-        program.do_all(first);
-        program
+    /// Lets the program call `sam_initialize` and `sam_register`, which must succeed.
+    pub fn register(mut self, interval_ms: u64, policy: u32) -> Program {
+        assert_eq!(self.initialize(interval_ms, policy), 1);
+        self.do_all(&["register"]);
+        self.hear("supervisor");
+        self
     }
 
     /// Writes a command to the program.
     pub fn tell(&mut self, command: &str) {
-        self.0.tell(command);
+        self.running.tell(command);
     }
 
     /// Writes commands that the program executes one after the other. An instance that has started must send heartbeats
@@ -71,15 +72,8 @@ impl Program {
 
     /// Waits for the next line about `what`, and skips other lines.
     pub fn hear(&mut self, what: &str) -> Said {
-        loop {
-            let line = self
-                .0
-                .next_line()
-                .unwrap_or_else(|| panic!("the program ended without a line about {what:?}\n{}", self.0));
-            if let Some(said) = Said::parse(&line).filter(|said| said.what == what) {
-                return said;
-            }
-        }
+        let mut lines = iter::from_fn(|| self.running.next_line()).filter_map(|line| Said::parse(&line));
+        lines.find(|said| said.what == what).unwrap_or_else(|| panic!("the program ended without {what:?}"))
     }
 
     /// Writes a command, waits for the line about it, and returns the line.
@@ -96,40 +90,56 @@ impl Program {
     pub fn do_all(&mut self, commands: &[&str]) {
         self.tell_all(commands);
         for command in commands {
-            let said = self.hear_about(command);
-            assert_eq!(said.number, 1, "return code of {command:?}\n{self}");
+            assert_eq!(self.hear_about(command).number, 1, "return code of {command:?}");
         }
     }
 
     /// Returns `true` if the unread lines contain one about `what`.
     pub fn has_said(&self, what: &str) -> bool {
-        self.0.unread().iter().filter_map(|line| Said::parse(line)).any(|said| said.what == what)
+        self.running.unread().iter().filter_map(|line| Said::parse(line)).any(|said| said.what == what)
     }
 
     /// Waits until the program or the library's log has written a line that contains `text`.
     pub fn logs(&self, text: &str) {
-        let said = wait_for(|| self.text().contains(text).then_some(()));
-        assert!(said.is_some(), "no line contains {text:?} after {:?}\n{self}", crate::common::PATIENCE);
+        wait_until(text, || self.text().contains(text));
     }
 
     /// Returns all that the program has written so far, standard error included.
     pub fn text(&self) -> String {
-        self.0.said().join("\n")
+        self.running.said().join("\n")
     }
 
-    /// Waits for the end of the program. Returns its exit code, or 128 plus the number of the signal that killed it.
-    pub fn ends(&mut self) -> i32 {
-        match self.0.end() {
-            Ended::Exit(code) => code,
-            Ended::By(signal) => 128 + signal as i32,
-            Ended::ByRealTime(number) => 128 + number,
-            Ended::Never => unreachable!("end() waits for the end"),
+    /// Waits for a warning, and for the next instance about `grace_ms` later. Returns both lines.
+    pub fn is_warned_and_replaced(&mut self, grace_ms: u64) -> (Said, Said) {
+        measures_time();
+        let (warned, next) = (self.hear("warned"), self.hear("register"));
+        // The program may report the warning late.
+        let took = next.at_ms - warned.at_ms;
+        assert!((grace_ms / 2..grace_ms + LATE_MS).contains(&took), "killed {took} ms after the warning");
+        (warned, next)
+    }
+
+    /// Checks that a `sam_start` blocks for `watch_ms`, and succeeds when the node regains quorum. Returns its line.
+    pub fn starts_only_with_quorum(&mut self, node: &Node, watch_ms: u64) -> Said {
+        watch_for(watch_ms);
+        assert!(!self.has_said("start"));
+        node.regain_quorum();
+        let start = self.hear("start");
+        assert_eq!(start.number, 1);
+        start
+    }
+
+    /// Lets the instance exit, which must end the supervisor with the same code.
+    pub fn exit(&mut self, code: i32) {
+        self.tell(&format!("exit {code}"));
+        self.ends_with(code);
+    }
+
+    /// Waits for the end of the program. `status` is its exit code, or 128 plus the number of the signal that kills it.
+    pub fn ends_with(&mut self, status: i32) {
+        match self.running.end() {
+            Ended::By(signal) => assert_eq!(128 + signal as i32, status),
+            ended => assert_eq!(ended, Ended::Exit(status)),
         }
-    }
-}
-
-impl fmt::Display for Program {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

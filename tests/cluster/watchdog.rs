@@ -1,103 +1,66 @@
 //! corosync's watchdog service, which resets the machine when a resource fails. It must not see a failure while a
 //! program only waits, and it must see the loss of a program.
 
-use super::corosync::Node;
-use super::program::Program;
-use super::{CMAP, QUIT, QUORUM, RESTART, watch_for};
+use super::{CMAP, QUIT, QUORUM, RESTART, corosync::Node, watch_for};
 
-/// Executes the steps and then waits. Fails if the watchdog service reports a failure.
-fn assert_not_reported(node: &Node, steps: &[&str], wait_ms: u64) {
-    let mut program = Program::steps(&node.namespace, &steps[..2]);
-    for step in &steps[2..] {
-        program.tell(step);
+pub fn programs_that_owe_no_heartbeat_are_not_reported() {
+    let (node, minority) = (Node::alone(), Node::without_quorum());
+    let not_started = node.register(1000, QUIT | CMAP);
+    let mut without_interval = node.register(0, QUIT | CMAP);
+    without_interval.do_all(&["start"]);
+    let mut without_quorum = minority.register(1000, QUIT | CMAP | QUORUM);
+    without_quorum.tell("start");
+    watch_for(15_000);
+    for (node, program) in [(&node, &not_started), (&node, &without_interval), (&minority, &without_quorum)] {
+        node.assert_no_failure();
+        assert!(node.namespace.process(program.supervisor).lives());
+        assert!(node.keys_of(program).contains_key("state"));
     }
-    watch_for(wait_ms);
-    assert_eq!(node.failures(), [""; 0], "{steps:?}\n{}", node.log());
-    let supervisor = program.hear("supervisor").number as i32;
-    assert!(node.namespace.lives(supervisor), "{program}");
-    let keys = node.keys("resources.process.");
-    assert!(keys.contains_key(&format!("{supervisor}.state")), "{keys:?}");
-}
-
-pub fn program_that_is_not_started_is_not_reported() {
-    let node = Node::alone();
-    assert_not_reported(&node, &[&format!("initialize 1000 {}", QUIT | CMAP), "register"], 10_000);
-}
-
-pub fn program_that_waits_for_quorum_is_not_reported() {
-    let node = Node::alone();
-    node.lose_quorum();
-    let initialize = format!("initialize 1000 {}", QUIT | CMAP | QUORUM);
-    assert_not_reported(&node, &[&initialize, "register", "start"], 10_000);
-}
-
-pub fn program_without_interval_and_heartbeats_is_not_reported() {
-    let node = Node::alone();
-    assert_not_reported(&node, &[&format!("initialize 0 {}", QUIT | CMAP), "register", "start"], 15_000);
 }
 
 pub fn program_that_stops_and_starts_health_checking_is_not_reported() {
     let node = Node::alone();
-    let mut program =
-        Program::steps(&node.namespace, &[&format!("initialize 2000 {}", QUIT | CMAP), "register"]);
+    let mut program = node.register(2000, QUIT | CMAP);
     program.do_all(&["start", "beat"]);
     watch_for(5000);
     program.do_all(&["silence", "stop"]);
     watch_for(5000);
     program.do_all(&["start", "beat"]);
     watch_for(5000);
-    assert_eq!(node.failures(), [""; 0], "{}", node.log());
+    node.assert_no_failure();
     program.do_all(&["silence", "stop", "start", "stop"]);
-    program.tell("exit 0");
-    assert_eq!(program.ends(), 0);
+    program.exit(0);
     watch_for(2000);
-    assert_eq!(node.failures(), [""; 0], "{}", node.log());
+    node.assert_no_failure();
 }
 
 /// corosync takes one and a half intervals of silence for a failure, and the supervisor two.
 pub fn program_that_recovers_after_its_warning_is_not_reported() {
     super::measures_time();
     let node = Node::alone();
-    let initialize = format!("initialize 2000 {}", QUIT | CMAP);
-    let mut program = Program::steps(&node.namespace, &[&initialize, "register"]);
+    let mut program = node.register(2000, QUIT | CMAP);
     program.do_all(&["ignore TERM", "start"]);
     // corosync looks once per interval, each time at another moment of the silence.
     for _ in 0..5 {
         program.do_all(&["sleep 3500", "heartbeat"]);
     }
-    assert_eq!(node.failures(), [""; 0], "{}", node.log());
+    node.assert_no_failure();
 }
 
-/// Executes the steps, and waits until the watchdog service reports a failure.
-fn assert_reported(policy: u32, steps: &[&str]) {
-    let node = Node::alone();
-    let mut program =
-        Program::steps(&node.namespace, &[&format!("initialize 1000 {}", policy | CMAP), "register"]);
-    let supervisor = program.hear("supervisor").number;
-    for step in steps {
-        program.tell(step);
+pub fn hang_or_crash_under_quit_and_mark_failed_are_reported() {
+    for (policy, failure) in [(QUIT, "hang"), (QUIT, "raise 11"), (RESTART, "mark_failed")] {
+        let node = Node::alone();
+        let mut program = node.register(1000, policy | CMAP);
+        program.tell_all(&["note", "start", failure]);
+        program.running.end();
+        node.logs(&format!("resource \"{}\" failed!", program.supervisor));
+        // corosync stops feeding the watchdog, which resets the node, only if the key `recovery` is "quit".
+        let stops_feeding = "NOT tickling the watchdog!";
+        if policy == QUIT {
+            node.logs(stops_feeding);
+        } else {
+            watch_for(5000);
+            assert!(!node.log().contains(stops_feeding));
+        }
     }
-    program.ends();
-    let report = format!("resource \"{supervisor}\" failed!");
-    node.wait(&report, || node.log().contains(&report));
-    // It stops feeding the watchdog, which resets the node, only if the key `recovery` is "quit".
-    let stops_feeding = || node.log().contains("NOT tickling the watchdog!");
-    if policy == QUIT {
-        node.wait("the end of the feeding", stops_feeding);
-    } else {
-        watch_for(5000);
-        assert!(!stops_feeding(), "{}", node.log());
-    }
-}
-
-pub fn hang_under_quit_is_reported() {
-    assert_reported(QUIT, &["note", "start"]);
-}
-
-pub fn crash_under_quit_is_reported() {
-    assert_reported(QUIT, &["start", "raise 11"]);
-}
-
-pub fn mark_failed_is_reported() {
-    assert_reported(RESTART, &["start", "mark_failed"]);
 }

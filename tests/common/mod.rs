@@ -2,33 +2,32 @@
 //! that they leave behind.
 
 pub mod canary;
+pub mod daemon;
 pub mod log;
 pub mod machine;
+mod process;
 pub mod rows;
 pub mod runner;
 mod running;
 pub mod tools;
 
-use std::{
-    collections::{HashMap, HashSet},
-    env, fs,
-    os::{fd::AsFd, unix::process::CommandExt},
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-    sync::{Mutex, OnceLock},
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::{fd::AsFd, unix::process::CommandExt};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
+pub use process::Process;
 pub use running::{Ended, Outcome, PATIENCE, Running, reset_process_state};
 
 /// The library that a program runs with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Library {
     /// Corosync's libsam (Debian's libsam4), as the loader finds it.
     Original,
@@ -44,7 +43,7 @@ pub fn has_original() -> bool {
 }
 
 /// The headers and the library that a program was built with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Built {
     /// Corosync's headers and libsam, with which distributions have built their programs so far.
     WithOriginal,
@@ -56,7 +55,6 @@ pub enum Built {
 
 /// Returns the folder that `make install prefix=..` filled.
 pub fn prefix() -> PathBuf {
-    reset_process_state();
     let prefix = env::var_os("SAM_PREFIX")
         .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("target/prefix"), PathBuf::from);
     prefix.canonicalize().unwrap_or(prefix)
@@ -74,10 +72,8 @@ pub struct Program {
 /// Removes this library's settings (`SAM_*`) from the environment of `command`, so that those of the caller do not
 /// change the tests.
 pub fn forget_settings(command: &mut Command) {
-    for (name, _) in env::vars_os() {
-        if name.to_string_lossy().starts_with("SAM_") {
-            command.env_remove(name);
-        }
+    for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SAM_")) {
+        command.env_remove(name);
     }
 }
 
@@ -101,8 +97,7 @@ impl Program {
 
     /// Sets these variables in the environment of the program.
     pub fn with(mut self, variables: &[(&str, &str)]) -> Program {
-        self.variables
-            .extend(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        self.variables.extend(variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
         self
     }
 
@@ -125,20 +120,17 @@ impl Program {
             Some(name) => build(Built::WithOurs, name).display().to_string(),
             None => word.clone(),
         });
-        let mut words = through.chain([path]).chain(self.words[1..].iter().cloned());
-        let mut command = with_library(Command::new(words.next().expect("a command")), library);
-        command.args(words);
-        forget_settings(&mut command);
+        let words: Vec<String> = through.chain([path]).chain(self.words[1..].iter().cloned()).collect();
+        let mut command = with_library(tools::command_of(&words), library);
         // This library's log belongs to what a failed test shows.
         command.env("SAM_LOG", "stderr").envs(self.variables.iter().map(|(name, value)| (name, value)));
-        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.process_group(0).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     /// Returns the files that the program needs: itself, the loader, and each shared library.
     pub fn files(&self) -> Vec<PathBuf> {
-        let path = self.path();
-        [vec![path.clone()], loaded(&path, Library::Ours)].concat()
+        [vec![self.path()], loaded(&self.path(), Library::Ours)].concat()
     }
 
     /// Starts the program with this library.
@@ -157,10 +149,35 @@ impl Program {
         Running::start(command)
     }
 
+    /// Runs the program with this library: see [`Running::expect_instances`].
+    pub fn expect_instances(&self, count: usize) -> Outcome {
+        self.start().expect_instances(count)
+    }
+
     /// Runs the program with this library to its end.
     pub fn run(&self) -> Outcome {
         self.start().finish(PATIENCE)
     }
+}
+
+/// Locks a mutex, also after a test has failed with it.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns a name that no other call returns, in this test program or in one beside it.
+pub fn unique_name(start: &str) -> String {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    format!("{start}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// Returns the lines up to one that contains `text`, which must come.
+pub fn lines_until(mut lines: impl Iterator<Item = String>, text: &str) -> Vec<String> {
+    let mut taken: Vec<String> = vec![];
+    while !taken.last().is_some_and(|line| line.contains(text)) {
+        taken.push(lines.next().unwrap_or_else(|| panic!("no line contains {text:?}: {taken:#?}")));
+    }
+    taken
 }
 
 /// Waits until `answer` returns a value. Returns `None` if it has not after `PATIENCE`.
@@ -175,22 +192,30 @@ pub fn wait_for<T>(mut answer: impl FnMut() -> Option<T>) -> Option<T> {
     }
 }
 
+/// Waits until `answer` returns a value. Fails if it has not after `PATIENCE`.
+pub fn eventually<T>(what: &str, answer: impl FnMut() -> Option<T>) -> T {
+    wait_for(answer).unwrap_or_else(|| panic!("waited {PATIENCE:?} for {what}"))
+}
+
+/// Waits until a condition is true. Fails if it is not after `PATIENCE`.
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    eventually(what, || condition().then_some(()));
+}
+
 /// Sends a signal to a process.
 pub fn signal(pid: impl ToString, signal: Signal) {
     let pid = pid.to_string().parse().expect("a pid");
     kill(Pid::from_raw(pid), signal).expect("send a signal");
 }
 
+const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
 /// The compiler options that build a program with sanitizers.
 pub const SANITIZERS: [&str; 3] = ["-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
 
 /// Builds a program of `c-tests/` once, and returns its path.
 pub fn build(built: Built, name: &str) -> PathBuf {
-    static PROGRAMS: OnceLock<Mutex<HashMap<(Built, String), PathBuf>>> = OnceLock::new();
-    let mut programs =
-        PROGRAMS.get_or_init(Mutex::default).lock().unwrap_or_else(|broken| broken.into_inner());
-    let program = programs.entry((built, name.to_owned()));
-    program.or_insert_with(|| compile(built, name)).clone()
+    static PROGRAMS: Mutex<BTreeMap<(Built, String), PathBuf>> = Mutex::new(BTreeMap::new());
+    lock(&PROGRAMS).entry((built, name.to_owned())).or_insert_with(|| compile(built, name)).clone()
 }
 
 /// Compiles a program of `c-tests/`. Every warning is an error. With SAM_PROGRAMS in the environment, as on a machine
@@ -203,33 +228,17 @@ fn compile(built: Built, name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("c-tests/{built:?}"));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("c-tests/{name}.c"));
     // Another test program may build the same program at this moment, so build under a name of our own and rename.
-    let unfinished = folder.join(format!("{name}.{}", std::process::id()));
+    let unfinished = folder.join(unique_name(name));
     let program = folder.join(name);
     fs::create_dir_all(&folder).expect("a folder for test programs");
     let mut compiler = Command::new(env::var_os("CC").unwrap_or_else(|| "cc".into()));
-    compiler
-        .args([
-            "-std=c99",
-            "-D_GNU_SOURCE",
-            "-O1",
-            "-Wall",
-            "-Wextra",
-            "-Wpedantic",
-            "-Werror",
-            "-pthread",
-            "-o",
-        ])
-        .arg(&unfinished)
-        .arg(&source);
+    compiler.args(["-std=c99", "-D_GNU_SOURCE", "-O1", "-pthread"]).args(WARNINGS).arg(source);
     match built {
         Built::WithOurs => compiler.args(tools::flags()),
         Built::Sanitized => compiler.args(SANITIZERS).args(tools::flags()),
         Built::WithOriginal => compiler.arg("-lsam"),
     };
-    compiler.args(["-Wl,--as-needed", "-lcpg"]);
-    reset_process_state();
-    let output = compiler.output().expect("run the C compiler");
-    assert!(output.status.success(), "{compiler:?} failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    tools::output_of(compiler.args(["-Wl,--as-needed", "-lcpg", "-o"]).arg(&unfinished));
     fs::rename(&unfinished, &program).expect("put the test program in its place");
     program
 }
@@ -251,9 +260,7 @@ fn with_library(mut command: Command, library: Library) -> Command {
 /// Returns the shared libraries that the loader finds for a program, and the loader itself.
 fn loaded(program: &Path, library: Library) -> Vec<PathBuf> {
     let mut loader = with_library(Command::new(program), library);
-    reset_process_state();
-    let output = loader.env("LD_TRACE_LOADED_OBJECTS", "1").output().expect("ask the loader");
-    let answer = String::from_utf8_lossy(&output.stdout).into_owned();
+    let answer = tools::output_of(loader.env("LD_TRACE_LOADED_OBJECTS", "1"));
     // A line is NAME => PATH (ADDRESS), or PATH (ADDRESS) for the loader and preloaded libraries. The vDSO has no path.
     let paths = answer.lines().filter_map(|line| line.trim().rsplit_once(" (0x"));
     let paths = paths.map(|(line, _)| line.split_once(" => ").map_or(line, |(_, path)| path));
@@ -262,24 +269,13 @@ fn loaded(program: &Path, library: Library) -> Vec<PathBuf> {
 
 /// Checks once that the loader gives the program exactly one libsam, and the requested one.
 fn check_library(program: &Path, library: Library) {
-    static CHECKED: OnceLock<Mutex<HashSet<(PathBuf, Library)>>> = OnceLock::new();
-    let mut checked = CHECKED.get_or_init(Mutex::default).lock().unwrap_or_else(|broken| broken.into_inner());
-    if !checked.insert((program.to_owned(), library)) {
-        return;
+    static CHECKED: Mutex<BTreeSet<(PathBuf, Library)>> = Mutex::new(BTreeSet::new());
+    if lock(&CHECKED).insert((program.to_owned(), library)) {
+        let mut found = loaded(program, library);
+        found.retain(|path| path.file_name().unwrap().to_string_lossy().starts_with("libsam."));
+        assert_eq!(found.len(), 1, "{program:?} finds {found:?} for {library:?} (is libsam4 installed?)");
+        let ours = prefix().join("lib/libsam.so.4").canonicalize().expect("our library");
+        let is_ours = found[0].canonicalize().unwrap() == ours;
+        assert_eq!(is_ours, library != Library::Original, "{program:?} finds {found:?} for {library:?}");
     }
-    let all = loaded(program, library);
-    let is_libsam =
-        |path: &&PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("libsam."));
-    let found: Vec<PathBuf> =
-        all.iter().filter(is_libsam).filter_map(|path| path.canonicalize().ok()).collect();
-    let ours = prefix().join("lib/libsam.so.4").canonicalize().expect("our library");
-    let right = match library {
-        Library::Original => found.len() == 1 && found[0] != ours,
-        Library::Ours | Library::OursPreloaded => found == [ours],
-    };
-    assert!(
-        right,
-        "{} would run with {found:?} instead of {library:?} (is libsam4 installed?), shared libraries: {all:#?}",
-        program.display()
-    );
 }

@@ -1,15 +1,10 @@
 //! The test runner of a test program. Unlike Rust's own test harness, it can skip a test that has already begun, and it
 //! runs a test about a time again that failed while the machine was late.
 
-use std::{
-    any::Any,
-    cell::{Cell, RefCell},
-    env,
-    panic::{self, AssertUnwindSafe, catch_unwind, resume_unwind},
-    process::ExitCode,
-    sync::Once,
-    time::{Duration, Instant},
-};
+use std::cell::{Cell, RefCell};
+use std::panic::{self, AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::{Duration, Instant};
+use std::{env, process::ExitCode};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
@@ -44,17 +39,15 @@ impl Module {
 macro_rules! tests {
     (threads: $threads:expr, $($test:path),+ $(,)?) => {
         pub fn tests() -> $crate::common::runner::Module {
-            let tests: Vec<$crate::common::runner::Test> =
-                vec![$((stringify!($test).replace(' ', ""), Box::new($test))),+];
-            let module = $crate::common::runner::Module::new(module_path!(), tests);
-            $crate::common::runner::Module { threads: $threads, ..module }
+            use $crate::common::runner::{Module, Test};
+            let tests: Vec<Test> = vec![$((stringify!($test).replace(' ', ""), Box::new($test))),+];
+            Module { threads: $threads, ..Module::new(module_path!(), tests) }
         }
     };
     ($($test:path),+ $(,)?) => {
         $crate::common::runner::tests![threads: None, $($test),+];
     };
 }
-#[allow(unused_imports)]
 pub(crate) use tests;
 
 /// The panic payload of a test that is skipped on this machine.
@@ -87,20 +80,22 @@ pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
         modules.retain(|module| wanted.split_whitespace().any(|name| name == module.name));
         assert!(!modules.is_empty(), "no module of SAM_TESTS={wanted:?} exists");
     }
-    let arguments = Arguments::from_args();
+    super::reset_process_state();
+    canary::start();
+    keep_messages();
     let mut code = ExitCode::SUCCESS;
     for module in modules {
-        let name = |(test, body): Test| (format!("{}::{test}", module.name), body);
-        let tests: Vec<Test> = module.tests.into_iter().map(name).collect();
-        let is_wanted = |(name, _): &Test| match &arguments.filter {
-            Some(filter) if arguments.exact => name == filter,
-            Some(filter) => name.contains(filter),
-            None => true,
+        let mut arguments = Arguments::from_args();
+        arguments.test_threads = arguments.test_threads.or(module.threads);
+        let trial = |(test, body): Test| {
+            let name = format!("{}::{test}", module.name);
+            Trial::ignorable_test(name.clone(), move || run(&name, &body, 1))
         };
-        if tests.iter().any(is_wanted) {
-            let ended = run(tests, module.threads);
-            if ended != ExitCode::SUCCESS {
-                code = ended;
+        let trials: Vec<Trial> = module.tests.into_iter().map(trial).collect();
+        if trials.iter().any(|trial| !arguments.is_filtered_out(trial)) {
+            let conclusion = libtest_mimic::run(&arguments, trials);
+            if conclusion.has_failed() {
+                code = conclusion.exit_code();
             }
             if !arguments.list {
                 (module.at_end)();
@@ -108,20 +103,6 @@ pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
         }
     }
     code
-}
-
-/// Runs the tests that the command line selects, at most `threads` at a time unless the command line sets a number.
-pub fn run(tests: Vec<Test>, threads: Option<usize>) -> ExitCode {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        super::reset_process_state();
-        canary::start();
-        keep_messages();
-    });
-    let mut arguments = Arguments::from_args();
-    arguments.test_threads = arguments.test_threads.or(threads);
-    let trials = tests.into_iter().map(|(name, body)| trial(name, body)).collect();
-    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
 /// Keeps the panic message of a test for the report at the end. Other panics are printed at once.
@@ -136,29 +117,28 @@ fn keep_messages() {
     }));
 }
 
-/// Turns a test into a trial of libtest-mimic, which can be reported as ignored.
-fn trial(name: String, body: Box<dyn Fn() + Send>) -> Trial {
-    Trial::ignorable_test(name.clone(), move || {
-        RUNS_TESTS.set(true);
-        attempts(&name, || {
-            LATENESS.set(None);
-            catch_unwind(AssertUnwindSafe(&body)).map(|()| Completion::Completed).or_else(skipped_or_failed)
-        })
-    })
+/// Adds text to the message of a test that is failing.
+pub fn explain_failure(text: &str) {
+    if RUNS_TESTS.get() { MESSAGE.set(MESSAGE.take() + "\n" + text) } else { eprint!("{text}") }
 }
 
 /// Runs a test until it gives an answer that the lateness of the machine does not explain.
-fn attempts(name: &str, run: impl Fn() -> Result<Completion, Failed>) -> Result<Completion, Failed> {
-    let mut attempt = 1;
-    loop {
-        let begin = Instant::now();
-        let answer = run();
-        let Err(failed) = &answer else { return answer };
-        if !LATENESS.get().is_some_and(|allowed| is_repeated(name, begin, allowed, attempt)) {
-            return answer;
+fn run(name: &str, body: &dyn Fn(), attempt: u32) -> Result<Completion, Failed> {
+    RUNS_TESTS.set(true);
+    LATENESS.set(None);
+    let begin = Instant::now();
+    let Err(payload) = catch_unwind(AssertUnwindSafe(body)) else { return Ok(Completion::Completed) };
+    let message = MESSAGE.take();
+    match payload.downcast_ref() {
+        Some(Skipped(reason)) if env::var("SAM_TESTS_REQUIRE").is_ok_and(|required| required == "all") => {
+            Err(format!("SAM_TESTS_REQUIRE=all is set, but the test cannot run here: {reason}").into())
         }
-        println!("{}", failed.message().unwrap_or_default());
-        attempt += 1;
+        Some(Skipped(reason)) => Ok(Completion::ignored_with(reason)),
+        None if LATENESS.get().is_some_and(|allowed| is_repeated(name, begin, allowed, attempt)) => {
+            println!("{message}");
+            run(name, body, attempt + 1)
+        }
+        None => Err(message.into()),
     }
 }
 
@@ -175,16 +155,4 @@ pub fn is_repeated(name: &str, begin: Instant, allowed: Duration, attempt: u32) 
         );
     }
     is_repeated
-}
-
-/// Turns a panic of a test into "skipped" with the reason, or into "failed" with the panic message.
-fn skipped_or_failed(payload: Box<dyn Any + Send>) -> Result<Completion, Failed> {
-    let Ok(skipped) = payload.downcast::<Skipped>() else { return Err(MESSAGE.take().into()) };
-    let reason = skipped.0;
-    if env::var_os("SAM_TESTS_REQUIRE").is_some_and(|required| required == "all") {
-        return Err(
-            format!("SAM_TESTS_REQUIRE=all is set, but this machine cannot run the test: {reason}").into()
-        );
-    }
-    Ok(Completion::ignored_with(reason))
 }

@@ -1,24 +1,36 @@
 //! Commands that use the library under test, and a temporary folder for their files.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
-use std::os::unix::{ffi::OsStringExt, fs::PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::{env, fs, os::unix::fs::PermissionsExt, time::Duration};
 
-use super::{Running, forget_settings, prefix, reset_process_state};
+use super::{Running, WARNINGS, forget_settings, prefix, unique_name};
 
 /// The time limit for a command, far longer than any takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// Returns a command that uses the library under test, whatever the caller's environment sets.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
-    reset_process_state();
     let mut command = Command::new(program);
     forget_settings(&mut command);
     command.env("LD_LIBRARY_PATH", prefix().join("lib")).env("SAM_LOG", "off");
     command
+}
+
+/// Returns a [`command`] with arguments, and with an empty standard input.
+pub fn command_of(words: &[impl AsRef<OsStr>]) -> Command {
+    let mut command = command(&words[0]);
+    command.args(&words[1..]).stdin(Stdio::null());
+    command
+}
+
+/// Runs a command that must succeed and leaves no process behind. Returns its standard output.
+pub fn output_of(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?} failed with {}:\n{errors}", output.status);
+    String::from_utf8(output.stdout).expect("output in UTF-8")
 }
 
 /// Runs a command to its end, and returns its status and its output. The test fails after `LIMIT`. Processes that the
@@ -46,10 +58,7 @@ fn pkg_config(options: &[&str]) -> Vec<OsString> {
         r#"flags=$(pkg-config --cflags --libs libsam "$@"); eval "set -- $flags"; printf '%s\0' "$@""#;
     let mut shell = command("sh");
     shell.args(["-ec", SPLIT, "sh"]).args(options).env("PKG_CONFIG_PATH", prefix().join("lib/pkgconfig"));
-    let output = shell.output().expect("run pkg-config");
-    assert!(output.status.success(), "pkg-config failed: {output:?}");
-    let flags = output.stdout.strip_suffix(b"\0").expect("options").split(|byte| *byte == 0);
-    flags.map(|flag| OsString::from_vec(flag.to_vec())).collect()
+    output_of(&mut shell).split_terminator('\0').map(OsString::from).collect()
 }
 
 /// Returns the path of a file in `examples/`.
@@ -60,23 +69,14 @@ pub fn example(file: &str) -> PathBuf {
 /// Compiles an example against the installed library, every warning being an error. Returns the path of the program.
 pub fn build_example(scratch: &Scratch, compiler: &[&str], file: &str) -> PathBuf {
     let binary = scratch.path(file.split('.').next().expect("a file name"));
-    let mut cc = command(compiler[0]);
-    cc.args(&compiler[1..]).args(["-Wall", "-Wextra", "-Wpedantic", "-Werror"]);
-    cc.arg(example(file)).args(flags()).arg("-o").arg(&binary);
-    let (status, text) = run(cc);
-    assert!(status.success(), "{compiler:?} {file} failed with {status}:\n{text}");
+    output_of(command_of(compiler).args(WARNINGS).arg(example(file)).args(flags()).arg("-o").arg(&binary));
     binary
 }
 
 /// Copies a program. A child process writes the copy. If this process wrote it, a child that another test forks at that
 /// moment would hold the file open until its exec, and the kernel would refuse to execute the copy (ETXTBSY).
 pub fn copy_program(from: &Path, to: &Path) {
-    let (status, said) = run({
-        let mut copy = Command::new("cp");
-        copy.arg("-L").args([from, to]);
-        copy
-    });
-    assert!(status.success(), "cp {} {} failed: {said}", from.display(), to.display());
+    output_of(Command::new("cp").arg("-L").args([from, to]));
 }
 
 /// Writes a script that can be executed. Like [`copy_program`], it leaves the last step to a child process.
@@ -88,24 +88,23 @@ pub fn write_script(path: &Path, text: &str) {
 }
 
 /// A temporary folder that is removed after the test.
-pub struct Scratch(PathBuf);
+pub struct Scratch(pub String);
 
 impl Scratch {
-    /// Makes the folder. `name` tells the folders of one test program apart.
+    /// Makes a new folder with `name` in its path.
     pub fn new(name: &str) -> Scratch {
         // Commands in the documents do not quote paths, so the path has no space and nothing that pkg-config would
         // escape.
-        let is_plain =
-            |path: &PathBuf| path.to_str().is_some_and(|path| path.is_ascii() && !path.contains(' '));
-        let parent = Some(std::env::temp_dir()).filter(is_plain).unwrap_or_else(|| "/tmp".into());
-        let path = parent.join(format!("sam-test-{name}-{}", std::process::id()));
+        let parent = env::var("TMPDIR").ok().filter(|path| path.is_ascii() && !path.contains(' '));
+        let path =
+            Path::new(parent.as_deref().unwrap_or("/tmp")).join(unique_name(&format!("sam-test-{name}")));
         fs::create_dir_all(&path).unwrap();
-        Scratch(path)
+        Scratch(path.display().to_string())
     }
 
     /// Returns the path of a file in the folder.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        Path::new(&self.0).join(name)
     }
 }
 

@@ -1,19 +1,14 @@
 //! A program as process 1 of a container.
 
-use std::fs;
-
 use nix::sys::signal::Signal::SIGTERM;
 
-use super::{Folder, program, signal};
-use crate::common::{
-    Ended::Exit,
-    PATIENCE, Program,
-    machine::{Ability, as_root, require, words_in_container},
-};
+use super::{ONE_HANG, chrooted, program};
+use crate::common::machine::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
+use crate::common::{Ended::Exit, PATIENCE, Process, Program, signal, tools::Scratch, wait_until};
 
 fn contained(program: Program) -> Program {
     require(&[Ability::Container]);
-    program.through(&words_in_container())
+    program.through(&unshare(CONTAINER))
 }
 
 /// Process 1 cannot end by a signal of its own, so the supervisor exits with the status that a shell would report.
@@ -26,10 +21,9 @@ pub fn process_1_exits_as_its_last_instance_ended() {
 
 pub fn sigterm_to_process_1_stops_the_container() {
     let container = contained(program(0, &["await R; exit 4"])).start();
-    container.wait_for("# pid of 1 ");
+    container.instance(1);
     // From outside of the namespace, as container engines do it. Process 1 is the only child of unshare(1).
-    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", container.pid())).unwrap();
-    signal(children.trim(), SIGTERM);
+    signal(Process::of(container.pid()).first_child(), SIGTERM);
     let line = container.wait_for_step("stopping");
     assert!(line.contains("SIGTERM passed on"), "no sender has a pid in the container: {line}");
     container.finish(PATIENCE).expect(Exit(4), &["instance 1"]);
@@ -38,20 +32,17 @@ pub fn sigterm_to_process_1_stops_the_container() {
 pub fn process_1_reaps_orphans() {
     let program =
         Program::steps(&["initialize 0 quit; register; start; fork fork sleep 100; wait; children 1; stop"]);
-    contained(program).with(&[("SAM_LOG", "off")]).run().expect(Exit(0), &["instance 1"]);
+    contained(program).with(&[("SAM_LOG", "off")]).expect_instances(1);
 }
 
 /// A container without /dev/log, without /proc, and with a root folder that cannot be written.
 pub fn process_1_restarts_without_proc_in_a_read_only_root() {
     require(&[Ability::Container, Ability::Chroot]);
-    let folder = Folder::new("container");
-    let program = program(1500, &["raise KILL", "hang", "stop"]);
-    folder.copy(&program);
+    let folder = Scratch::new("container");
+    let program = chrooted(&folder, program(1500, &["raise KILL", "hang", "stop"]));
     let enter = r#"mount --bind "$0" "$0" && mount -o remount,ro,bind "$0" && exec chroot "$0" "$@""#;
-    let options =
-        ["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", enter, folder.0.to_str().unwrap()];
-    let outcome = program.through(&[&["unshare"], as_root(), &options].concat()).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+    let words = [unshare(PID_NAMESPACE), vec!["--mount", "sh", "-c", enter, &folder.0]].concat();
+    let outcome = program.through(&words).with(&[("SAM_LOG", "stderr")]).expect_instances(3);
     assert!(outcome.errors().iter().all(|line| line.starts_with("sam[1]: ")), "{outcome}");
     let steps = ["started", "lost", "restarted", "warned", "killed", "lost", "restarted", "stopped"];
     assert_eq!(outcome.steps(), steps, "{outcome}");
@@ -69,30 +60,22 @@ pub fn exit_with_0_after_a_fork_is_a_loss_also_without_proc() {
 /// As after `unshare --pid --fork`. The pids in /proc are those of other processes, such as kernel threads without memory.
 pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     require(&[Ability::PidNamespace]);
-    let others = [&["unshare"], as_root(), &["--pid", "--fork", "--kill-child"]].concat();
-    let outcome = program(1000, &["hang", "stop"]).through(&others).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
-    assert_eq!(outcome.steps(), ["started", "warned", "killed", "lost", "restarted", "stopped"], "{outcome}");
+    let outcome = program(1000, &["hang", "stop"]).through(&unshare(PID_NAMESPACE)).expect_instances(2);
+    assert_eq!(outcome.steps(), ONE_HANG, "{outcome}");
 }
 
 pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless_a_score_was_chosen() {
     require(&[Ability::OomScore]);
-    let score = |pid: &str| fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
-    let begin = "on TERM set R; initialize 0; register; start; pid";
+    let score = |process: Process| process.read("oom_score_adj").trim().to_owned();
     for (chosen, supervisor) in [("0", "-999"), ("100", "100")] {
         let choose = ["sh", "-c", r#"echo "$0" >/proc/self/oom_score_adj; exec "$@""#, chosen];
-        let program =
-            Program::steps(&[begin, "await R; raise KILL", "await R; stop"]).through(&choose).start();
-        for begin in ["# pid of 1 ", "# pid of 2 "] {
-            let instance = program.wait_for(begin);
+        let program = program(0, &["await R; raise KILL", "await R; stop"]).through(&choose).start();
+        for instance in (1..=2).map(|id| program.instance(id)) {
             // The supervisor lowers its score after the fork.
-            crate::common::wait_for(|| {
-                (score(&program.pid().to_string()).trim() == supervisor).then_some(())
-            });
-            let scores = [score(&program.pid().to_string()), score(&instance)];
-            assert_eq!(scores.each_ref().map(|score| score.trim()), [supervisor, chosen]);
+            wait_until("the supervisor's score", || score(Process::of(program.pid())) == supervisor);
+            assert_eq!(score(Process::of(&instance)), chosen);
             signal(instance, SIGTERM);
         }
-        program.finish(PATIENCE).expect(Exit(0), &["instance 1", "instance 2"]);
+        program.expect_instances(2);
     }
 }

@@ -1,25 +1,19 @@
 //! SAM_HANG_SIGNAL, SAM_HANG_GRACE and SAM_DEBUG_HOLD: the recovery of a hung instance.
 
-use std::{
-    fs,
-    process::{Child, Command, Stdio},
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use nix::sys::signal::Signal::SIGUSR1;
 
-use super::{Folder, program, signal, wait_for};
-use crate::common::{
-    Ended::Exit,
-    PATIENCE, Program,
-    machine::{Ability, require, tracer_of},
-};
+use super::{ONE_HANG, program};
+use crate::common::machine::{Ability, require};
+use crate::common::tools::{Scratch, command_of};
+use crate::common::{Ended::Exit, PATIENCE, Process, Program, Running, signal, wait_until};
 
 /// Lets a program write core files into a folder.
-fn with_cores(program: Program, folder: &Folder) -> Program {
+fn with_cores(program: Program, folder: &Scratch) -> Program {
     require(&[Ability::CoreFiles]);
-    program.through(&["prlimit", "--core=unlimited", "env", "-C", folder.0.to_str().unwrap()])
+    program.through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
 }
 
 pub fn hang_signal_is_sent_to_hung_instance() {
@@ -28,13 +22,8 @@ pub fn hang_signal_is_sent_to_hung_instance() {
         [("USR2", "SIGUSR2", "hang"), ("SIGTRAP", "SIGTRAP", "raise STOP"), ("24", "SIGXCPU", "hang")]
     {
         let program = program(1500, &[hang, "stop"]).with(&[("SAM_HANG_SIGNAL", name)]);
-        let outcome = program.through(&["prlimit", "--core=0"]).run();
-        outcome.expect(Exit(0), &["instance 1", "instance 2"]);
-        assert_eq!(
-            outcome.steps(),
-            ["started", "warned", "killed", "lost", "restarted", "stopped"],
-            "{outcome}"
-        );
+        let outcome = program.through(&["prlimit", "--core=0"]).expect_instances(2);
+        assert_eq!(outcome.steps(), ONE_HANG, "{outcome}");
         assert!(outcome.logged("lost")[0].contains(&format!("died of {signal} ")), "{outcome}");
     }
 }
@@ -48,14 +37,13 @@ pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
         "children 2; kill supervisor TERM; children 1; stop",
     ]);
     // The writer of standard error would be a further child.
-    program.with(&[("SAM_LOG", "off")]).run().expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+    program.with(&[("SAM_LOG", "off")]).expect_instances(3);
 }
 
 pub fn hang_signal_abrt_leaves_core_file() {
-    let folder = Folder::new("core");
+    let folder = Scratch::new("core");
     let program = program(1500, &["hang", "stop"]).with(&[("SAM_HANG_SIGNAL", "ABRT")]);
-    let outcome = with_cores(program, &folder).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = with_cores(program, &folder).expect_instances(2);
     assert!(outcome.logged("lost")[0].contains("SIGABRT (core requested)"), "{outcome}");
     let cores: Vec<_> = fs::read_dir(&folder.0).unwrap().map(|entry| entry.unwrap().path()).collect();
     let core = fs::read(&cores[0]).unwrap();
@@ -70,8 +58,7 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
     let sent = Instant::now();
     program.wait_for_error("sent SIGKILL");
     let waited = sent.elapsed();
-    let outcome = program.finish(PATIENCE);
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = program.expect_instances(2);
     assert_eq!(outcome.steps()[1..5], ["warned", "killed", "killed", "lost"], "{outcome}");
     // The test allows 1500 ms less than the grace, because it may have read the first line late.
     assert!(waited >= Duration::from_millis(1500), "killed {waited:?} after SIGABRT");
@@ -79,54 +66,35 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
 
 /// A crash whose core file takes long is neither a silence nor a hang. The log tells the signal of the crash.
 pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
-    let folder = Folder::new("huge");
+    let folder = Scratch::new("huge");
     let hang = ["warned", "killed", "dying", "killed", "lost"];
     for (end, signal, steps) in [("raise SEGV", "SIGSEGV", &hang[2..]), ("hang", "SIGABRT", &hang)] {
         let program = program(1000, &[&format!("space; {end}"), "stop"]);
         let variables = [("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "500"), ("SAM_CORE_GRACE", "1500")];
-        let outcome = with_cores(program.with(&variables), &folder).run();
-        outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+        let outcome = with_cores(program.with(&variables), &folder).expect_instances(2);
         assert_eq!(outcome.steps()[1..=steps.len()], *steps, "{outcome}");
-        assert!(
-            outcome.logged("lost")[0].contains(&format!("died of {signal} (core requested)")),
-            "{outcome}"
-        );
+        let cause = format!("died of {signal} (core requested)");
+        assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
 }
 
-/// A debugger that only watches. It detaches when dropped.
-struct Tracer(Child);
-
-impl Tracer {
-    /// Attaches strace to a process, and waits until it traces the process.
-    fn of(pid: &str) -> Tracer {
-        let mut strace = Command::new("strace");
-        strace.args(["-qq", "-o", "/dev/null", "-p", pid]);
-        let child = strace.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let tracer = Tracer(child.expect("strace"));
-        let pid = pid.parse().unwrap();
-        wait_for("strace", || (tracer_of(pid) == tracer.0.id()).then_some(tracer.0.id()));
-        tracer
-    }
+/// Starts a program that is healthy until SIGUSR1, and then hangs. Returns it and a debugger that watches its instance
+/// until it is dropped.
+fn start_traced(variables: &[(&str, &str)]) -> (Running, Running) {
+    require(&[Ability::Tracing]);
+    let waits = "on USR1 { say hangs; silence }; say # ready; beat; sleep";
+    let program = program(1500, &[waits, "stop"]).with(variables).start();
+    program.wait_for("# ready");
+    let pid = program.instance(1);
+    let tracer = Running::start_with_one_pipe(command_of(&["strace", "-qq", "-o", "/dev/null", "-p", &pid]));
+    wait_until("strace", || Process::of(&pid).status("TracerPid") == tracer.pid().to_string());
+    (program, tracer)
 }
-
-impl Drop for Tracer {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// An instance that is healthy until SIGUSR1, and then hangs.
-const WAITS: &str = "on USR1 { say hangs; silence }; beat; sleep";
 
 pub fn debug_hold_suspends_health_checks_of_traced_instance() {
-    require(&[Ability::Tracing]);
-    let program = program(1500, &[WAITS, "stop"]).with(&[("SAM_DEBUG_HOLD", "1")]).start();
-    let pid = program.wait_for("# pid of 1 ");
-    let tracer = Tracer::of(&pid);
+    let (program, tracer) = start_traced(&[("SAM_DEBUG_HOLD", "1")]);
     program.wait_for_step("held");
-    signal(&pid, SIGUSR1);
+    signal(program.instance(1), SIGUSR1);
     program.wait_for("hangs");
     // Far more than the two intervals after which the supervisor would kill the instance.
     thread::sleep(Duration::from_secs(6));
@@ -137,10 +105,7 @@ pub fn debug_hold_suspends_health_checks_of_traced_instance() {
 }
 
 pub fn traced_hung_instance_is_killed_without_debug_hold() {
-    require(&[Ability::Tracing]);
-    let program = program(1500, &[WAITS, "stop"]).start();
-    let pid = program.wait_for("# pid of 1 ");
-    let _tracer = Tracer::of(&pid);
-    signal(&pid, SIGUSR1);
+    let (program, _tracer) = start_traced(&[]);
+    signal(program.instance(1), SIGUSR1);
     program.finish(PATIENCE).expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
 }

@@ -9,25 +9,11 @@ mod settings;
 mod signals;
 mod status;
 
-use std::{
-    fs,
-    io::ErrorKind,
-    os::unix::net::UnixDatagram,
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-    time::Duration,
-};
+use std::{fs, path::PathBuf};
 
-use crate::common::{
-    self, Built, PATIENCE, Program, Running,
-    machine::{Ability, require, words_in_root},
-    signal,
-    tools::copy_program,
-};
+use crate::common::machine::{Ability, chroot, require};
+use crate::common::tools::{Scratch, copy_program};
+use crate::common::{Built, Program, daemon::Daemon};
 
 /// Returns a program that survives its warnings. Each instance executes its own statements of `c-tests/steps.c` after
 /// `sam_start`, and the last ones are repeated.
@@ -43,112 +29,31 @@ fn fails_at_once(failures: usize, then: &str) -> Program {
     program(0, &instances).with(&[("SAM_RESTART_DELAY", "0")])
 }
 
-/// An instance that recovers from a silence after its warning, and then ends the program.
-const RECOVERS: &str = "await R; beat; sleep 3000; stop";
+/// The steps in the log of a program whose first instance hangs, and whose second one ends it.
+const ONE_HANG: [&str; 6] = ["started", "warned", "killed", "lost", "restarted", "stopped"];
 
-/// Waits until `answer` returns a value.
-fn wait_for<T>(what: &str, answer: impl FnMut() -> Option<T>) -> T {
-    common::wait_for(answer).unwrap_or_else(|| panic!("waited {PATIENCE:?} for {what}"))
+/// Returns the place of an absolute path in a root folder, and makes the folders above it.
+fn inside(root: &Scratch, path: &str) -> PathBuf {
+    let path = root.path(path.trim_start_matches('/'));
+    fs::create_dir_all(path.parent().expect("the path has a parent folder")).unwrap();
+    path
 }
 
-/// A temporary folder of a test, removed when dropped.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Folder {
-        let path = std::env::temp_dir().join(format!("libsam-{}-{name}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Folder(path)
-    }
-
-    /// Returns the path of syslog's socket for a program whose root folder is this one.
-    fn syslog(&self) -> PathBuf {
-        fs::create_dir_all(self.0.join("dev")).unwrap();
-        self.0.join("dev/log")
-    }
-
-    /// Returns the path of the journal's socket for a program whose root folder is this one.
-    fn journal(&self) -> PathBuf {
-        fs::create_dir_all(self.0.join("run/systemd/journal")).unwrap();
-        self.0.join("run/systemd/journal/socket")
-    }
-
-    /// Copies the files that a program needs into this folder, which is to be its root folder.
-    fn copy(&self, program: &Program) {
-        for file in program.files() {
-            let copy = self.0.join(file.strip_prefix("/").expect("the path is absolute"));
-            fs::create_dir_all(copy.parent().expect("the path has a parent folder")).unwrap();
-            copy_program(&file, &copy);
-        }
-    }
-
-    /// Gives a program this folder as its root folder, and the destination of the log that it has by default.
-    fn hold(&self, program: Program) -> Program {
-        require(&[Ability::Chroot]);
-        self.copy(&program);
-        let root = self.0.to_str().expect("the path is UTF-8");
-        program.through(&[&words_in_root()[..], &[root]].concat()).with(&[("SAM_LOG", "auto")])
-    }
+fn syslog(root: &Scratch) -> Daemon {
+    Daemon::at(&inside(root, "/dev/log"))
 }
 
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
+fn journal(root: &Scratch) -> Daemon {
+    Daemon::at(&inside(root, "/run/systemd/journal/socket"))
 }
 
-/// A log daemon that collects datagrams from a socket until it is dropped.
-struct Daemon {
-    received: Arc<Mutex<Vec<String>>>,
-    is_ending: Arc<AtomicBool>,
-    thread: thread::JoinHandle<()>,
-}
-
-impl Daemon {
-    fn listen(path: impl AsRef<Path>) -> Daemon {
-        Daemon::serve(UnixDatagram::bind(path).unwrap())
+/// Gives a program a root folder with the files that it needs, and the destination of the log that it has by default.
+fn chrooted(root: &Scratch, program: Program) -> Program {
+    require(&[Ability::Chroot]);
+    for file in program.files() {
+        copy_program(&file, &inside(root, &file.to_string_lossy()));
     }
-
-    fn serve(socket: UnixDatagram) -> Daemon {
-        socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-        let received = Arc::new(Mutex::new(Vec::new()));
-        let is_ending = Arc::new(AtomicBool::new(false));
-        let (all, is_over) = (Arc::clone(&received), Arc::clone(&is_ending));
-        let thread = thread::spawn(move || {
-            let mut buffer = [0; 8192];
-            loop {
-                // Read before the socket, so that every datagram sent before `end` is received.
-                let is_last = is_over.load(Ordering::SeqCst);
-                match socket.recv(&mut buffer) {
-                    Ok(length) => {
-                        all.lock().unwrap().push(String::from_utf8_lossy(&buffer[..length]).into_owned())
-                    }
-                    Err(error) if error.kind() != ErrorKind::WouldBlock => panic!("{error}"),
-                    Err(_) if is_last => break,
-                    Err(_) => {}
-                }
-            }
-        });
-        Daemon { received, is_ending, thread }
-    }
-
-    /// Ends the daemon and returns all datagrams that were sent to it.
-    fn end(self) -> Vec<String> {
-        self.is_ending.store(true, Ordering::SeqCst);
-        self.thread.join().unwrap();
-        std::mem::take(&mut self.received.lock().unwrap())
-    }
-}
-
-/// The number of restarts in a storm. More lines than the kernel keeps for a log that is full.
-const STORM: usize = 300;
-
-/// Starts a program that restarts `STORM` times, and then hangs without an interval. Waits for that, and returns the pid of
-/// the instance that hangs.
-fn start_storm(prepare: impl Fn(Program) -> Running) -> (Running, String) {
-    let program = prepare(fails_at_once(STORM, "hang"));
-    let pid = program.wait_for(&format!("# pid of {} ", STORM + 1));
-    (program, pid)
+    program.through(&chroot(&root.0)).with(&[("SAM_LOG", "auto")])
 }
 
 crate::common::runner::tests![
@@ -169,8 +74,7 @@ crate::common::runner::tests![
     hang::traced_hung_instance_is_killed_without_debug_hold,
     log::lines_for_syslog_have_date_name_and_priority,
     log::lines_in_the_journal_have_fields,
-    log::absent_or_unwanted_log_does_not_disturb_supervision,
-    log::stderr_gets_only_what_went_wrong_where_no_log_daemon_is,
+    log::absent_log_does_not_disturb_and_stderr_gets_only_what_went_wrong,
     log::full_syslog_socket_does_not_delay_supervisor,
     log::full_stderr_does_not_delay_supervisor,
     log::instance_that_holds_the_pipe_of_stderr_is_killed_and_restarted,

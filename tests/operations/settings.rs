@@ -1,22 +1,15 @@
 //! The restart limit and delay, values that are refused, and programs that end early or cannot be restarted.
 
-use std::{
-    fs,
-    os::unix::fs::{PermissionsExt, chown},
-    process::Command,
-    time::Duration,
-};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::{fs, os::unix::process::ExitStatusExt, process::Command, time::Duration};
 
 use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGSEGV, SIGTERM, SIGUSR1};
 
-use super::{Daemon, Folder, RECOVERS, program, signal};
-use crate::common::{
-    Ended::{By, Exit},
-    PATIENCE, Program,
-    machine::{Ability, as_root, require},
-    prefix,
-    tools::{copy_program, flags},
-};
+use super::{chrooted, program, syslog};
+use crate::common::Ended::{By, Exit};
+use crate::common::machine::{Ability, require, unshare};
+use crate::common::tools::{Scratch, copy_program, flags, output_of};
+use crate::common::{PATIENCE, Program, prefix, signal};
 
 pub fn malformed_variable_is_refused_and_named() {
     for (variable, values) in [
@@ -39,34 +32,26 @@ pub fn malformed_variable_is_refused_and_named() {
 
 pub fn malformed_sam_log_is_reported_to_syslog() {
     for value in ["", "syslogd", "stdout", "1"] {
-        let folder = Folder::new(&format!("route-{}", value.len()));
-        let syslog = Daemon::listen(folder.syslog());
-        folder
-            .hold(program(0, &["stop"]))
-            .with(&[("SAM_LOG", value)])
-            .run()
-            .expect(Exit(99), &["sam_initialize: 7"]);
-        let lines = syslog.end();
-        assert!(
-            lines.len() == 1 && lines[0].starts_with("<27>") && lines[0].contains("SAM_LOG is"),
-            "{lines:?}"
-        );
+        let folder = Scratch::new("route");
+        let syslog = syslog(&folder);
+        let outcome = chrooted(&folder, program(0, &["stop"])).with(&[("SAM_LOG", value)]).run();
+        outcome.expect(Exit(99), &["sam_initialize: 7"]);
+        let [line] = syslog.unread().try_into().expect("one line");
+        assert!(line.starts_with("<27>") && line.contains("SAM_LOG is"), "{line}");
     }
 }
 
 pub fn malformed_variable_is_named_on_stderr_unless_a_log_reads_it() {
     for (route, has_daemon) in [("off", true), ("syslog", false), ("journal", false), ("syslog", true)] {
-        let folder = Folder::new(&format!("unread-{route}-{has_daemon}"));
-        let daemon = has_daemon.then(|| Daemon::listen(folder.syslog()));
+        let folder = Scratch::new("unread");
+        let daemon = has_daemon.then(|| syslog(&folder));
         let settings = [("SAM_LOG", route), ("SAM_RESTART_LIMIT", "5/60x")];
-        let outcome = folder.hold(program(0, &["stop"])).with(&settings).run();
+        let outcome = chrooted(&folder, program(0, &["stop"])).with(&settings).run();
         outcome.expect(Exit(99), &["sam_initialize: 7"]);
-        let is_read = daemon.is_some_and(|daemon| !daemon.end().is_empty());
+        let is_read = daemon.is_some_and(|daemon| !daemon.unread().is_empty());
         let line = "SAM_RESTART_LIMIT is \"5/60x\", expected N/TIME, such as 5/60";
-        assert!(
-            is_read == (route == "syslog" && has_daemon) && is_read != outcome.text().contains(line),
-            "{outcome}"
-        );
+        assert_eq!(is_read, route == "syslog" && has_daemon, "{outcome}");
+        assert_ne!(is_read, outcome.text().contains(line), "{outcome}");
     }
 }
 
@@ -79,37 +64,28 @@ pub fn values_are_accepted_in_the_forms_in_which_people_type_them() {
         ("SAM_WARN_SIGNAL", "rtmin+3"),
         ("SAM_KILL_GROUP", "Yes"),
     ];
-    let outcome = program(0, &["exit 3", "stop"]).with(&settings).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = program(0, &["exit 3", "stop"]).with(&settings).expect_instances(2);
     let told = "at most 5 restarts within 60 s, restart delay 10..60000 ms";
     assert!(outcome.logged("started")[0].contains(told), "{outcome}");
 }
 
 pub fn misspelt_variable_is_named_in_the_log() {
-    let outcome = program(0, &["stop"]).with(&[("SAM_RESTART_LIMT", "5/60")]).run();
-    outcome.expect(Exit(0), &["instance 1"]);
+    let outcome = program(0, &["stop"]).with(&[("SAM_RESTART_LIMT", "5/60")]).expect_instances(1);
     let line = outcome.logged("setting")[0];
     assert!(line.contains("SAM_RESTART_LIMT ") && line.contains("SAM_RESTART_LIMIT "), "{outcome}");
 }
 
 pub fn setuid_program_ignores_environment_settings() {
     require(&[Ability::OtherUser]);
-    let folder = Folder::new("setuid");
-    fs::set_permissions(&folder.0, fs::Permissions::from_mode(0o755)).unwrap();
+    let folder = Scratch::new("setuid");
     // The loader ignores LD_LIBRARY_PATH for a setuid program (ld.so(8)), so the path of the library is built in.
-    copy_program(&prefix().join("lib/libsam.so.4"), &folder.0.join("libsam.so.4"));
-    let (source, program) = (folder.0.join("program.c"), folder.0.join("program"));
+    copy_program(&prefix().join("lib/libsam.so.4"), &folder.path("libsam.so.4"));
+    let (source, program) = (folder.path("program.c"), folder.path("program"));
     let text = "#include <corosync/sam.h>\nint main(void) { return (int)sam_initialize(0, \
                 SAM_RECOVERY_POLICY_QUIT); }";
     fs::write(&source, text).unwrap();
-    let mut compiler = Command::new("cc");
-    compiler
-        .arg(&source)
-        .arg("-o")
-        .arg(&program)
-        .args(flags())
-        .arg(format!("-Wl,-rpath,{}", folder.0.display()));
-    assert!(compiler.status().unwrap().success());
+    let rpath = format!("-Wl,-rpath,{}", folder.0);
+    output_of(Command::new("cc").arg(source).arg("-o").arg(&program).args(flags()).arg(rpath));
     let code = || Command::new(&program).env("SAM_RESTART_LIMIT", "nonsense").status().unwrap().code();
     assert_eq!(code(), Some(7));
     let nobody = Some(65534);
@@ -122,17 +98,14 @@ pub fn restart_limit_ends_supervisor_as_last_instance_ended() {
     for (end, ended) in [("exit 3", Exit(3)), ("exit 0", Exit(0)), ("raise KILL", By(SIGKILL))] {
         let outcome = program(0, &[end]).with(&[("SAM_RESTART_LIMIT", "20/3600")]).run();
         assert_eq!((outcome.ended, outcome.says().len()), (ended, 21), "{outcome}");
-        assert!(
-            outcome.steps().ends_with(&["lost", "gave-up"]) && outcome.left_behind.is_empty(),
-            "{outcome}"
-        );
+        assert!(outcome.steps().ends_with(&["lost", "gave-up"]), "{outcome}");
+        assert!(outcome.left_behind.is_empty(), "{outcome}");
     }
 }
 
 pub fn restarts_below_the_limit_continue() {
     let late = "sleep 1100; exit 1";
-    let outcome = program(0, &[late, late, late, "stop"]).with(&[("SAM_RESTART_LIMIT", "1/1")]).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2", "instance 3", "instance 4"]);
+    program(0, &[late, late, late, "stop"]).with(&[("SAM_RESTART_LIMIT", "1/1")]).expect_instances(4);
 }
 
 pub fn restart_delay_doubles_up_to_its_maximum() {
@@ -148,8 +121,7 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
 
 pub fn crash_loop_is_delayed_unless_a_setting_or_success_says_otherwise() {
     let delayed = |end: &str, settings: &[(&str, &str)]| {
-        let outcome = program(0, &[&[end; 12][..], &["stop"]].concat()).with(settings).run();
-        assert!(outcome.ended == Exit(0) && outcome.says().len() == 13, "{outcome}");
+        let outcome = program(0, &[&[end; 12][..], &["stop"]].concat()).with(settings).expect_instances(13);
         outcome.logged("delayed").iter().map(|line| (*line).to_owned()).collect::<Vec<_>>()
     };
     let lines = delayed("exit 3", &[]);
@@ -167,14 +139,13 @@ pub fn limit_that_the_delays_keep_from_being_exceeded_is_told_in_the_first_line(
     }
 }
 
+/// Starts a program as a shell starts a background job of a script.
+const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, "sh"];
+
 pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
-    // As a shell starts a background job of a script.
-    let background = ["sh", "-c", r#"trap "" INT; exec "$@""#, "sh"];
-    let program = program(0, &["exit 1", "stop"]).with(&[("SAM_RESTART_DELAY", "2000")]);
-    for (program, number, ended, last) in
-        [(program.clone(), SIGTERM, By(SIGTERM), 1), (program.through(&background), SIGINT, Exit(0), 2)]
-    {
-        let program = program.start();
+    for (number, delay, ended, last) in [(SIGTERM, "600s", By(SIGTERM), 1), (SIGINT, "2s", Exit(0), 2)] {
+        let program = program(0, &["exit 1", "stop"]).with(&[("SAM_RESTART_DELAY", delay)]);
+        let program = program.through(&IN_BACKGROUND).start();
         program.wait_for_step("delayed");
         signal(program.pid(), number);
         program.finish(PATIENCE).expect(ended, &["instance 1", "instance 2"][..last]);
@@ -182,14 +153,12 @@ pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
 }
 
 pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
-    let program =
-        program(0, &["hang", "stop"]).through(&["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, "sh"]).start();
-    program.wait_for("# pid of 1 ");
+    let program = program(0, &["hang", "stop"]).through(&IN_BACKGROUND).start();
+    program.instance(1);
     signal(program.pid(), SIGINT);
     // The supervisor takes both signals in order, and would log the first one. The second one kills the instance.
     signal(program.pid(), SIGUSR1);
-    let outcome = program.finish(PATIENCE);
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = program.expect_instances(2);
     assert!(outcome.logged("stopping").is_empty(), "{outcome}");
 }
 
@@ -218,16 +187,15 @@ pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() 
 
 pub fn program_in_a_time_namespace_is_supervised_as_usual() {
     require(&[Ability::TimeNamespace]);
-    let words =
-        [&["unshare"], as_root(), &["--time", "--fork", "--kill-child", "--monotonic", "100000"]].concat();
-    let outcome = program(1000, &["raise KILL", RECOVERS]).through(&words).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let words = unshare("--time --fork --kill-child --monotonic 100000");
+    let recovers = "await R; beat; sleep 3000; stop";
+    let outcome = program(1000, &["raise KILL", recovers]).through(&words).expect_instances(2);
     assert_eq!(outcome.logged("recovered").len(), 1, "{outcome}");
 }
 
 pub fn supervisor_ends_with_its_last_line_if_no_process_can_be_forked() {
     require(&[Ability::PidNamespace]);
-    let outcome = program(0, &["exit 3"]).through(&[&["unshare"], as_root(), &["--pid"]].concat()).run();
+    let outcome = program(0, &["exit 3"]).through(&unshare("--pid")).run();
     outcome.expect(Exit(3), &["instance 1"]);
     assert_eq!(outcome.steps().last(), Some(&"gave-up"), "{outcome}");
 }
@@ -235,51 +203,36 @@ pub fn supervisor_ends_with_its_last_line_if_no_process_can_be_forked() {
 pub fn writer_of_the_log_gives_way_to_an_instance_at_a_limit_of_processes() {
     require(&[Ability::OtherUser]);
     // A user without other processes. The limit does not apply to root.
-    let program = Program::steps(&[
-        "user 61184; limit self NPROC 2; initialize 0; register; start; sleep 50",
-        "exit 1",
-        "exit 1",
-        "stop",
-    ]);
-    let outcome = program.with(&[("SAM_RESTART_DELAY", "100")]).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+    let begin = "user 61184; limit self NPROC 2; initialize 0; register; start; sleep 50";
+    let program = Program::steps(&[begin, "exit 1", "exit 1", "stop"]);
+    let outcome = program.with(&[("SAM_RESTART_DELAY", "100")]).expect_instances(3);
     assert_eq!(outcome.logged("restarted").len(), 2, "{outcome}");
 }
 
 /// The supervisor ends by the signal that ended its instance, but only the instance may leave a core file.
 pub fn supervisor_that_ends_by_sigsegv_leaves_no_core_file() {
-    let folder = Folder::new("crash");
+    let folder = Scratch::new("crash");
     let program = Program::steps(&["initialize 0 quit; register; start; raise SEGV"]);
-    let outcome =
-        program.through(&["prlimit", "--core=unlimited", "env", "-C", folder.0.to_str().unwrap()]).run();
+    let outcome = program.through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0]).run();
     outcome.expect(By(SIGSEGV), &["instance 1"]);
-    assert!(!outcome.core_dumped, "{outcome}");
+    assert!(!outcome.status.unwrap().core_dumped(), "{outcome}");
 }
 
 pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why() {
     let by_kill = [("SAM_WARN_SIGNAL", "KILL")];
-    let outcome = program(1000, &["hang", "stop"]).with(&by_kill).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = program(1000, &["hang", "stop"]).with(&by_kill).expect_instances(2);
     assert_eq!(outcome.steps(), ["started", "warned", "lost", "restarted", "stopped"], "{outcome}");
     assert!(outcome.logged("lost")[0].contains("after its silence"), "{outcome}");
     // A health check that fails has the instance send itself the warning signal.
     let program =
         Program::steps(&["initialize 2000; register", "callback unhealthy; start; hang", "start; stop"]);
-    let outcome = program.with(&by_kill).run();
-    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+    let outcome = program.with(&by_kill).expect_instances(2);
     assert!(outcome.logged("lost")[0].contains("health check"), "{outcome}");
 }
 
 pub fn warn_signal_of_the_environment_overrides_that_of_the_program() {
-    let program = Program::steps(&[
-        "on USR1 say USR1; on USR2 say USR2; initialize 1000; warn_signal USR1; register",
-        "start; hang",
-        "",
-    ]);
-    program
-        .clone()
-        .with(&[("SAM_WARN_SIGNAL", "USR2")])
-        .run()
-        .expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
-    program.with(&[("SAM_WARN_SIGNAL", "0")]).run().expect(Exit(0), &["instance 1", "instance 2"]);
+    let begin = "on USR1 say USR1; on USR2 say USR2; initialize 1000; warn_signal USR1; register";
+    let warned_by = |signal| Program::steps(&[begin, "start; hang", ""]).with(&[("SAM_WARN_SIGNAL", signal)]);
+    warned_by("USR2").run().expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
+    warned_by("0").expect_instances(2);
 }

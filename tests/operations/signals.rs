@@ -1,19 +1,11 @@
 //! Signals to the supervisor, and the processes that a dead instance leaves behind.
 
-use nix::{
-    sys::signal::{
-        Signal::{SIGKILL, SIGTERM},
-        killpg,
-    },
-    unistd::Pid,
-};
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
-use super::{program, signal, status::listed_when};
-use crate::common::{
-    Ended::{By, Exit},
-    PATIENCE, Program,
-    machine::{Ability, require},
-};
+use super::{program, status::listed_when};
+use crate::common::Ended::{By, Exit};
+use crate::common::machine::{Ability, require};
+use crate::common::{PATIENCE, Program, signal};
 
 pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
     // The sender waits for the end of the instance. The next one has no handlers at first, so a signal would kill it.
@@ -32,7 +24,7 @@ pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
 
 pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_status() {
     let program = program(0, &["hang"]).start();
-    let pid = program.wait_for("# pid of 1 ");
+    let pid = program.instance(1);
     listed_when(&program, |one| one["state"] == "running");
     signal(program.pid(), SIGTERM);
     let line = program.wait_for_step("stopping");
@@ -51,19 +43,16 @@ pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
         Program::steps(&["on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
                           await A; sleep 1000; exit 3"]);
     let off = counts.clone().with(&[("SAM_FORWARD_SIGNALS", "0")]);
-    // To the supervisor alone, and to its process group.
-    for (program, to_group) in [(&counts, false), (&off, true)] {
+    // To the supervisor alone, and to its process group, which kill(2) takes as a negative pid.
+    for (program, sign) in [(&counts, 1), (&off, -1)] {
         let program = program.start();
-        program.wait_for("# pid of 1 ");
-        match to_group {
-            true => killpg(Pid::from_raw(program.pid() as i32), SIGTERM).unwrap(),
-            false => signal(program.pid(), SIGTERM),
-        }
+        program.instance(1);
+        signal(sign * program.pid() as i32, SIGTERM);
         program.finish(PATIENCE).expect(Exit(3), &["instance 1", "SIGTERM"]);
     }
     // The end is final also without forwarding.
     let program = off.start();
-    let pid = program.wait_for("# pid of 1 ");
+    let pid = program.instance(1);
     signal(program.pid(), SIGTERM);
     program.wait_for_step("stopping");
     signal(pid, SIGKILL);

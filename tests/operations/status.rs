@@ -1,34 +1,23 @@
 //! sam-status: what it finds in /proc, and what it prints about it. Its unit tests have the forms of the output.
 
-use std::{
-    fs::{self, File},
-    io::{BufRead, BufReader},
-    num::NonZero,
-    os::unix::fs::{FileExt, PermissionsExt, fchown},
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    sync::{Mutex, PoisonError},
-    thread,
-    time::{Duration, Instant},
-};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::{FileExt, fchown};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{num::NonZero, path::PathBuf, sync::Mutex, thread};
 
-use nix::sys::{
-    memfd::{MFdFlags, memfd_create},
-    mman::{MapFlags, ProtFlags, mmap},
-    signal::Signal::{SIGSTOP, SIGTERM},
-};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::mman::{MapFlags, ProtFlags, mmap};
+use nix::sys::signal::Signal::{SIGSTOP, SIGTERM};
+use nix::{fcntl::OFlag, unistd::pipe2};
 use serde_json::{Value, json};
 
-use super::{Folder, program, signal, wait_for};
-use crate::common::{
-    Built,
-    Ended::Exit,
-    Library, PATIENCE, Program, Running, build,
-    machine::{Ability, as_nobody, as_root, require},
-    prefix,
-    runner::skip,
-    tools::copy_program,
-};
+use super::program;
+use crate::common::machine::{Ability, PID_NAMESPACE, as_nobody, require, unshare};
+use crate::common::tools::{Scratch, command, command_of, copy_program, example};
+use crate::common::{Built, Ended::Exit, PATIENCE, Process, Program, Running, build, runner::skip};
+use crate::common::{eventually, lock, prefix, signal, unique_name, wait_until};
 
 fn sam_status() -> PathBuf {
     prefix().join("bin/sam-status")
@@ -57,7 +46,7 @@ pub fn listed_when(program: &Running, wanted: impl Fn(&Value) -> bool) -> (Value
 
 /// Does the same as [`listed_when`] for the one program that has the name or the supervisor's pid `name`.
 fn named_when(name: &str, wanted: impl Fn(&Value) -> bool) -> (Value, i32) {
-    wait_for(&format!("an entry of {name}"), || match listed(&[name]) {
+    eventually(&format!("an entry of {name}"), || match listed(&[name]) {
         (list, code) if list.len() == 1 && wanted(&list[0]) => Some((list[0].clone(), code)),
         _ => None,
     })
@@ -69,6 +58,11 @@ fn has(value: &Value, members: &Value) -> bool {
         Value::Object(members) => members.iter().all(|(name, member)| has(&value[name], member)),
         other => value == other,
     }
+}
+
+/// Returns the age of the last heartbeat, the time left and the uptime in an entry.
+fn times_ms(one: &Value) -> [u64; 3] {
+    ["heartbeat_age_ms", "time_left_ms", "uptime_ms"].map(|time| one[time].as_u64().expect(time))
 }
 
 /// Starts a program that hangs without an interval, and waits until it is listed.
@@ -83,20 +77,16 @@ pub fn hundred_programs_are_listed_with_all_fields() {
     let programs: Vec<Running> = (0..100).map(|_| program.start()).collect();
     let supervisors: Vec<String> = programs.iter().map(|program| program.pid().to_string()).collect();
     let names: Vec<&str> = supervisors.iter().map(String::as_str).collect();
-    let list = wait_for("100 running programs", || {
+    let list = eventually("100 running programs", || {
         let (list, code) = listed(&names);
         let all_run = list.len() == 100 && list.iter().all(|one| one["state"] == "running");
         (all_run && code == 0).then_some(list)
     });
     for program in &programs {
         let one = list.iter().find(|one| one["supervisor"] == program.pid()).unwrap();
-        let pid: u32 = program.wait_for("# pid of 1 ").parse().unwrap();
-        let [age, left, uptime] =
-            ["heartbeat_age_ms", "time_left_ms", "uptime_ms"].map(|time| one[time].as_u64());
-        assert!(
-            (86_399_999..=86_400_000).contains(&(age.unwrap() + left.unwrap())) && uptime >= age,
-            "{one}"
-        );
+        let pid: u32 = program.instance(1).parse().unwrap();
+        let [age, left, uptime] = times_ms(one);
+        assert!((86_399_999..=86_400_000).contains(&(age + left)) && uptime >= age, "{one}");
         let expected = json!({
             "program": "steps", "supervisor": program.pid(), "user": one["user"], "instance": 1, "pid": pid,
             "state": "running", "failing": false, "well": true, "policy": "restart", "interval_ms": 86_400_000,
@@ -113,58 +103,39 @@ pub fn hundred_programs_are_listed_with_all_fields() {
 }
 
 pub fn state_and_last_end_of_a_program_are_shown() {
-    const DAY: &str = "86400000";
-    let fails = &["exit 3"; 3][..];
-    let early = Program::steps(&[
-        "initialize 0; register",
-        "start; exit 3",
-        "start; exit 3",
-        "start; exit 3",
-        "hang",
-    ]);
-    for (program, variables, expected) in [
-        (
-            program(0, &["exit 3", "raise KILL", "hang"]),
-            &[][..],
-            json!({"state": "running", "well": true, "restarts": 2, "instance": 3, "interval_ms": null, "time_left_ms": null,
-                   "last_end": {"instance": 2, "reason": "signal", "signal": "SIGKILL", "core": false, "exit_code": null}}),
-        ),
-        (
-            program(0, &[fails, &["hang"]].concat()),
-            &[],
-            json!({"state": "running", "failing": true, "well": false, "recent_restarts": 3,
-                   "last_end": {"reason": "exited", "exit_code": 3}}),
-        ),
-        (early, &[], json!({"state": "registered", "failing": true, "well": false, "restarts": 3})),
-        (
-            program(200, &["hang", "beat; sleep"]),
-            &[],
-            json!({"last_end": {"reason": "silent", "signal": "SIGKILL"}}),
-        ),
-        (
-            program(200, &["ignore ABRT; hang"]),
-            &[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", DAY)],
+    let shows = |program: Program, expected: Value| {
+        let (one, code) = listed_when(&program.start(), |one| has(one, &expected));
+        assert_eq!(code == 0, one["well"] == true, "{one}");
+        one
+    };
+    shows(
+        program(0, &["exit 3", "raise KILL", "hang"]),
+        json!({"state": "running", "well": true, "restarts": 2, "instance": 3, "interval_ms": null, "time_left_ms": null,
+               "last_end": {"instance": 2, "reason": "signal", "signal": "SIGKILL", "core": false, "exit_code": null}}),
+    );
+    shows(
+        program(0, &["exit 3", "exit 3", "exit 3", "hang"]),
+        json!({"state": "running", "failing": true, "well": false, "recent_restarts": 3,
+               "last_end": {"reason": "exited", "exit_code": 3}}),
+    );
+    let early = Program::steps(&["initialize 0; register; at 4 hang; start; exit 3"]);
+    shows(early, json!({"state": "registered", "failing": true, "well": false, "restarts": 3}));
+    let hangs_once = program(200, &["hang", "beat; sleep"]);
+    shows(hangs_once, json!({"last_end": {"reason": "silent", "signal": "SIGKILL"}}));
+    shows(program(3000, &["hang"]), json!({"state": "warned", "well": false}));
+    let hangs_in_clean_up = program(0, &["kill supervisor TERM; await R; stop; hang"]);
+    shows(hangs_in_clean_up, json!({"state": "told to end", "well": false}));
+
+    let grace = [("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "86400000")];
+    let delayed = program(200, &["exit 3"]).with(&[("SAM_RESTART_DELAY", "86400000")]);
+    for one in [
+        shows(
+            program(200, &["ignore ABRT; hang"]).with(&grace),
             json!({"state": "being killed", "well": false}),
         ),
-        (
-            program(200, &["exit 3"]),
-            &[("SAM_RESTART_DELAY", DAY)],
-            json!({"state": "delayed", "well": false, "pid": null, "heartbeat_age_ms": null}),
-        ),
-        (program(3000, &["hang"]), &[], json!({"state": "warned", "well": false})),
-        // A program that hangs in its clean-up.
-        (
-            program(0, &["kill supervisor TERM; await R; stop; hang"]),
-            &[],
-            json!({"state": "told to end", "well": false}),
-        ),
+        shows(delayed, json!({"state": "delayed", "well": false, "pid": null, "heartbeat_age_ms": null})),
     ] {
-        let program = program.with(variables).start();
-        let (one, code) = listed_when(&program, |one| has(one, &expected));
-        assert_eq!(code == 0, one["well"] == true, "{one}");
-        if variables.iter().any(|(_, value)| *value == DAY) {
-            assert!((86_000_000..=86_400_000).contains(&one["time_left_ms"].as_u64().unwrap()), "{one}");
-        }
+        assert!((86_000_000..=86_400_000).contains(&one["time_left_ms"].as_u64().unwrap()), "{one}");
     }
 }
 
@@ -184,8 +155,8 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     // Their pids follow the program's. Each takes the search 50 ms, so it goes on for 3 s after it has seen the program.
     let others = Program::named("many_files 60 3").start();
     others.wait_for("ready");
-    let mut slow = Command::new("strace");
-    slow.args(["-f", "-qq", "-o", "/dev/null", "-e", "inject=openat:delay_enter=10000"]);
+    let mut slow =
+        command_of(&["strace", "-f", "-qq", "-o", "/dev/null", "-e", "inject=openat:delay_enter=10000"]);
     let begin = Instant::now();
     let output = slow.arg(sam_status()).args(["--json", &program.pid().to_string()]).output().unwrap();
     assert!(begin.elapsed() > Duration::from_secs(3), "{:?} {output:?}", begin.elapsed());
@@ -195,9 +166,9 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
 }
 
 pub fn pid_of_one_program_is_printed_and_none_of_several() {
-    let name = format!("alone-{}", std::process::id());
+    let name = unique_name("alone");
     let program = start_running(&[("SAM_NAME", &name)]);
-    let (pid, supervisor) = (program.wait_for("# pid of 1 "), program.pid().to_string());
+    let (pid, supervisor) = (program.instance(1), program.pid().to_string());
     let printed = |pid: &str| (format!("{pid}\n"), String::new(), 0);
     assert_eq!(said(&["--pid", &name]), printed(&pid));
     assert_eq!(said(&["--supervisor", &name]), printed(&supervisor));
@@ -208,31 +179,24 @@ pub fn pid_of_one_program_is_printed_and_none_of_several() {
     let (text, errors, code) = said(&["--pid", &name]);
     assert!(text.is_empty() && code == 2 && errors.contains(&format!(" {} ", other.pid())), "{errors}");
     assert_eq!(said(&["--pid", &supervisor]), printed(&pid));
-    for arguments in
-        [&["nobody-has-this"][..], &[&supervisor, "nobody-has-this"], &["--pid", "nobody-has-this"]]
-    {
+    let absent = "nobody-has-this";
+    for arguments in [&[absent][..], &[&supervisor, absent], &["--pid", absent]] {
         let (text, errors, code) = said(arguments);
-        assert!(code == 3 && errors.contains("nobody-has-this"), "{arguments:?}: {text} {errors}");
+        assert!(code == 3 && errors.contains(absent), "{arguments:?}: {text} {errors}");
     }
 }
 
 pub fn name_given_by_root_does_not_mean_the_program_of_another_user() {
     require(&[Ability::OtherUser]);
-    let (folder, name) = (Folder::new("stranger"), format!("httpd-{}", std::process::id()));
-    fs::set_permissions(&folder.0, fs::Permissions::from_mode(0o755)).unwrap();
-    let (copy, library) = (folder.0.join("steps"), folder.0.join("libsam.so.4"));
+    let (folder, name) = (Scratch::new("stranger"), unique_name("httpd"));
+    let (copy, library) = (folder.path("steps"), folder.path("libsam.so.4"));
     copy_program(&build(Built::WithOriginal, "steps"), &copy);
     copy_program(&prefix().join("lib/libsam.so.4"), &library);
-    let mut command = Command::new(copy);
-    command
-        .arg("initialize 0; register; start; pid; hang")
-        .current_dir(&folder.0)
-        .env("LD_LIBRARY_PATH", &folder.0);
-    as_nobody(command.env("SAM_NAME", &name).env("SAM_LOG", "off"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped());
-    let stranger = Running::start(command);
-    let pid = stranger.wait_for("# pid of 1 ");
+    let mut command = command(copy);
+    command.arg("initialize 0; register; start; pid; hang").current_dir(&folder.0);
+    as_nobody(&mut command).env("LD_LIBRARY_PATH", &folder.0).env("SAM_NAME", &name);
+    let stranger = Running::start_with_one_pipe(command);
+    let pid = stranger.instance(1);
     listed_when(&stranger, |one| has(one, &json!({"state": "running", "program": name, "user": "nobody"})));
     let (text, errors, code) = said(&["--pid", &name]);
     assert!(text.is_empty() && code == 3 && errors.contains("--user"), "{errors}");
@@ -243,30 +207,25 @@ pub fn name_given_by_root_does_not_mean_the_program_of_another_user() {
 
 pub fn pid_under_sam_run_is_that_of_the_program() {
     for options in [&[][..], &["--check", "true"]] {
-        let mut command = Command::new(prefix().join("bin/sam-run"));
-        command.args(options).args(["sleep", "1000"]).env("SAM_LOG", "off").stdin(Stdio::null());
-        let program = Running::start(command);
-        let name = |pid: &Value| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        listed_when(&program, |one| name(&one["pid"]) == "sleep\n");
+        let mut sam_run = command_of(&[prefix().join("bin/sam-run")]);
+        sam_run.args(options).args(["sleep", "1000"]);
+        listed_when(&Running::start(sam_run), |one| Process::of(&one["pid"]).status("Name") == "sleep");
     }
 }
 
 pub fn times_of_a_program_in_a_time_namespace_are_converted() {
     require(&[Ability::TimeNamespace]);
-    let clocks = ["--time", "--fork", "--kill-child", "--monotonic", "100000", "--boottime", "200000"];
-    let name = format!("elsewhere-{}", std::process::id());
+    let clocks = unshare("--time --fork --kill-child --monotonic 100000 --boottime 200000");
+    let name = unique_name("elsewhere");
     let begin = Instant::now();
     let program = program(86_400_000, &["exit 3", "hang"]).with(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
-    let _program = program.through(&[&["unshare"], as_root(), &clocks].concat()).start();
+    let _program = program.through(&clocks).start();
     let (one, _) =
         named_when(&name, |one| has(one, &json!({"restarts": 1, "state": "running", "recent_restarts": 1})));
     let passed = begin.elapsed().as_millis() as u64;
-    let [age, left, uptime] =
-        ["heartbeat_age_ms", "time_left_ms", "uptime_ms"].map(|time| one[time].as_u64().unwrap());
-    assert!(
-        age.max(uptime) <= passed && left <= 86_400_000 && left >= 86_399_999 - passed,
-        "{passed} ms: {one}"
-    );
+    let [age, left, uptime] = times_ms(&one);
+    assert!(age.max(uptime) <= passed, "{passed} ms: {one}");
+    assert!((86_399_999 - passed..=86_400_000).contains(&left), "{passed} ms: {one}");
 }
 
 pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
@@ -274,13 +233,8 @@ pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
     // Runs sam-status in a terminal with this number of columns.
     let on_terminal = |columns: usize, no_color: &str| {
         let inner = format!("stty cols {columns} rows 9; '{}' {}", sam_status().display(), program.pid());
-        let mut command = Command::new("script");
-        command
-            .args(["-qec", &inner, "/dev/null"])
-            .env("TERM", "xterm")
-            .env("NO_COLOR", no_color)
-            .stdin(Stdio::null());
-        match command.output() {
+        let mut script = command_of(&["script", "-qec", &inner, "/dev/null"]);
+        match script.env("TERM", "xterm").env("NO_COLOR", no_color).output() {
             Ok(output) => String::from_utf8(output.stdout).unwrap(),
             Err(error) => skip(format!("script(1), which makes a terminal, cannot be started: {error}")),
         }
@@ -288,34 +242,26 @@ pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
     for columns in [60, 200] {
         let text = on_terminal(columns, "1");
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
-        assert!(
-            lines.len() == 2 && lines.iter().all(|line| line.len() <= columns),
-            "{columns} columns:\n{text}"
-        );
+        assert!(lines.len() == 2 && lines.iter().all(|line| line.len() <= columns), "{columns}:\n{text}");
         assert!(!text.contains('\x1b') && lines[0].contains("POLICY") == (columns == 200), "{text:?}");
     }
     assert!(on_terminal(80, "").contains("\x1b[32mrunning\x1b[0m"));
 }
 
 pub fn program_has_the_name_of_its_file_or_script() {
-    let folder = Folder::new("names");
-    let libraries = prefix().join("lib");
+    let folder = Scratch::new("names");
     // The kernel keeps 15 bytes of the name of a process, and cuts this one inside a character.
-    let copy = folder.0.join("fourteen-bytesä");
+    let copy = folder.path("fourteen-bytesä");
     copy_program(&build(Built::WithOriginal, "steps"), &copy);
-    let mut binary = Command::new(&copy);
-    binary.arg("initialize 0; register; start; hang");
+    let binary = command_of(&[copy.to_str().unwrap(), "initialize 0; register; start; hang"]);
     // The example ends by itself. The copy waits to be looked at before it does anything.
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/supervised.py");
-    let text = fs::read_to_string(example).unwrap();
+    let text = fs::read_to_string(example("supervised.py")).unwrap();
     let text = text.replace("sam_initialize(1000", "sam_initialize(0");
     let text = text.replace("sam.sam_start()", "sam.sam_start()); __import__('time').sleep(86400); str(0");
-    fs::write(folder.0.join("feed.py"), text).unwrap();
-    let mut script = Command::new("python3");
-    script.arg(folder.0.join("feed.py")).stdout(Stdio::null());
-    for (mut command, name) in [(binary, "fourteen-bytesä"), (script, "feed.py")] {
-        command.env("LD_LIBRARY_PATH", &libraries).env("SAM_LOG", "off").stdin(Stdio::null());
-        let program = Running::start(command);
+    fs::write(folder.path("feed.py"), text).unwrap();
+    let script = command_of(&["python3".into(), folder.path("feed.py")]);
+    for (command, name) in [(binary, "fourteen-bytesä"), (script, "feed.py")] {
+        let program = Running::start_with_one_pipe(command);
         listed_when(&program, |one| has(one, &json!({"state": "running", "program": name})));
     }
 }
@@ -325,20 +271,18 @@ static PAGES: Mutex<()> = Mutex::new(());
 
 /// Opens the status page of a supervisor.
 fn status_page(supervisor: &Running) -> File {
-    let mut entries =
-        fs::read_dir(format!("/proc/{}/fd", supervisor.pid())).unwrap().map(|entry| entry.unwrap().path());
-    let is_page = |path: &PathBuf| {
-        fs::read_link(path).is_ok_and(|link| link.starts_with("/memfd:sam-status (deleted)"))
-    };
-    File::options().read(true).write(true).open(entries.find(is_page).expect("a status page")).unwrap()
+    let descriptors = Process::of(supervisor.pid()).descriptors();
+    let page = descriptors.iter().find(|(_, file)| file == "/memfd:sam-status (deleted)");
+    File::options().read(true).write(true).open(&page.expect("a status page").0).unwrap()
 }
 
 pub fn page_of_another_version_is_read_as_far_as_it_is_known() {
-    let _alone = PAGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = lock(&PAGES);
     let program = start_running(&[]);
     let page = status_page(&program);
     // A supervisor that wakes writes its own page again.
     signal(program.pid(), SIGSTOP);
+    wait_until("the supervisor to stop", || Process::of(program.pid()).status("State").starts_with('T'));
     let mut text = vec![0; 4096];
     page.read_exact_at(&mut text, 0).unwrap();
     let text = String::from_utf8(text).unwrap();
@@ -352,14 +296,12 @@ pub fn page_of_another_version_is_read_as_far_as_it_is_known() {
     assert!(code == 0 && has(&list[0], &json!({"state": "running", "policy": null})), "{list:?}");
     rename("\nactivity ", "\npastness ");
     let (text, errors, code) = said(&[&pid]);
-    assert!(
-        code == 1 && text.contains(&pid) && text.contains("unknown") && errors.contains(&pid),
-        "{text} {errors}"
-    );
+    assert!(text.contains(&pid) && text.contains("unknown"), "{text}");
+    assert!(code == 1 && errors.contains(&pid), "exit code {code}: {errors}");
 }
 
 pub fn page_of_another_process_or_user_is_not_listed() {
-    let _alone = PAGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = lock(&PAGES);
     let own_pid = std::process::id().to_string();
     // A child process inherits the descriptors of its parent.
     let inherited = status_page(&start_running(&[]));
@@ -378,10 +320,10 @@ pub fn page_of_another_process_or_user_is_not_listed() {
 }
 
 pub fn program_whose_library_was_replaced_is_shown_as_old() {
-    let folder = Folder::new("replaced");
-    let copy = folder.0.join("libsam.so.4");
+    let folder = Scratch::new("replaced");
+    let copy = folder.path("libsam.so.4");
     copy_program(&prefix().join("lib/libsam.so.4"), &copy);
-    let program = program(0, &["hang"]).with(&[("LD_LIBRARY_PATH", folder.0.to_str().unwrap())]).start();
+    let program = program(0, &["hang"]).with(&[("LD_LIBRARY_PATH", &folder.0)]).start();
     listed_when(&program, |one| has(one, &json!({"state": "running", "library_is_old": false})));
     fs::remove_file(copy).unwrap();
     listed_when(&program, |one| one["library_is_old"] == true);
@@ -389,19 +331,13 @@ pub fn program_whose_library_was_replaced_is_shown_as_old() {
 
 pub fn heartbeat_age_follows_heartbeats() {
     let programs = ["hang", "beat; sleep"].map(|end| program(86_400_000, &[end]).start());
-    let age = |program: &Running| {
-        let (one, _) = listed_when(program, |one| one["state"] == "running");
-        one["heartbeat_age_ms"].as_u64().unwrap()
-    };
+    let age = |program| times_ms(&listed_when(program, |one| one["state"] == "running").0)[0];
     let (begin, first) = (Instant::now(), age(&programs[0]));
     thread::sleep(Duration::from_millis(500));
     let (second, passed) = (age(&programs[0]), begin.elapsed().as_millis() as u64);
-    assert!(
-        (first + 500..=first + passed + 1).contains(&second),
-        "{first} ms, and {second} ms after {passed} ms"
-    );
+    assert!((first + 500..=first + passed + 1).contains(&second), "{first}, {second} after {passed} ms");
     // A heartbeat is sent every 20 ms.
-    wait_for("a recent heartbeat", || (age(&programs[1]) < 400).then_some(()));
+    wait_until("a recent heartbeat", || age(&programs[1]) < 400);
 }
 
 pub fn exit_code_tells_an_error_from_an_absent_program() {
@@ -419,26 +355,17 @@ pub fn exit_code_tells_an_error_from_an_absent_program() {
     assert_eq!(said(&[&pid]).2, 3, "exit code after the program has ended");
 }
 
-/// A child process that is killed when dropped.
-struct Watcher(Child);
-
-impl Drop for Watcher {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 pub fn watch_ends_when_its_reader_closes_the_pipe() {
     let program = start_running(&[]);
     let mut command = Command::new(sam_status());
-    command.args(["--json", "--watch=0.1", &program.pid().to_string()]);
-    let mut watcher = Watcher(command.stdout(Stdio::piped()).spawn().unwrap());
-    for line in BufReader::new(watcher.0.stdout.take().unwrap()).lines().take(3) {
+    let (reader, writer) = pipe2(OFlag::O_CLOEXEC).unwrap();
+    command.args(["--json", "--watch=0.1", &program.pid().to_string()]).stdout(writer);
+    let mut watcher = Running::start(command);
+    for line in BufReader::new(File::from(reader)).lines().take(3) {
         let list: Value = serde_json::from_str(&line.unwrap()).unwrap();
         assert_eq!(list[0]["supervisor"], program.pid(), "{list}");
     }
-    wait_for("the end of sam-status --watch", || watcher.0.try_wait().unwrap());
+    watcher.end();
 }
 
 pub fn programs_that_start_and_end_during_listing_cause_no_error() {
@@ -453,15 +380,11 @@ pub fn programs_that_start_and_end_during_listing_cause_no_error() {
 
 pub fn program_in_pid_namespace_is_listed_from_outside() {
     require(&[Ability::PidNamespace]);
-    let name = format!("inside-{}", std::process::id());
-    let others = [&["unshare"], as_root(), &["--pid", "--fork", "--kill-child"]].concat();
+    let name = unique_name("inside");
     let program = program(0, &["exit 3", "hang"]).with(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
-    let program = program.through(&others).start();
+    let program = program.through(&unshare(PID_NAMESPACE)).start();
     let (one, _) = named_when(&name, |one| has(one, &json!({"state": "running", "instance": 2})));
-    let parent = |pid: &Value| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        status.lines().find_map(|line| line.strip_prefix("PPid:\t").map(str::to_owned)).unwrap_or_default()
-    };
+    let parent = |pid: &Value| Process::of(pid).status("PPid");
     assert_eq!(parent(&one["supervisor"]), program.pid().to_string(), "{one}");
     assert_eq!(parent(&one["pid"]), one["supervisor"].to_string(), "{one}");
 }
@@ -469,16 +392,15 @@ pub fn program_in_pid_namespace_is_listed_from_outside() {
 pub fn program_without_page_files_is_supervised_but_not_listed() {
     let program =
         program(1500, &["exit 3", "hang", "sleep 500; stop"]).through(&["prlimit", "--fsize=0"]).start();
-    program.wait_for("# pid of 2 ");
+    program.instance(2);
     assert_eq!(listed(&[&program.pid().to_string()]), (vec![], 3));
-    program.finish(PATIENCE).expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+    program.expect_instances(3);
 }
 
 pub fn other_user_sees_no_program() {
     require(&[Ability::OtherUser]);
-    let folder = Folder::new("nobody");
-    fs::set_permissions(&folder.0, fs::Permissions::from_mode(0o755)).unwrap();
-    let copy = folder.0.join("sam-status");
+    let folder = Scratch::new("nobody");
+    let copy = folder.path("sam-status");
     copy_program(&sam_status(), &copy);
     let program = start_running(&[]);
     let output =
@@ -487,11 +409,10 @@ pub fn other_user_sees_no_program() {
 }
 
 pub fn adopted_process_is_shown_with_its_control_page() {
-    let program = Program::steps(&[
-        "on TERM set A; initialize 0; register; start; go_on; orphan; heartbeat; pid; await A; exit 6",
-    ]);
-    let program = program.start_with(Library::Ours);
-    let pid: u32 = program.wait_for("# pid of 1 ").parse().unwrap();
+    let script =
+        "on TERM set A; initialize 0; register; start; go_on; orphan; heartbeat; pid; await A; exit 6";
+    let program = Program::steps(&[script]).start();
+    let pid: u32 = program.instance(1).parse().unwrap();
     let (shown, _) =
         listed_when(&program, |one| has(one, &json!({"pid": pid, "state": "running", "instance": 1})));
     assert!(shown["heartbeat_age_ms"].is_u64(), "sam-status did not find the control page: {shown}");
