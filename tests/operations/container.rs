@@ -51,7 +51,8 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
 /// The supervisor cannot list its children there, and one of them writes the log.
 pub fn exit_with_0_after_a_fork_is_a_loss_also_without_proc() {
     require(&[Ability::Container]);
-    let without_proc = ["unshare", "--mount", "sh", "-c", r#"umount -l /proc && exec "$@""#, "sh"];
+    let hide = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
+    let without_proc = [unshare("--mount"), vec!["sh", "-c", hide, "sh"]].concat();
     let program =
         Program::steps(&["initialize 0; register; start", "fork exit 0; wait; exit 0", "stop; exit 4"]);
     program.through(&without_proc).run().expect(Exit(4), &["instance 1", "instance 2"]);
