@@ -4,91 +4,39 @@
  * the steps of an instance in a list of its system calls. */
 #include "observe.h"
 
-#include <inttypes.h>
-#include <sys/resource.h>
-#include <sys/wait.h>
+enum { STORES = 10 };
 
-enum { MOST = 100, STORES = 10 };
-
-struct record {
-	long of_supervisor[MOST + 2];
-	long of_instance[MOST + 2];
-};
-
-static void mark(const char *step)
-{
-	if (write(-1, step, strlen(step)) >= 0) {
-		give_up();
-	}
-}
-
-/* The numbers of /proc/PID/stat and /proc/PID/status that show whether a process has done anything. */
-struct activity {
-	char state;
-	unsigned long faults;
-	unsigned long sleeps;
-};
-
-static struct activity activity_of(pid_t process)
-{
-	struct activity found = {'R', 0, 0};
-	char path[64], line[512];
-	FILE *file;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)process);
-	file = fopen(path, "r");
-	if (file == NULL || fgets(line, sizeof(line), file) == NULL ||
-	    sscanf(strrchr(line, ')'), ") %c %*d %*d %*d %*d %*d %*u %lu", &found.state, &found.faults) != 2) {
-		give_up();
-	}
-	fclose(file);
-	snprintf(path, sizeof(path), "/proc/%d/status", (int)process);
-	file = fopen(path, "r");
-	while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
-		sscanf(line, "voluntary_ctxt_switches: %lu", &found.sleeps);
-	}
-	if (file != NULL) {
-		fclose(file);
-	}
-	return found;
-}
+#define MARK(step) EXPECT(write(-1, step, strlen(step)) < 0)
 
 /* Waits until a process has been asleep for a while. Returns the number of its page faults. */
-static unsigned long faults_at_rest(pid_t process)
+static long faults_at_rest(pid_t process)
 {
-	struct activity before = activity_of(process);
+	static const char field[] = "\nvoluntary_ctxt_switches:";
+	long before = -1;
 
-	for (int still = 0; still < 5;) {
-		struct activity after;
+	for (int still = 0; still < 5; sleep_ms(4)) {
+		long sleeps = atol(strstr(read_proc(process, "status"), field) + strlen(field));
 
-		sleep_ms(4);
-		after = activity_of(process);
-		still = after.state == 'S' && after.sleeps == before.sleeps ? still + 1 : 0;
-		before = after;
+		still = stat_of(process).state == 'S' && sleeps == before ? still + 1 : 0;
+		before = sleeps;
 	}
-	return before.faults;
+	return stat_of(process).faults;
 }
 
 /* Returns the KiB of memory that a process alone has written. */
 static long private_memory(pid_t process)
 {
-	char path[64], line[512], access[8] = "";
+	char access[8] = "";
 	long sum = 0, kib;
-	FILE *file;
 
-	snprintf(path, sizeof(path), "/proc/%d/smaps", (int)process);
-	file = fopen(path, "r");
-	if (file == NULL) {
-		give_up();
-	}
-	while (fgets(line, sizeof(line), file) != NULL) {
+	for (char *line = strtok(read_proc(process, "smaps"), "\n"); line != NULL; line = strtok(NULL, "\n")) {
 		/* A page of a file that was just written is dirty too, but is not the supervisor's. */
 		if (sscanf(line, "%*x-%*x %7s", access) != 1 && access[1] == 'w' &&
 		    sscanf(line, "Private_Dirty: %ld", &kib) == 1) {
 			sum += kib;
 		}
 	}
-	fclose(file);
+	EXPECT(sum > 0);
 	return sum;
 }
 
@@ -109,17 +57,14 @@ static unsigned int floor_register(void)
 
 int main(int argc, char **argv)
 {
-	struct record *record = shared_memory(sizeof(*record));
-	int with_library = argc == 4 && strcmp(argv[1], "sam") == 0;
-	long restarts = argc == 4 ? strtol(argv[2], NULL, 10) : MOST + 1;
-	long heartbeats = argc == 4 ? strtol(argv[3], NULL, 10) : 0;
+	EXPECT(argc == 4);
+	int with_library = strcmp(argv[1], "sam") == 0;
+	long restarts = atol(argv[2]), heartbeats = atol(argv[3]);
+	long *faults = new_memory(sizeof(long) * (restarts + 2), MAP_SHARED); /* of the supervisor, by instance id */
 	char data[64] = "data";
 	struct rusage usage;
 	unsigned int id = 0;
 
-	if (restarts > MOST) {
-		return 2;
-	}
 	/* So that the dynamic linker has found the function before the fork. */
 	getrusage(RUSAGE_SELF, &usage);
 	if (with_library) {
@@ -129,38 +74,36 @@ int main(int argc, char **argv)
 		id = floor_register();
 	}
 	getrusage(RUSAGE_SELF, &usage);
-	mark("registered");
+	MARK("registered");
 	if (with_library) {
 		MUST(sam_start());
 	}
-	mark("started");
-	record->of_instance[id] = usage.ru_minflt;
-	record->of_supervisor[id] = (long)faults_at_rest(getppid());
-	if ((long)id <= restarts) {
-		mark("dies");
-		kill(getpid(), SIGKILL);
-	}
+	MARK("started");
+	faults[id] = faults_at_rest(getppid());
 	/* The first two instances find more to do than later ones. */
-	for (long i = 3; i <= restarts + 1; i++) {
-		observe("restart: %ld faults in the instance, %ld in the supervisor", record->of_instance[i],
-			record->of_supervisor[i] - record->of_supervisor[i - 1]);
+	if (id > 2) {
+		observe("restart: %ld faults in the instance, %ld in the supervisor", usage.ru_minflt,
+			faults[id] - faults[id - 1]);
+	}
+	if ((long)id <= restarts) {
+		raise(SIGKILL);
 	}
 	observe("memory: %ld KiB", private_memory(getppid()));
 	if (with_library) {
 		MUST(sam_hc_send());
-		mark("heartbeats");
+		MARK("heartbeats");
 		for (long i = 0; i < heartbeats; i++) {
 			MUST(sam_hc_send());
 		}
-		mark("heartbeats sent");
+		MARK("heartbeats sent");
 		/* The first store makes the file. */
 		MUST(sam_data_store(data, sizeof(data)));
 		MUST(sam_data_store(data, sizeof(data)));
-		mark("stores");
+		MARK("stores");
 		for (int i = 0; i < STORES; i++) {
 			MUST(sam_data_store(data, sizeof(data)));
 		}
-		mark("stored");
+		MARK("stored");
 		MUST(sam_stop());
 	}
 	return 0;

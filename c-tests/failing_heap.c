@@ -4,7 +4,6 @@
 #include "observe.h"
 
 #include <limits.h>
-#include <sys/resource.h>
 
 #define INTERVAL_MS 300
 #define LAST 101
@@ -15,13 +14,10 @@ extern void *__libc_calloc(size_t count, size_t size);
 extern void *__libc_realloc(void *block, size_t size);
 extern void *__libc_memalign(size_t alignment, size_t size);
 
-static long left = -1; /* the number of allocations before they fail; -1: no limit */
+static long left = LONG_MAX; /* the number of allocations before they fail */
 
 static int fails(void)
 {
-	if (left < 0) {
-		return 0;
-	}
 	if (left > 0) {
 		left--;
 		return 0;
@@ -61,32 +57,13 @@ int posix_memalign(void **block, size_t alignment, size_t size)
 	return *block == NULL ? ENOMEM : 0;
 }
 
-static void limit_space(unsigned long kib)
-{
-	struct rlimit limit;
-	unsigned long pages = 0;
-	FILE *file = fopen("/proc/self/statm", "r");
-
-	if (file == NULL || fscanf(file, "%lu", &pages) != 1) {
-		leave_out("the size of a process is not to be had");
-	}
-	fclose(file);
-	getrlimit(RLIMIT_AS, &limit);
-	limit.rlim_cur = (rlim_t)(pages * (unsigned long)sysconf(_SC_PAGESIZE)) + kib * 1024;
-	setrlimit(RLIMIT_AS, &limit);
-}
-
 /* Returns 1 if the call succeeded, 0 if it lacked memory. */
 static int done(cs_error_t code, const char *call)
 {
-	if (code == CS_OK) {
-		return 1;
+	if (code != CS_ERR_LIBRARY) {
+		expect_code(code, CS_ERR_NO_MEMORY, call);
 	}
-	if (code != CS_ERR_NO_MEMORY && code != CS_ERR_LIBRARY) {
-		observe("%s: %d", call, (int)code);
-		give_up();
-	}
-	return 0;
+	return code == CS_OK;
 }
 
 #define DONE(call) done((call), #call)
@@ -102,23 +79,21 @@ int main(int argc, char **argv)
 	unsigned int instance;
 	size_t size;
 
-	if (argc != 3) {
-		return 2;
-	}
+	EXPECT(argc == 3);
 	signal(SIGRTMIN, SIG_IGN);
 	if (strcmp(argv[1], "heap") == 0) {
 		left = atol(argv[2]);
 	} else {
-		limit_space(strtoul(argv[2], NULL, 10));
+		set_limit(0, RLIMIT_AS, address_space() + strtoul(argv[2], NULL, 10) * 1024);
 	}
 	if (!DONE(sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART))) {
-		say("sam_initialize is refused\n");
+		observe("sam_initialize is refused");
 		return 0;
 	}
 	DONE(sam_data_store(data, 10));
 	DONE(sam_data_store(data, sizeof(data)));
 	if (!DONE(sam_register(&instance))) {
-		say("sam_register is refused\n");
+		observe("sam_register is refused");
 		return 0;
 	}
 	MUST(sam_warn_signal_set(SIGUSR1));
@@ -144,6 +119,6 @@ int main(int argc, char **argv)
 		raise(SIGKILL);
 	}
 	MUST(sam_stop());
-	say("instance 101\n");
+	observe("instance 101");
 	return 0;
 }

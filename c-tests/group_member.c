@@ -6,7 +6,7 @@
 
 static void tell(const char *what, long number)
 {
-	observe("%ld %ld %s %ld", now_ms(), (long)getpid(), what, number);
+	observe("%lld %ld %s %ld", now_ms(), (long)getpid(), what, number);
 }
 
 static void fall_silent(int number)
@@ -19,11 +19,9 @@ static void fall_silent(int number)
 static void changed(cpg_handle_t handle, const struct cpg_name *group, const struct cpg_address *members, size_t count,
 		    const struct cpg_address *left, size_t left_count, const struct cpg_address *joined, size_t joined_count)
 {
-	size_t i;
-
 	(void)handle, (void)group, (void)left, (void)left_count, (void)joined, (void)joined_count;
 	tell("members", (long)count);
-	for (i = 0; i < count; i++) {
+	for (size_t i = 0; i < count; i++) {
 		tell(members[i].nodeid == 2 ? "member-2" : "member", (long)members[i].pid);
 	}
 }
@@ -31,13 +29,11 @@ static void changed(cpg_handle_t handle, const struct cpg_name *group, const str
 int main(void)
 {
 	struct cpg_name group = {6, "libsam"};
-	cpg_callbacks_t callbacks;
+	cpg_callbacks_t callbacks = {.cpg_confchg_fn = changed};
 	cpg_handle_t handle;
 	unsigned int instance;
-	struct pollfd news;
+	struct pollfd news = {.events = POLLIN};
 
-	memset(&callbacks, 0, sizeof(callbacks));
-	callbacks.cpg_confchg_fn = changed;
 	MUST(sam_initialize(2000, SAM_RECOVERY_POLICY_QUORUM_RESTART));
 	MUST(sam_register(&instance));
 	on_signal(SIGUSR1, fall_silent);
@@ -47,7 +43,6 @@ int main(void)
 	MUST(cpg_join(handle, &group));
 	tell("joined", (long)instance);
 	for (;;) {
-		news.events = POLLIN;
 		if (poll(&news, 1, 100) > 0) {
 			MUST(cpg_dispatch(handle, CS_DISPATCH_ALL));
 		}

@@ -2,7 +2,6 @@
  * page of memory that never comes (userfaultfd(2)). */
 #include "observe.h"
 
-#include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/ioctl.h>
 #include <sys/syscall.h>
@@ -13,14 +12,12 @@
 static void *absent_page(void)
 {
 	size_t size = (size_t)sysconf(_SC_PAGESIZE);
-	void *page = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	void *page = new_memory(size, MAP_PRIVATE);
 	struct uffdio_api api = {UFFD_API, 0, 0};
 	struct uffdio_register range = {{(uintptr_t)page, size}, UFFDIO_REGISTER_MODE_MISSING, 0};
 	int fd = (int)syscall(SYS_userfaultfd, O_CLOEXEC);
 
-	if (page == MAP_FAILED || fd < 0 || ioctl(fd, UFFDIO_API, &api) != 0 || ioctl(fd, UFFDIO_REGISTER, &range) != 0) {
-		leave_out("userfaultfd");
-	}
+	NEED(fd >= 0 && ioctl(fd, UFFDIO_API, &api) == 0 && ioctl(fd, UFFDIO_REGISTER, &range) == 0, "use userfaultfd");
 	return page;
 }
 
@@ -36,15 +33,11 @@ int main(void)
 		return 0;
 	}
 	pipe = open("/proc/self/fd/2", O_RDWR);
-	if (pipe < 0) {
-		leave_out("cannot open the pipe");
-	}
+	NEED(pipe >= 0, "open the pipe");
 	MUST(sam_start());
 	/* Another reader may take what was written before this one reads it. */
 	while (write(pipe, "read by instance 1\n", 19) == 19) {
-		if (read(pipe, absent_page(), 1) == 1) {
-			observe("the page came");
-		}
+		EXPECT(read(pipe, absent_page(), 1) != 1);
 	}
 	return 98;
 }

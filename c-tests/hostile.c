@@ -4,9 +4,7 @@
  * hostile signals SEED MS: they flood the supervisor with signals and children */
 #include "observe.h"
 
-#include <fcntl.h>
 #include <sched.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
 
 #define INTERVAL_MS 100
@@ -15,7 +13,7 @@
 
 /* Memory shared by all processes of the test. */
 static struct {
-	long until_ms;
+	long long until_ms;
 	volatile int hung, told; /* an instance hangs; the bystander has printed that */
 	pid_t pids[2];		 /* the supervisor and the bystander */
 } * common;
@@ -33,80 +31,54 @@ static uint64_t any(void)
 static uint64_t any_word(void)
 {
 	uint64_t some = any();
+	uint64_t words[] = {
+		some % 70,
+		(uint64_t)now_ns() + some % 300000000,
+		((uint64_t)now_ns() + some % 300000000 - 150000000) << 2 | some % 4,
+		(uint64_t)common->pids[some % 2],
+		UINT64_MAX - some % 4,
+	};
+	uint64_t kind = any() % 7;
 
-	switch (any() % 7) {
-	case 0:
-		return (uint64_t)common->pids[some % 2];
-	case 4:
-		return some % 70;
-	case 1:
-		return (uint64_t)now_ns() + some % 300000000;
-	case 2:
-		return ((uint64_t)now_ns() + some % 300000000 - 150000000) << 2 | some % 4;
-	case 3:
-		return UINT64_MAX - some % 4;
-	default:
-		return some;
-	}
+	return kind < 5 ? words[kind] : some;
 }
 
-/* Changes the memory files shared with the supervisor: size, holes, seals, content. */
-static void spoil_files(void)
+/* Changes a memory file that is shared with the supervisor: size, holes, seals, content. */
+static long spoil(int fd)
 {
-	char path[64], target[128];
-	int fd;
-
-	for (fd = 3; fd < 64; fd++) {
-		ssize_t length;
-
-		sprintf(path, "/proc/self/fd/%d", fd);
-		length = readlink(path, target, sizeof(target) - 1);
-		if (length <= 0 || memcmp(target, "/memfd:", 7) != 0) {
-			continue;
-		}
-		switch (any() % 4) {
-		case 0:
-			(void)!ftruncate(fd, (off_t)(any() >> (1 + any() % 62)));
-			break;
-		case 1:
-			(void)fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(any() % 8192), 8192);
-			break;
-		case 2:
-			(void)fcntl(fd, F_ADD_SEALS, F_SEAL_GROW | F_SEAL_WRITE);
-			break;
-		default:
-			(void)!write(fd, "rubbish", 7);
-		}
+	switch (any() % 4) {
+	case 0:
+		return ftruncate(fd, (off_t)(any() >> (1 + any() % 62)));
+	case 1:
+		return fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)(any() % 8192), 8192);
+	case 2:
+		return fcntl(fd, F_ADD_SEALS, F_SEAL_GROW | F_SEAL_WRITE);
+	default:
+		return write(fd, "rubbish", 7);
 	}
 }
 
 /* Makes a random call. */
-static void call_something(void)
+static cs_error_t call_something(void)
 {
 	static char data[10000];
 	size_t size;
 
 	switch (any() % 8) {
 	case 0:
-		sam_stop();
-		break;
+		return sam_stop();
 	case 1:
-		sam_data_store(data, any() % sizeof(data));
-		break;
+		return sam_data_store(data, any() % sizeof(data));
 	case 2:
-		sam_data_getsize(&size);
-		break;
+		return sam_data_getsize(&size);
 	case 3:
-		sam_data_restore(data, sizeof(data));
-		break;
+		return sam_data_restore(data, sizeof(data));
 	case 4:
-		sam_warn_signal_set((int)(any() % 70));
-		break;
+		return sam_warn_signal_set((int)(any() % 70));
 	case 5:
-		sam_hc_send();
-		break;
+		return sam_hc_send();
 	default:
-		sam_start();
+		return sam_start();
 	}
 }
 
@@ -132,38 +104,22 @@ static void write_rubbish(void)
 		if (any() % 4 == 0) {
 			call_something();
 		}
-		if (any() % 16 == 0) {
-			spoil_files();
+		for (int fd = 3, spoils = any() % 16 == 0; spoils && fd < 64; fd++) {
+			if (is_memory_file(fd)) {
+				spoil(fd);
+			}
 		}
 		nanosleep(&pause, NULL);
 	}
 }
 
-/* Repeats some work in a process that ends with its parent. */
-static void in_background(void (*work)(pid_t supervisor), pid_t supervisor)
+/* Starts a process that sends a signal and SIGCONT by turns. Any process may send SIGCONT to the others of its session. */
+static void flood(pid_t target, int signal)
 {
-	pid_t parent = getpid();
-
-	switch (fork()) {
-	case -1:
-		observe("fork failed");
-		give_up();
-		break;
-	case 0:
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
-		while (getppid() == parent) {
-			work(supervisor);
+	if (fork_dependent() == 0) {
+		for (;;) {
+			EXPECT((kill(target, signal) == 0 && kill(target, SIGCONT) == 0) || errno == ESRCH);
 		}
-		_exit(0);
-	}
-}
-
-/* Sends SIGCONT, which any process may send to the others of its session. */
-static void send_signals(pid_t supervisor)
-{
-	if (kill(supervisor, SIGCONT) != 0) {
-		observe("SIGCONT: %s", strerror(errno));
-		_exit(1);
 	}
 }
 
@@ -182,29 +138,21 @@ static void give_child(void)
 	}
 }
 
-static void stop_and_continue(pid_t supervisor)
-{
-	pid_t parent = getppid();
-
-	kill(parent, SIGSTOP);
-	kill(parent, SIGCONT);
-	(void)supervisor;
-}
-
 /* Runs as another process of the group, which the supervisor must not signal. Prints that an instance hangs, because the
  * supervisor may kill the instance at any moment, and in the end how much processor time the supervisor has used. */
 static void stand_by(pid_t supervisor)
 {
 	struct timespec pause = {0, 50000000};
-	long ms, used = 0;
+	struct process now;
+	long used = 0;
 	sigset_t all;
 
 	sigfillset(&all);
 	sigprocmask(SIG_SETMASK, &all, NULL);
-	while (getppid() == supervisor && (ms = processor_ms(supervisor)) >= 0) {
+	while (getppid() == supervisor && (now = stat_of(supervisor)).state != 0) {
 		int number = sigtimedwait(&all, NULL, &pause);
 
-		used = ms;
+		used = now.processor_ms;
 		if (common->hung && !common->told) {
 			observe("hangs");
 			common->told = 1;
@@ -226,10 +174,8 @@ int main(int argc, char **argv)
 	int count, i, number;
 	static char data[5000];
 
-	if (argc != 4) {
-		return 2;
-	}
-	common = shared_memory(sizeof(*common));
+	EXPECT(argc == 4);
+	common = new_memory(sizeof(*common), MAP_SHARED);
 	common->until_ms = now_ms() + atol(argv[3]);
 	random_state = strtoull(argv[2], NULL, 10) * 2654435761u + 1;
 	may_exit = random_state % 2 == 0;
@@ -242,11 +188,10 @@ int main(int argc, char **argv)
 	MUST(sam_data_store(data, sizeof(data)));
 	MUST(sam_register(&instance));
 	if (common->hung) {
-		long told_until_ms = now_ms() + 20000;
 		size_t size = 0;
 		char *room;
 
-		while (!common->told && now_ms() < told_until_ms) {
+		while (!common->told) {
 			sleep_ms(1);
 		}
 		observe("instance after the hang");
@@ -261,14 +206,8 @@ int main(int argc, char **argv)
 		observe("%s data", data);
 		return 0;
 	}
-	if (setgid(NOBODY) != 0 || setuid(NOBODY) != 0) {
-		observe("not root");
-		give_up();
-	}
-	if (kill(supervisor, 0) == 0) {
-		observe("user nobody may signal root");
-		give_up();
-	}
+	EXPECT(setgid(NOBODY) == 0 && setuid(NOBODY) == 0);
+	EXPECT(kill(supervisor, 0) != 0);
 	/* The warning may be any signal, so ignore them all. */
 	for (number = 1; number < NSIG; number++) {
 		on_signal(number, SIG_IGN);
@@ -292,9 +231,9 @@ int main(int argc, char **argv)
 			}
 		}
 	} else {
-		in_background(send_signals, supervisor);
-		in_background(send_signals, supervisor);
-		in_background(stop_and_continue, supervisor);
+		flood(supervisor, SIGCONT);
+		flood(supervisor, SIGCONT);
+		flood(getpid(), SIGSTOP);
 		while (now_ms() < common->until_ms) {
 			sam_hc_send();
 			give_child();

@@ -1,112 +1,70 @@
 /* Signal handlers make calls while they interrupt calls, in an instance with two threads. Each instance but the last crashes
  * meanwhile: interrupted INSTANCES. Restored data must always be what one store wrote. */
-#include "observe.h"
-
-#include <pthread.h>
-#include <sys/time.h>
+#include "every_call.h"
 
 /* As many interruptions of each instance, or so long: a busy machine has less time for them. */
 #define HANDLERS 200
 #define LONGEST_MS 4000
 #define MOST (1 << 20)
 
-static volatile sig_atomic_t handled, unexpected;
-static long until_ms;
+static volatile sig_atomic_t handled;
+/* Held while the second thread has stopped health checking, because a crash at that time would be final. */
+static pthread_mutex_t stopping = PTHREAD_MUTEX_INITIALIZER;
+static long long until_ms;
 
-/* The buffers of a thread, or of the handler. */
-struct room {
-	char stored[MOST];
-	char restored[MOST];
-};
-
-static void expect(cs_error_t code, cs_error_t other)
+static void handler(int number)
 {
-	if (code != CS_OK && code != other) {
-		unexpected = 1;
-	}
-}
+	static char buffer[MOST];
 
-/* Makes each call once. Another thread or a handler may have started or stopped health checking before. */
-static void call_all(struct room *room, char letter, size_t stored_size)
-{
-	size_t size, i;
-
-	memset(room->stored, letter, stored_size);
-	expect(sam_data_store(room->stored, stored_size), CS_OK);
-	expect(sam_hc_send(), CS_ERR_BAD_HANDLE);
-	expect(sam_warn_signal_set(SIGUSR1), CS_OK);
-	expect(sam_stop(), CS_ERR_BAD_HANDLE);
-	expect(sam_start(), CS_ERR_BAD_HANDLE);
-	/* Another store may change the data between these two calls, but never beyond the buffer. */
-	memset(room->restored, 0, MOST);
-	expect(sam_data_getsize(&size), CS_OK);
-	expect(sam_data_restore(room->restored, MOST), CS_OK);
-	for (size = MOST; size > 1 && room->restored[size - 1] == 0; size--) {
-	}
-	for (i = 0; i < size; i++) {
-		if (room->restored[i] != room->restored[0]) {
-			unexpected = 2;
-		}
-	}
-}
-
-/* The next interruption counts from the end of this one, so that the interrupted call makes progress. */
-static void interrupt_soon(void)
-{
-	struct itimerval soon = {{0, 0}, {0, 200}};
-
-	setitimer(ITIMER_REAL, &soon, NULL);
-}
-
-static void handler(int signal_number)
-{
-	static struct room room;
-
-	(void)signal_number;
-	call_all(&room, 'H', 1 + (size_t)rand() % MOST);
+	(void)number;
+	store_and_restore(buffer, MOST, 'H', 1 + (size_t)rand() % MOST);
+	stop_and_start();
 	handled++;
-	interrupt_soon();
+	ualarm(200, 0); /* from now, so that the interrupted call makes progress */
 }
 
-static void *beside(void *letter)
+static void *beside(void *unused)
 {
-	static struct room room;
-	sigset_t alarm;
-	unsigned int seed = 1;
+	static char buffer[MOST];
 
-	sigemptyset(&alarm);
-	sigaddset(&alarm, SIGALRM);
-	pthread_sigmask(SIG_BLOCK, &alarm, NULL);
-	while (handled < HANDLERS && now_ms() < until_ms) {
-		call_all(&room, *(char *)letter, 1 + (size_t)rand_r(&seed) % MOST);
+	for (unsigned int seed = 1; handled < HANDLERS && now_ms() < until_ms;) {
+		store_and_restore(buffer, MOST, 'T', 1 + (size_t)rand_r(&seed) % MOST);
+		pthread_mutex_lock(&stopping);
+		stop_and_start();
+		pthread_mutex_unlock(&stopping);
 	}
-	return NULL;
+	return unused;
 }
 
 int main(int argc, char **argv)
 {
-	static struct room room;
-	unsigned int instance, seed = 2;
+	static char buffer[MOST];
+	unsigned int instance;
 	pthread_t thread;
+	sigset_t all, usual;
 
 	on_signal(SIGALRM, handler);
 	MUST(sam_initialize(0, SAM_RECOVERY_POLICY_RESTART));
 	MUST(sam_register(&instance));
 	MUST(sam_start());
 	until_ms = now_ms() + LONGEST_MS;
-	pthread_create(&thread, NULL, beside, "T");
-	interrupt_soon();
-	while (handled < HANDLERS && now_ms() < until_ms) {
-		call_all(&room, 'M', 1 + (size_t)rand_r(&seed) % MOST);
+	/* The handler runs in this thread alone. */
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &usual);
+	pthread_create(&thread, NULL, beside, NULL);
+	pthread_sigmask(SIG_SETMASK, &usual, NULL);
+	ualarm(200, 0);
+	for (unsigned int seed = 2; handled < HANDLERS && now_ms() < until_ms;) {
+		store_and_restore(buffer, MOST, 'M', 1 + (size_t)rand_r(&seed) % MOST);
+		stop_and_start();
 	}
-	if (unexpected == 0 && argc == 2 && instance < (unsigned int)atoi(argv[1])) {
+	if (argc == 2 && instance < (unsigned int)atoi(argv[1])) {
+		pthread_mutex_lock(&stopping);
 		raise(SIGKILL);
 	}
-	if (unexpected == 0) {
-		observe("instance %u, all data whole", instance);
-	} else {
-		observe("instance %u: %s", instance, unexpected == 1 ? "an unexpected code" : "torn data");
-	}
+	pthread_join(thread, NULL);
+	on_signal(SIGALRM, SIG_IGN);
+	observe("instance %u, all data whole", instance);
 	MUST(sam_finalize());
 	_exit(0);
 }

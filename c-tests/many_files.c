@@ -4,10 +4,7 @@
  * all descriptors are of that file. */
 #include "observe.h"
 
-#include <fcntl.h>
 #include <sched.h>
-#include <sys/prctl.h>
-#include <sys/resource.h>
 
 static int wait_with_parent(void *parent)
 {
@@ -22,28 +19,17 @@ int main(int argc, char **argv)
 {
 	static char stack[65536] __attribute__((aligned(16)));
 	pid_t parent = getpid();
-	struct rlimit limit;
 	int page = memfd_create("sam-status", MFD_CLOEXEC), has_pages = argc > 3 && strcmp(argv[3], "pages") == 0;
-	int processes, last = 0;
 
-	if (argc < 3 || getrlimit(RLIMIT_NOFILE, &limit) != 0) {
-		return 2;
-	}
-	limit.rlim_cur = limit.rlim_max;
-	setrlimit(RLIMIT_NOFILE, &limit);
-	if (mmap(NULL, 4096, PROT_READ, MAP_SHARED, page, 0) == MAP_FAILED) {
-		leave_out("cannot map a memory file");
-	}
-	while (last < atoi(argv[2]) - 1) {
+	EXPECT(argc >= 3);
+	set_limit(0, RLIMIT_NOFILE, RLIM_INFINITY);
+	NEED(mmap(NULL, 4096, PROT_READ, MAP_SHARED, page, 0) != MAP_FAILED, "map a memory file");
+	for (int last = 0; last < atoi(argv[2]) - 1;) {
 		last = dup(has_pages ? page : STDIN_FILENO);
-		if (last < 0) {
-			leave_out("cannot open that many descriptors");
-		}
+		NEED(last >= 0, "open that many descriptors");
 	}
-	for (processes = atoi(argv[1]); processes > 1; processes--) {
-		if (clone(wait_with_parent, stack + sizeof(stack), CLONE_FILES | SIGCHLD, &parent) < 0) {
-			leave_out("cannot start that many processes");
-		}
+	for (int processes = atoi(argv[1]); processes > 1; processes--) {
+		NEED(clone(wait_with_parent, stack + sizeof(stack), CLONE_FILES | SIGCHLD, &parent) >= 0, "fork");
 	}
 	if (argc > 3 && !has_pages) {
 		execv(argv[3], argv + 3);

@@ -5,14 +5,17 @@
 #include <corosync/sam.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/types.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -37,27 +40,6 @@ static inline void observe(const char *format, ...)
 	}
 }
 
-/* Prints text from a signal handler. `line` includes the newline. */
-static inline void say(const char *line)
-{
-	int saved = errno;
-
-	if (write(STDOUT_FILENO, line, strlen(line)) < 0) {
-		_exit(98);
-	}
-	errno = saved;
-}
-
-/* Returns CLOCK_MONOTONIC in ms. */
-static inline long now_ms(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	/* A long of 32 bits holds 24 days of milliseconds. The machine may run for longer. */
-	return (sizeof(long) > 4 ? now.tv_sec : now.tv_sec & 0xfffff) * 1000L + now.tv_nsec / 1000000L;
-}
-
 /* Returns CLOCK_MONOTONIC in ns. */
 static inline long long now_ns(void)
 {
@@ -65,6 +47,12 @@ static inline long long now_ns(void)
 
 	clock_gettime(CLOCK_MONOTONIC, &now);
 	return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
+
+/* Returns CLOCK_MONOTONIC in ms. A long of 32 bits holds only 24 days of them. */
+static inline long long now_ms(void)
+{
+	return now_ns() / 1000000;
 }
 
 /* Sleeps for the whole time, also if signals arrive. */
@@ -80,53 +68,58 @@ static inline void sleep_ms(long ms)
 static inline void hang(void)
 {
 	sleep_ms(30000);
-	say("the supervisor did not end the hang\n");
+	observe("the supervisor did not end the hang");
 }
 
-/* Ends the program from any state, without a restart. */
-static inline void give_up(void)
-{
-	sam_finalize();
-	_exit(99);
-}
+/* Prints a line, and ends the program from any state, without a restart. */
+#define GIVE_UP(status, ...) (observe(__VA_ARGS__), sam_finalize(), _exit(status))
 
-/* Ends a program that cannot run on this machine. */
-static inline void leave_out(const char *why)
-{
-	observe("left out: %s: %s", why, strerror(errno));
-	sam_finalize();
-	_exit(77);
-}
+/* Fails the test unless the condition holds. */
+#define EXPECT(condition) ((condition) ? (void)0 : GIVE_UP(99, "line %d: expected %s", __LINE__, #condition))
 
-/* Gives up if a call failed. */
-static inline void must(cs_error_t code, const char *call)
+/* Skips the test unless this machine lets the program do `what`. */
+#define NEED(condition, what) ((condition) ? (void)0 : GIVE_UP(77, "left out: cannot %s: %s", what, strerror(errno)))
+
+/* Fails the test unless a call has returned CS_OK or the code `other`. */
+static inline void expect_code(cs_error_t code, cs_error_t other, const char *call)
 {
-	if (code != CS_OK) {
-		observe("%s: %d", call, (int)code);
-		give_up();
+	if (code != CS_OK && code != other) {
+		GIVE_UP(99, "%s: %d", call, (int)code);
 	}
 }
 
-#define MUST(call) must((call), #call)
+#define MUST(call) expect_code(call, CS_OK, #call)
 
-static inline void on_signal(int signal_number, void (*handler)(int))
+static inline void on_signal(int number, void (*handler)(int))
 {
-	struct sigaction action;
-
-	memset(&action, 0, sizeof(action));
-	action.sa_handler = handler;
-	sigaction(signal_number, &action, NULL);
+	sigaction(number, &(struct sigaction){.sa_handler = handler}, NULL);
 }
 
-/* Returns memory that the supervisor and all instances share, for the test's own records. */
-static inline void *shared_memory(size_t size)
+/* Returns new memory. With MAP_SHARED, it is the same for the supervisor and all instances. */
+static inline void *new_memory(size_t size, int flags)
 {
-	void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	void *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, flags | MAP_ANONYMOUS, -1, 0);
 
-	if (memory == MAP_FAILED) {
-		_exit(97);
-	}
+	EXPECT(memory != MAP_FAILED);
 	return memory;
+}
+
+/* Forks a process that ends with its parent. */
+static inline pid_t fork_dependent(void)
+{
+	pid_t parent = getpid(), child = fork();
+
+	EXPECT(child >= 0);
+	if (child == 0 && (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)) {
+		_exit(0);
+	}
+	return child;
+}
+
+/* Returns true if all bytes are equal. */
+static inline int is_uniform(const char *bytes, size_t size)
+{
+	return size == 0 || memcmp(bytes, bytes + 1, size - 1) == 0;
 }
 
 /* A mapping that the process shares with others. */
@@ -142,21 +135,18 @@ static inline int find_shared(struct mapping *found, int most, const void *own)
 	char line[512];
 	int count = 0;
 
-	while (maps != NULL && count < most && fgets(line, sizeof(line), maps) != NULL) {
+	EXPECT(maps != NULL);
+	while (count < most && fgets(line, sizeof(line), maps) != NULL) {
 		uintptr_t from, to;
 		uint64_t offset;
 
 		if (sscanf(line, "%" SCNxPTR "-%" SCNxPTR " rw-s %" SCNx64, &from, &to, &offset) == 3 &&
 		    from != (uintptr_t)own && (strstr(line, "/dev/zero") != NULL || strstr(line, "/memfd:") != NULL) &&
 		    strstr(line, "sam-data") == NULL) {
-			found[count].start = (uint64_t *)from;
-			found[count].length = to - from;
-			found[count++].offset = (size_t)offset;
+			found[count++] = (struct mapping){(uint64_t *)from, to - from, (size_t)offset};
 		}
 	}
-	if (maps != NULL) {
-		fclose(maps);
-	}
+	fclose(maps);
 	return count;
 }
 
@@ -169,45 +159,81 @@ static inline uint64_t any_number(uint64_t *state)
 	return *state;
 }
 
-/* Reads /proc/PID/stat into `line`, and returns the part after the program's name. NULL: there is no such process. */
-static inline const char *process_stat(pid_t process, char line[1024])
+static inline int is_memory_file(int fd)
 {
-	char path[32];
-	char *end = NULL;
+	char path[32], target[7];
+
+	sprintf(path, "/proc/self/fd/%d", fd);
+	return readlink(path, target, 7) == 7 && memcmp(target, "/memfd:", 7) == 0;
+}
+
+/* Returns the text of a file in /proc/PID until the next call. It is empty if there is no such process. */
+static inline char *read_proc(pid_t process, const char *name)
+{
+	static char text[1 << 18];
+	size_t length = 0;
 	FILE *file;
 
-	sprintf(path, "/proc/%ld/stat", (long)process);
-	file = fopen(path, "r");
-	if (file == NULL) {
-		return NULL;
+	sprintf(text, "/proc/%d/%s", (int)process, name);
+	file = fopen(text, "r");
+	if (file != NULL) {
+		length = fread(text, 1, sizeof(text) - 1, file);
+		fclose(file);
 	}
-	if (fgets(line, 1024, file) != NULL) {
-		end = strrchr(line, ')');
-	}
-	fclose(file);
-	return end == NULL ? NULL : end + 2;
+	text[length] = '\0';
+	return text;
 }
 
-/* Returns the state of a process: S for sleeping, T for stopped, '-' if there is no such process. */
-static inline char process_state(pid_t process)
-{
-	char line[1024];
-	const char *stat = process_stat(process, line);
+/* Fields of proc_pid_stat(5). */
+struct process {
+	char state; /* S for sleeping, T for stopped, 0 if there is no such process */
+	int parent;
+	long faults, processor_ms;
+};
 
-	return stat == NULL ? '-' : stat[0];
+static inline struct process stat_of(pid_t process)
+{
+	struct process found = {0};
+	long user = 0, system = 0;
+
+	sscanf(read_proc(process, "stat"), "%*[^)]) %c %d %*d %*d %*d %*d %*u %ld %*u %*u %*u %ld %ld", &found.state,
+	       &found.parent, &found.faults, &user, &system);
+	found.processor_ms = (user + system) * 1000 / sysconf(_SC_CLK_TCK);
+	return found;
 }
 
-/* Returns the processor time that a process has used, in ms, or -1 if there is no such process. */
-static inline long processor_ms(pid_t process)
-{
-	char line[1024];
-	const char *stat = process_stat(process, line);
-	unsigned long user, system;
+/* The children of the first thread of a process, the oldest first. */
+struct children {
+	int count;
+	pid_t pids[16];
+};
 
-	if (stat == NULL || sscanf(stat, "%*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system) != 2) {
-		return -1;
+static inline struct children children_of(pid_t process)
+{
+	struct children found = {0};
+	char name[32], *at;
+
+	sprintf(name, "task/%d/children", (int)process);
+	for (at = read_proc(process, name); *at != '\0' && found.count < 16; at++) {
+		found.pids[found.count++] = (pid_t)strtol(at, &at, 10);
 	}
-	return (long)(user + system) * 1000 / sysconf(_SC_CLK_TCK);
+	return found;
+}
+
+/* Returns the size of this process's address space in bytes. */
+static inline rlim_t address_space(void)
+{
+	return (rlim_t)atol(read_proc(getpid(), "statm")) * (rlim_t)getpagesize();
+}
+
+/* Sets a soft limit. RLIM_INFINITY stands for the hard limit. */
+static inline void set_limit(pid_t process, int resource, rlim_t most)
+{
+	struct rlimit limit = {0, 0};
+
+	prlimit(process, resource, NULL, &limit);
+	limit.rlim_cur = most == RLIM_INFINITY ? limit.rlim_max : most;
+	NEED(prlimit(process, resource, &limit, NULL) == 0 || errno == ESRCH, "set a limit");
 }
 
 #endif

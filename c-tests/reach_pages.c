@@ -1,132 +1,80 @@
 /* A root supervisor, and an instance as user nobody that looks for pages of the supervisor which it was not given: beyond the
- * end of its mappings (mremap(2), remap_file_pages(2)), through /proc, and through descriptors. */
+ * end of its mappings (mremap(2), remap_file_pages(2)), through /proc, and through descriptors.
+ * usage: reach_pages CHILDREN: the number of children that the supervisor makes */
 #include "observe.h"
 
-#include <dirent.h>
-#include <fcntl.h>
+#include <glob.h>
 
 #define NOBODY 65534
 #define FILE_PAGES 256
 
-static size_t page_size;
-static int count; /* of the pages that were reached */
+static int probe[2];
 
-static int wake_pipe[2];
-
-/* Returns true if a page exists. The kernel reads it, and answers with an error where this process would get SIGBUS. */
-static int is_there(const volatile char *page)
+/* Prints a line if a page exists. The kernel reads it, and answers with an error where this process would get SIGBUS. */
+static void try_page(const void *page, const char *way)
 {
-	char byte;
-
-	return write(wake_pipe[1], (const void *)page, 1) == 1 && read(wake_pipe[0], &byte, 1) == 1;
-}
-
-static void add(volatile char *page, const char *way)
-{
-	if (is_there(page)) {
-		observe("# reached a page by %s", way);
-		count++;
+	if (page != MAP_FAILED && write(probe[1], page, 1) == 1) {
+		observe("reached a page by %s", way);
 	}
 }
 
-/* Adds all pages of the file behind a mapping, except those mapped by it. */
-static void look_beyond(char *start, size_t length, size_t offset)
+/* Tries all pages of the file behind a mapping, except those mapped by it. */
+static void look_beyond(struct mapping own)
 {
-	size_t own = offset / page_size, pages = length / page_size, i;
+	size_t page = (size_t)getpagesize();
 	/* With an old size of 0, mremap(2) makes a second mapping of the same pages, of any size. */
-	char *more = mremap(start, 0, page_size * FILE_PAGES, MREMAP_MAYMOVE);
+	char *more = mremap(own.start, 0, page * FILE_PAGES, MREMAP_MAYMOVE);
+	char *window = mremap(own.start, 0, page, MREMAP_MAYMOVE);
 
-	if (more == MAP_FAILED) {
-		observe("# mremap: %s", strerror(errno));
-		return;
+	for (size_t at = own.length; more != MAP_FAILED && at < page * FILE_PAGES; at += page) {
+		try_page(more + at, "mremap");
 	}
-	for (i = pages; i < FILE_PAGES; i++) {
-		add(more + i * page_size, "mremap");
-	}
-	for (i = 0; i < FILE_PAGES; i++) {
-		char *target = mremap(start, 0, page_size, MREMAP_MAYMOVE);
+	for (size_t at = 0; window != MAP_FAILED && at < page * FILE_PAGES; at += page) {
+		int is_own = at >= own.offset && at < own.offset + own.length;
 
-		if (i >= own && i < own + pages) {
-			continue;
-		}
-		if (target == MAP_FAILED || remap_file_pages(target, page_size, 0, i, 0) != 0) {
-			observe("# remap_file_pages: %s", strerror(errno));
-			return;
-		}
-		if (is_there(target)) {
-			add(target, "remap_file_pages");
-		} else {
-			munmap(target, page_size);
+		if (!is_own && remap_file_pages(window, page, 0, at / page, 0) == 0) {
+			try_page(window, "remap_file_pages");
 		}
 	}
 }
 
-/* Adds the first page of each memory file in a folder of /proc, except the data store. */
-static void look_through(const char *folder, const char *way)
+/* Tries the first page of the memory file that a link in /proc names, unless that is the data store. */
+static void look_through(const char *link)
 {
-	DIR *entries = opendir(folder);
-	struct dirent *entry;
+	char target[256] = "";
 
-	while (entries != NULL && (entry = readdir(entries)) != NULL) {
-		char path[600], target[256];
-		ssize_t length;
-		int fd;
-
-		snprintf(path, sizeof(path), "%s/%s", folder, entry->d_name);
-		length = readlink(path, target, sizeof(target) - 1);
-		if (length <= 0) {
-			continue;
-		}
-		target[length] = '\0';
-		if ((strstr(target, "/memfd:") == NULL && strstr(target, "/dev/zero") == NULL) ||
-		    strstr(target, "/memfd:sam-data") != NULL) {
-			continue;
-		}
-		fd = open(path, O_RDWR | O_CLOEXEC);
-		if (fd >= 0) {
-			void *page = mmap(NULL, page_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-
-			if (page != MAP_FAILED) {
-				add(page, way);
-			}
-			close(fd);
-		}
-	}
-	if (entries != NULL) {
-		closedir(entries);
+	if (readlink(link, target, sizeof(target) - 1) > 0 && strstr(target, "/memfd:sam-data") == NULL &&
+	    (strstr(target, "/memfd:") != NULL || strstr(target, "/dev/zero") != NULL)) {
+		try_page(mmap(NULL, 1, PROT_READ | PROT_WRITE, MAP_SHARED, open(link, O_RDWR), 0), link);
 	}
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
 	struct mapping found[32];
-	pid_t supervisor = getpid();
-	char folder[64];
+	char pattern[64];
+	glob_t links = {0};
 	int mappings;
 
-	page_size = (size_t)sysconf(_SC_PAGESIZE);
-	if (pipe(wake_pipe) != 0) {
-		return 2;
-	}
+	EXPECT(argc == 2 && pipe(probe) == 0);
 	MUST(sam_initialize(0, SAM_RECOVERY_POLICY_RESTART));
 	MUST(sam_register(NULL));
 	MUST(sam_start());
-	sleep_ms(500); /* until the supervisor has its other pages, and a spare if it makes one */
-	if (setgid(NOBODY) != 0 || setuid(NOBODY) != 0) {
-		leave_out("cannot drop root's privileges");
+	while (children_of(getppid()).count != atoi(argv[1]) || stat_of(getppid()).state != 'S') {
+		sleep_ms(5);
 	}
+	NEED(setgid(NOBODY) == 0 && setuid(NOBODY) == 0, "drop root's privileges");
 	mappings = find_shared(found, 32, NULL);
-	observe(mappings == 0 ? "no shared mapping" : "has pages");
+	EXPECT(mappings > 0);
 	while (mappings-- > 0) {
-		look_beyond((char *)found[mappings].start, found[mappings].length, found[mappings].offset);
+		look_beyond(found[mappings]);
 	}
-	sprintf(folder, "/proc/%ld/fd", (long)supervisor);
-	look_through(folder, "a descriptor of the supervisor");
-	sprintf(folder, "/proc/%ld/map_files", (long)supervisor);
-	look_through(folder, "a mapping of the supervisor");
-	look_through("/proc/self/map_files", "a mapping of its own");
-	look_through("/proc/self/fd", "a descriptor of its own");
-	observe("reached %d others", count);
+	sprintf(pattern, "/proc/{%d,self}/{fd,map_files}/*", (int)getppid());
+	EXPECT(glob(pattern, GLOB_BRACE, NULL, &links) == 0);
+	for (size_t i = 0; i < links.gl_pathc; i++) {
+		look_through(links.gl_pathv[i]);
+	}
+	observe("looked everywhere");
 	MUST(sam_stop());
 	return 0;
 }

@@ -13,14 +13,14 @@ static void on_told(int number)
 static void on_end(int number)
 {
 	(void)number;
-	say("SIGTERM\n");
+	observe("SIGTERM");
 	ended = 1;
 }
 
 static void on_abort(int number)
 {
 	(void)number;
-	say("SIGABRT\n");
+	observe("SIGABRT");
 }
 
 static void on_crash(int number)

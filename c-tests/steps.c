@@ -2,7 +2,7 @@
  * Executes scripts: steps SCRIPT [SCRIPT OF INSTANCE 1] [SCRIPT OF INSTANCE 2] ..
  *
  * An instance goes on with the first script behind its `register`, then executes the script with its number, or the last
- * one. Statements are separated by ';'. A statement is a command of the tables below with its arguments, or several
+ * one. Statements are separated by ';'. A statement is one of the commands below with its arguments, or several
  * statements in braces. A call of the library that fails ends the program with 99, unless one of these is before it: `try`
  * prints the code, `refused` prints the code if it is not CS_ERR_BAD_HANDLE, and `any` prints nothing.
  *
@@ -19,25 +19,24 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <poll.h>
-#include <pthread.h>
 #include <sched.h>
 #include <stddef.h>
-#include <sys/prctl.h>
+#include <sys/mount.h>
 #include <sys/ptrace.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/timex.h>
+#include <sys/un.h>
 
 /* Memory shared by all processes of the program. */
 static struct {
 	pid_t supervisor, instance;
 	volatile pid_t child; /* the last process that `fork` made */
-	unsigned int instances;
+	unsigned int registers, instances[16]; /* the calls of sam_register, and the instances of each */
 	volatile int set[128]; /* by each letter, how often `set` was executed and not awaited yet */
-	long marked_ms, used_ms;
+	long long marked_ms, used_ms;
 	uint64_t stored, storing; /* versions of the data of `fill` */
 	size_t sizes[2];          /* the sizes of these versions, odd and even */
 } * shared;
@@ -59,20 +58,43 @@ static char result[16]; /* what a call has found, to be printed with its code */
 static void run(const char *at);
 static void execute(const char *at, int expected);
 
-/* Defines the function of a command. `at` is the text of the script behind the name of the command. */
-#define COMMAND(name) static void do_##name(const char *at __attribute__((unused)))
-/* Defines it from an expression. */
+/* The commands. One that calls a `function` of the library has `call`, which returns the code. Others have `execute`. */
+static struct command {
+	const char *word, *function;
+	int (*call)(const char *at);
+	void (*execute)(const char *at);
+} commands[256], *commands_end = commands;
+
+/* Adds a command to the list, and begins its function. `at` is the text of the script behind the name of the command. */
+#define DEFINE(type, name, ...)                                                 \
+	static type do_##name(const char *at);                                  \
+	__attribute__((constructor)) static void add_##name(void)               \
+	{                                                                       \
+		*commands_end++ = (struct command){.word = #name, __VA_ARGS__}; \
+	}                                                                       \
+	static type do_##name(const char *at __attribute__((unused)))
+#define COMMAND(name) DEFINE(void, name, .execute = do_##name)
+#define CALL(name, called) DEFINE(int, name, .function = #called, .call = do_##name)
+
+/* Defines a command that is one expression. */
 #define BRIEF(name, expression)     \
 	COMMAND(name)               \
 	{                           \
 		(void)(expression); \
 	}
-/* Defines a function that calls the library, and returns the code. */
-#define CALL(name) static int call_##name(const char *at __attribute__((unused)))
-#define BRIEF_CALL(name, expression)      \
-	CALL(name)                        \
-	{                                 \
-		return (int)(expression); \
+#define BRIEF_CALL(name, called, arguments) \
+	CALL(name, called)                  \
+	{                                   \
+		return called arguments;    \
+	}
+
+/* Defines a command that waits until a condition holds. */
+#define AWAIT(name, condition)         \
+	COMMAND(name)                  \
+	{                              \
+		while (!(condition)) { \
+			wait_ms(5);    \
+		}                      \
 	}
 
 /* Each of these functions moves `at` behind the word that it has read. */
@@ -112,9 +134,7 @@ static size_t size(const char **at)
 
 static int signal_number(const char **at)
 {
-	int i;
-
-	for (i = 1; i < 32; i++) {
+	for (int i = 1; i < 32; i++) {
 		if (is(at, sigabbrev_np(i))) {
 			return i;
 		}
@@ -133,57 +153,50 @@ static size_t length_of(const char *at)
 	return length;
 }
 
-/* Counts the children of the supervisor. Returns one of them that is not the instance, or 0. */
-static pid_t spare(int *count)
+/* Returns the youngest child of the supervisor that is not the instance, or 0. */
+static pid_t spare(void)
 {
-	char path[64];
+	struct children children = children_of(shared->supervisor);
 	pid_t found = 0;
-	long pid;
-	FILE *file;
 
-	sprintf(path, "/proc/%d/task/%d/children", (int)shared->supervisor, (int)shared->supervisor);
-	file = fopen(path, "r");
-	for (*count = 0; file != NULL && fscanf(file, "%ld", &pid) == 1; ++*count) {
-		found = pid == shared->instance ? found : (pid_t)pid;
-	}
-	if (file != NULL) {
-		fclose(file);
+	for (int i = 0; i < children.count; i++) {
+		found = children.pids[i] == shared->instance ? found : children.pids[i];
 	}
 	return found;
 }
 
+/* Returns a number that `upgrade` has passed to this version of the program. */
+static int variable(const char *name, int otherwise)
+{
+	return getenv(name) == NULL ? otherwise : atoi(getenv(name));
+}
+
 static pid_t process(const char **at)
 {
-	int count;
-
 	return is(at, "supervisor") ? shared->supervisor
 	       : is(at, "instance") ? shared->instance
 	       : is(at, "child")    ? shared->child
 	       : is(at, "starter")  ? starter
-	       : is(at, "spare")    ? spare(&count)
-	       : is(at, "first")    ? atoi(getenv("FIRST"))
+	       : is(at, "spare")    ? spare()
+	       : is(at, "first")    ? variable("FIRST", 0)
 				    : (is(at, "self"), getpid());
 }
 
 /* ---- Output */
 
-static void report(const char *what, int length, int result)
+static void report(const char *what, int result)
 {
-	struct timespec now;
-
 	if (is_interactive) {
-		clock_gettime(CLOCK_MONOTONIC, &now);
-		observe("%lld %ld %.*s %d", (long long)now.tv_sec * 1000 + now.tv_nsec / 1000000, (long)getpid(),
-			length, what, result);
+		observe("%lld %d %.*s %d", now_ms(), (int)getpid(), (int)length_of(what), what, result);
 	} else {
-		observe("%.*s", length, what);
+		observe("%.*s", (int)length_of(what), what);
 	}
 }
 
-BRIEF(say, (report(at, (int)length_of(at), caught), 0))
-BRIEF(who, (do_say(getpid() == shared->supervisor ? "in the supervisor" : "in the instance"), 0))
-BRIEF(pid, (observe("# pid of %u %ld", instance, (long)getpid()), 0))
-BRIEF(value, (observe("value %d", (int)value), 0))
+BRIEF(say, report(at, caught))
+BRIEF(who, do_say(getpid() == shared->supervisor ? "in the supervisor" : "in the instance"))
+BRIEF(pid, observe("# pid of %u %ld", instance, (long)getpid()))
+BRIEF(value, observe("value %d", (int)value))
 
 /* Prints the blocked signals and the changed dispositions. */
 COMMAND(signals)
@@ -191,10 +204,9 @@ COMMAND(signals)
 	char list[512] = "";
 	struct sigaction action;
 	sigset_t blocked;
-	int i;
 
 	pthread_sigmask(SIG_SETMASK, NULL, &blocked);
-	for (i = 1; i < 32; i++) {
+	for (int i = 1; i < 32; i++) {
 		sigaction(i, NULL, &action);
 		if (sigismember(&blocked, i) || action.sa_handler != SIG_DFL) {
 			sprintf(list + strlen(list), " %s %s", sigabbrev_np(i),
@@ -208,7 +220,7 @@ COMMAND(signals)
 
 /* ---- Calls of the library */
 
-CALL(initialize)
+CALL(initialize, sam_initialize)
 {
 	int interval_ms = (int)number(&at);
 
@@ -218,35 +230,30 @@ CALL(initialize)
 }
 
 /* Checks what every instance is promised: its id, its parent, and the memory of the program as it was here. */
-CALL(register)
+CALL(register, sam_register)
 {
 	pid_t caller = shared->supervisor = getpid();
+	unsigned int *instances = &shared->instances[shared->registers++];
 	int is_null = is(&at, "null"), code;
-	unsigned int before = shared->instances;
 
-	shared->instances = 0;
+	EXPECT(shared->registers <= 16);
 	code = (int)sam_register(is_null ? NULL : &instance);
-	if (code != CS_OK) {
-		if (shared->instances > 0) {
-			observe("the program's code runs in the supervisor");
-			_exit(1);
-		}
-		shared->instances = before;
+	if (code != CS_OK && *instances > 0) {
+		observe("the program's code runs in the supervisor");
+		_exit(1);
+	} else if (code != CS_OK) {
 		return code;
 	}
 	shared->instance = getpid();
-	shared->instances++;
-	instance = is_null ? shared->instances : instance;
+	++*instances;
+	instance = is_null ? *instances : instance;
 	parent = caller;
-	if (getpid() == caller || (getppid() != caller && getppid() != 0) || instance != shared->instances ||
-	    has_lived++) {
-		observe("not as promised: instance %u of %u, parent %d", instance, shared->instances, (int)getppid());
-		give_up();
-	}
+	EXPECT(getpid() != caller && (getppid() == caller || getppid() == 0));
+	EXPECT(instance == *instances && !has_lived++);
 	if (is_interactive) {
-		report("register", 8, code);
-		report("instance", 8, (int)instance);
-		report("supervisor", 10, (int)caller);
+		report("register", code);
+		report("instance", (int)instance);
+		report("supervisor", (int)caller);
 	} else if (!is(&at, "quietly")) {
 		observe("instance %u", instance);
 	}
@@ -263,7 +270,7 @@ static int healthy(void)
 }
 
 /* callback [none|STATEMENT] */
-CALL(callback)
+CALL(callback, sam_hc_callback_register)
 {
 	int is_none = is(&at, "none");
 
@@ -271,20 +278,15 @@ CALL(callback)
 	return (int)sam_hc_callback_register(is_none ? NULL : healthy);
 }
 
-CALL(store)
-{
-	return (int)sam_data_store(is_end(at) ? NULL : at, length_of(at));
-}
-
 /* store_size [null] SIZE */
-CALL(store_size)
+CALL(store_size, sam_data_store)
 {
 	const void *from = is(&at, "null") ? NULL : large;
 
 	return (int)sam_data_store(from, size(&at));
 }
 
-CALL(getsize)
+CALL(getsize, sam_data_getsize)
 {
 	size_t found;
 	int code = (int)sam_data_getsize(is(&at, "null") ? NULL : &found);
@@ -296,7 +298,7 @@ CALL(getsize)
 }
 
 /* restore [null] SIZE. Prints the buffer if something was written there. */
-CALL(restore)
+CALL(restore, sam_data_restore)
 {
 	char buffer[64] = "--------";
 	char *to = is(&at, "null") ? NULL : buffer;
@@ -309,7 +311,7 @@ CALL(restore)
 }
 
 /* Stores this number of bytes, in which each word has the version of the data. */
-CALL(fill)
+CALL(fill, sam_data_store)
 {
 	size_t words = size(&at) / sizeof(uint64_t), i;
 	int code;
@@ -327,7 +329,7 @@ CALL(fill)
 }
 
 /* Restores data of `fill`, which must be whole: that of the last store, or of one that was cut off. Returns 0 otherwise. */
-CALL(whole)
+CALL(whole, sam_data_restore)
 {
 	size_t found = 0, i;
 	int code = (int)sam_data_getsize(&found);
@@ -348,18 +350,19 @@ CALL(whole)
 	return code;
 }
 
-BRIEF_CALL(start, sam_start())
-BRIEF_CALL(stop, sam_stop())
-BRIEF_CALL(finalize, sam_finalize())
-BRIEF_CALL(mark_failed, sam_mark_failed())
-BRIEF_CALL(heartbeat, sam_hc_send())
-BRIEF_CALL(warn_signal, sam_warn_signal_set(signal_number(&at)))
+BRIEF_CALL(store, sam_data_store, (is_end(at) ? NULL : at, length_of(at)))
+BRIEF_CALL(start, sam_start, ())
+BRIEF_CALL(stop, sam_stop, ())
+BRIEF_CALL(finalize, sam_finalize, ())
+BRIEF_CALL(mark_failed, sam_mark_failed, ())
+BRIEF_CALL(heartbeat, sam_hc_send, ())
+BRIEF_CALL(warn_signal, sam_warn_signal_set, (signal_number(&at)))
 
 /* ---- Time. After `beat`, the program sends heartbeats while it waits. */
 
 static void wait_ms(long ms)
 {
-	long until_ms = now_ms() + ms;
+	long long until_ms = now_ms() + ms;
 
 	while (is_beating && now_ms() < until_ms) {
 		execute("heartbeat", CS_OK);
@@ -370,8 +373,8 @@ static void wait_ms(long ms)
 	}
 }
 
-BRIEF(sleep, (wait_ms(is_end(at) ? 1000000000 : number(&at)), 0))
-BRIEF(hang, (is_beating = 0, wait_ms(1000000000), 0))
+BRIEF(sleep, wait_ms(is_end(at) ? 1000000000 : number(&at)))
+BRIEF(hang, (is_beating = 0, wait_ms(1000000000)))
 BRIEF(beat, is_beating = is_end(at) ? 20 : (int)number(&at)) /* ms between two heartbeats */
 BRIEF(silence, is_beating = 0)
 BRIEF(set, __sync_fetch_and_add(&shared->set[*at & 127], 1))
@@ -399,7 +402,7 @@ COMMAND(orphan)
 /* Uses the processor for so many ms, without a system call. */
 COMMAND(compute)
 {
-	long until_ms = now_ms() + number(&at);
+	long long until_ms = now_ms() + number(&at);
 
 	while (now_ms() < until_ms) {
 		if (is_beating) {
@@ -411,21 +414,21 @@ COMMAND(compute)
 COMMAND(mark)
 {
 	shared->marked_ms = now_ms();
-	shared->used_ms = processor_ms(shared->supervisor);
+	shared->used_ms = stat_of(shared->supervisor).processor_ms;
 }
 
 /* Prints whether this number of ms has passed since `mark`, and at most 20 s more. */
 COMMAND(elapsed)
 {
-	long took_ms = now_ms() - shared->marked_ms, least_ms = number(&at);
+	long long took_ms = now_ms() - shared->marked_ms, least_ms = number(&at);
 
-	observe(took_ms >= least_ms && took_ms < least_ms + 20000 ? "in time" : "after %ld ms", took_ms);
+	observe(took_ms >= least_ms && took_ms < least_ms + 20000 ? "in time" : "after %lld ms", took_ms);
 }
 
 /* Prints whether the supervisor has used the processor since `mark`. */
 COMMAND(idle)
 {
-	long used_ms = processor_ms(shared->supervisor) - shared->used_ms;
+	long long used_ms = stat_of(shared->supervisor).processor_ms - shared->used_ms;
 
 	observe("the supervisor is %s", used_ms <= (now_ms() - shared->marked_ms) / 2 ? "idle" : "busy");
 }
@@ -444,47 +447,34 @@ COMMAND(called)
 /* Changes the wall clock by so many s, for 2 ms. */
 COMMAND(clock)
 {
-	long by = number(&at);
-	int i;
+	struct timex there = {.modes = ADJ_SETOFFSET, .time.tv_sec = number(&at)};
+	struct timex back = {.modes = ADJ_SETOFFSET, .time.tv_sec = -there.time.tv_sec};
 
-	for (i = 0; i < 2; i++, by = -by) {
-		struct timex change;
+	NEED(adjtimex(&there) >= 0, "set the clock");
+	sleep_ms(2);
+	EXPECT(adjtimex(&back) >= 0);
+}
 
-		memset(&change, 0, sizeof(change));
-		change.modes = ADJ_SETOFFSET;
-		change.time.tv_sec = by;
-		if (adjtimex(&change) < 0) {
-			leave_out("cannot set the clock");
-		}
-		sleep_ms(2);
-	}
+static void set_timer(int signal, long first_us, long every_us)
+{
+	struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = signal};
+	struct itimerspec times = {.it_value.tv_nsec = first_us * 1000, .it_interval.tv_nsec = every_us * 1000};
+	timer_t id;
+
+	NEED(timer_create(CLOCK_MONOTONIC, &event, &id) == 0 && timer_settime(id, 0, &times, NULL) == 0, "set a timer");
 }
 
 /* timer SIGNAL FIRST_US EVERY_US */
 COMMAND(timer)
 {
-	struct itimerspec times = {{0, 0}, {0, 0}};
-	struct sigevent event;
-	timer_t timer;
+	int signal = signal_number(&at);
+	long first_us = number(&at);
 
-	memset(&event, 0, sizeof(event));
-	event.sigev_notify = SIGEV_SIGNAL;
-	event.sigev_signo = signal_number(&at);
-	times.it_value.tv_nsec = number(&at) * 1000;
-	times.it_interval.tv_nsec = number(&at) * 1000;
-	if (timer_create(CLOCK_MONOTONIC, &event, &timer) != 0 || timer_settime(timer, 0, &times, NULL) != 0) {
-		leave_out("cannot set a timer");
-	}
+	set_timer(signal, first_us, number(&at));
 }
 
 /* Kills this process at a random moment within so many us. */
-COMMAND(die_within)
-{
-	char timer[64];
-
-	sprintf(timer, "KILL %lld 0", now_ns() % number(&at) + 1);
-	do_timer(timer);
-}
+BRIEF(die_within, set_timer(SIGKILL, now_ns() % number(&at) + 1, 0))
 
 /* Sets the timers of setitimer(2), which all go off every 10 ms. */
 COMMAND(itimers)
@@ -516,13 +506,9 @@ static void react(int number, siginfo_t *info, void *context)
 COMMAND(on)
 {
 	int number = signal_number(&at);
-	struct sigaction action;
 
 	reactions[number] = at;
-	memset(&action, 0, sizeof(action));
-	action.sa_sigaction = react;
-	action.sa_flags = SA_SIGINFO;
-	sigaction(number, &action, NULL);
+	sigaction(number, &(struct sigaction){.sa_sigaction = react, .sa_flags = SA_SIGINFO}, NULL);
 }
 
 /* Blocks these signals and no others. */
@@ -542,17 +528,15 @@ COMMAND(kill)
 {
 	pid_t target = process(&at);
 	int signal = signal_number(&at);
-	union sigval with;
+	union sigval with = {.sival_int = (int)number(&at)};
 
-	memset(&with, 0, sizeof(with));
-	with.sival_int = is_end(at) ? 0 : (int)number(&at);
 	if (target <= 0 || (with.sival_int == 0 ? kill(target, signal) : sigqueue(target, signal, with)) != 0) {
 		observe("no process to signal");
 	}
 }
 
-BRIEF(note, (do_on("TERM say warned"), 0))
-BRIEF(leave, (do_on("TERM exit 0"), 0))
+BRIEF(note, do_on("TERM say warned"))
+BRIEF(leave, do_on("TERM exit 0"))
 BRIEF(ignore, signal(signal_number(&at), SIG_IGN))
 BRIEF(reset, signal(signal_number(&at), SIG_DFL))
 BRIEF(raise, raise(signal_number(&at)))
@@ -562,14 +546,12 @@ BRIEF(raise, raise(signal_number(&at)))
 /* Forks a process that executes a statement. */
 COMMAND(fork)
 {
-	pid_t caller = getpid();
+	pid_t caller = getpid(), child;
 
 	shared->child = 0;
-	switch (fork()) {
-	case -1:
-		leave_out("fork");
-		break;
-	case 0:
+	child = fork();
+	NEED(child >= 0, "fork");
+	if (child == 0) {
 		parent = caller;
 		is_beating = 0;
 		shared->child = getpid();
@@ -598,11 +580,10 @@ COMMAND(exec)
 {
 	char text[256];
 	char *words[16] = {NULL};
-	size_t i;
 
 	snprintf(text, sizeof(text), "%.*s", (int)strcspn(at, ";}"), at);
 	words[0] = strtok(text, " ");
-	for (i = 1; i < 15 && words[i - 1] != NULL; i++) {
+	for (int i = 1; i < 15 && words[i - 1] != NULL; i++) {
 		words[i] = strtok(NULL, " ");
 	}
 	execvp(words[0], words);
@@ -643,22 +624,10 @@ COMMAND(allocate)
 }
 
 /* Waits until the supervisor has this number of children. */
-COMMAND(children)
-{
-	int wanted = (int)number(&at), count;
-
-	while (spare(&count), count != wanted) {
-		wait_ms(5);
-	}
-}
+AWAIT(children, children_of(shared->supervisor).count == atoi(at))
 
 /* Waits until the supervisor sleeps. */
-COMMAND(settle)
-{
-	while (process_state(shared->supervisor) != 'S') {
-		sleep_ms(1);
-	}
-}
+AWAIT(settle, stat_of(shared->supervisor).state == 'S')
 
 static void *in_thread(void *at)
 {
@@ -666,12 +635,7 @@ static void *in_thread(void *at)
 	return NULL;
 }
 
-COMMAND(thread)
-{
-	if (pthread_create(&last_thread, NULL, in_thread, (void *)(uintptr_t)at) != 0) {
-		leave_out("cannot start a thread");
-	}
-}
+BRIEF(thread, NEED(pthread_create(&last_thread, NULL, in_thread, (void *)at) == 0, "start a thread"))
 
 /* Cancels the last thread, and waits for its end. */
 COMMAND(cancel_other)
@@ -702,6 +666,17 @@ static void after_fork(void)
 /* Sets a statement that the handlers of fork(3) execute with the lock. */
 BRIEF(atfork, (at_fork = at, pthread_atfork(before_fork, after_fork, after_fork)))
 
+static __thread const char *at_next_fork;
+
+static void before_next_fork(void)
+{
+	run(at_next_fork == NULL ? "" : at_next_fork + 1);
+	at_next_fork = NULL;
+}
+
+/* next_fork { STATEMENTS }: they are executed before the next fork(3) of this thread, in a handler. */
+BRIEF(next_fork, (at_next_fork = at, pthread_atfork(before_next_fork, NULL, NULL)))
+
 static void at_end(void)
 {
 	execute(at_exit, CS_OK);
@@ -712,9 +687,7 @@ static void trace(int request, const char *at)
 {
 	pid_t target = process(&at);
 
-	if (ptrace(request, target, NULL, NULL) != 0) {
-		leave_out("cannot trace a process");
-	}
+	NEED(ptrace(request, target, NULL, NULL) == 0, "trace a process");
 	if (request == PTRACE_SEIZE) {
 		ptrace(PTRACE_INTERRUPT, target, NULL, NULL);
 	}
@@ -723,16 +696,16 @@ static void trace(int request, const char *at)
 	ptrace(PTRACE_DETACH, target, NULL, NULL);
 }
 
-BRIEF(attach, (trace(PTRACE_ATTACH, at), 0)) /* by SIGSTOP */
-BRIEF(hold, (trace(PTRACE_SEIZE, at), 0))    /* without a signal */
+BRIEF(attach, trace(PTRACE_ATTACH, at)) /* by SIGSTOP */
+BRIEF(hold, trace(PTRACE_SEIZE, at))    /* without a signal */
 BRIEF(atexit, (at_exit = at, atexit(at_end)))
-BRIEF(exit, (exit((int)number(&at)), 0))
+BRIEF(exit, exit((int)number(&at)))
 BRIEF(daemon, daemon(1, 1))
 BRIEF(setsid, setsid())
 BRIEF(subreaper, prctl(PR_SET_CHILD_SUBREAPER, 1))
-BRIEF(end_thread, (pthread_exit(NULL), 0))
+BRIEF(end_thread, pthread_exit(NULL))
 BRIEF(cancel, pthread_cancel(pthread_self()))
-BRIEF(testcancel, (pthread_testcancel(), 0))
+BRIEF(testcancel, pthread_testcancel())
 BRIEF(asynchronous, pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, NULL))
 
 /* ---- Rights, limits, memory and files */
@@ -742,11 +715,8 @@ COMMAND(user)
 {
 	uid_t id = (uid_t)number(&at), saved = is_end(at) ? id : (uid_t)number(&at);
 
-	if (geteuid() != 0 && id != 0 && saved == id) {
-		return;
-	}
-	if (setresgid(id, id, saved) != 0 || setresuid(id, id, saved) != 0) {
-		leave_out("cannot become another user");
+	if (geteuid() == 0 || id == 0 || saved != id) {
+		NEED(setresgid(id, id, saved) == 0 && setresuid(id, id, saved) == 0, "become another user");
 	}
 }
 
@@ -755,26 +725,16 @@ COMMAND(limit)
 {
 	pid_t target = process(&at);
 	int resource = is(&at, "NPROC") ? RLIMIT_NPROC : is(&at, "AS") ? RLIMIT_AS : (is(&at, "NOFILE"), RLIMIT_NOFILE);
-	FILE *file = is(&at, "more") ? fopen("/proc/self/statm", "r") : NULL;
-	unsigned long pages = 0;
-	struct rlimit limit;
+	rlim_t from = is(&at, "more") ? address_space() : 0;
 
-	if (file != NULL && fscanf(file, "%lu", &pages) == 1) {
-		fclose(file);
-	}
-	prlimit(target, resource, NULL, &limit);
-	limit.rlim_cur = is(&at, "max") ? limit.rlim_max : (rlim_t)(number(&at) + (long)pages * sysconf(_SC_PAGESIZE));
-	if (prlimit(target, resource, &limit, NULL) != 0 && errno != ESRCH) {
-		leave_out("cannot set a limit");
-	}
+	set_limit(target, resource, is(&at, "max") ? RLIM_INFINITY : from + (rlim_t)number(&at));
 }
 
 COMMAND(fill_heap)
 {
 	void *volatile block;
-	size_t size;
 
-	for (size = 1 << 16; size > 0; size /= 2) {
+	for (size_t size = 1 << 16; size > 0; size /= 2) {
 		while ((block = malloc(size)) != NULL) {
 		}
 	}
@@ -785,18 +745,14 @@ COMMAND(memory)
 {
 	size_t size = (size_t)number(&at) << 20;
 	char *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	long began_ms;
+	long long began_ms;
 
-	if (memory == MAP_FAILED) {
-		leave_out("cannot have much memory");
-	}
+	NEED(memory != MAP_FAILED, "have much memory");
 	madvise(memory, size, MADV_NOHUGEPAGE);
 	memset(memory, 1, size);
 	began_ms = now_ms();
 	do_fork("set F");
-	if (now_ms() - began_ms < 4) {
-		leave_out("a fork is too fast");
-	}
+	NEED(now_ms() - began_ms >= 4, "make a fork slow");
 }
 
 /* Maps 1 TiB of address space, which a core dump visits page by page, with almost no memory behind it. */
@@ -805,9 +761,7 @@ COMMAND(space)
 	size_t size = (size_t)1 << (sizeof(size_t) > 4 ? 40 : 31);
 	char *space = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
-	if (space == MAP_FAILED) {
-		leave_out("cannot map the address space");
-	}
+	NEED(space != MAP_FAILED, "map the address space");
 	space[0] = space[size - 1] = 1;
 }
 
@@ -815,9 +769,8 @@ COMMAND(space)
 COMMAND(stack)
 {
 	volatile char stack[1 << 20];
-	size_t i;
 
-	for (i = 0; i < sizeof(stack); i += 1024) {
+	for (size_t i = 0; i < sizeof(stack); i += 1024) {
 		stack[i] = 1;
 	}
 }
@@ -825,10 +778,8 @@ COMMAND(stack)
 /* close FIRST LAST */
 COMMAND(close)
 {
-	int first = (int)number(&at), last = (int)number(&at);
-
-	for (; first <= last; first++) {
-		close(first);
+	for (int fd = (int)number(&at); fd <= atoi(at); fd++) {
+		close(fd);
 	}
 }
 
@@ -846,18 +797,11 @@ COMMAND(files)
 	long count = number(&at);
 
 	for (own_file = memfd_create("own", 0); count > 1; count--) {
-		if (dup(own_file) < 0) {
-			leave_out("cannot open files");
-		}
+		NEED(dup(own_file) >= 0, "open files");
 	}
 }
 
-COMMAND(file)
-{
-	struct stat status;
-
-	observe(fstat(own_file, &status) == 0 && status.st_size == 0 ? "the file is empty" : "the file was written to");
-}
+BRIEF(file, do_say(lseek(own_file, 0, SEEK_END) == 0 ? "the file is empty" : "the file was written to"))
 
 /* Keeps the program on the first processor that it may use. */
 COMMAND(one_processor)
@@ -879,9 +823,7 @@ COMMAND(priority)
 {
 	struct sched_param parameters = {.sched_priority = (int)number(&at)};
 
-	if (sched_setscheduler(0, SCHED_RR, &parameters) != 0) {
-		leave_out("cannot have a real-time priority");
-	}
+	NEED(sched_setscheduler(0, SCHED_RR, &parameters) == 0, "have a real-time priority");
 }
 
 COMMAND(priority_of)
@@ -895,10 +837,10 @@ COMMAND(priority_of)
 }
 
 /* Ends the process without exit handlers. */
-BRIEF(quick_exit, (_exit(0), 0))
+BRIEF(quick_exit, _exit(0))
 
 static char **own_arguments;
-static int listener;
+static int listener = -1;
 static struct sockaddr_in address;
 
 /* Listens on a port of this machine, which is the same each time. */
@@ -908,7 +850,7 @@ COMMAND(listen)
 	int on = 1;
 
 	address.sin_family = AF_INET;
-	address.sin_port = getenv("PORT") != NULL ? (in_port_t)atoi(getenv("PORT")) : address.sin_port;
+	address.sin_port = (in_port_t)variable("PORT", address.sin_port);
 	address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
 	listener = socket(AF_INET, SOCK_STREAM, 0);
 	setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
@@ -920,40 +862,34 @@ COMMAND(listen)
 
 BRIEF(close_listener, close(listener))
 
+static void set_variable(const char *name, int to)
+{
+	char text[16];
+
+	sprintf(text, "%d", to);
+	setenv(name, text, 1);
+}
+
 /* Ends the session, and executes the program again, unless that has happened so many times. */
 COMMAND(upgrade)
 {
-	const char *before = getenv("UPGRADES");
-	int upgrades = before == NULL ? 0 : atoi(before);
-	char text[16];
-
-	if (upgrades == number(&at)) {
-		return;
+	if (variable("UPGRADES", 0) < number(&at)) {
+		set_variable("UPGRADES", variable("UPGRADES", 0) + 1);
+		set_variable("FIRST", variable("FIRST", shared->supervisor));
+		set_variable("PORT", address.sin_port);
+		MUST(sam_finalize());
+		close(listener);
+		execv("/proc/self/exe", own_arguments);
 	}
-	if (upgrades == 0) {
-		sprintf(text, "%d", (int)shared->supervisor);
-		setenv("FIRST", text, 1);
-	}
-	sprintf(text, "%d", upgrades + 1);
-	setenv("UPGRADES", text, 1);
-	sprintf(text, "%d", (int)address.sin_port);
-	setenv("PORT", text, 1);
-	MUST(sam_finalize());
-	close(listener);
-	execv("/proc/self/exe", own_arguments);
 }
 
 /* Prints the number of supervisors of this process, up to the first one. */
 COMMAND(supervisors)
 {
-	pid_t process = getppid(), first = atoi(getenv("FIRST"));
-	char line[1024];
 	int count = 1;
 
-	for (; process != first && process > 1; count++) {
-		const char *stat = process_stat(process, line);
-
-		process = stat == NULL ? 0 : atoi(stat + 2);
+	for (pid_t above = getppid(); above != variable("FIRST", 0) && above > 1; above = stat_of(above).parent) {
+		count++;
 	}
 	observe("%d supervisors", count);
 }
@@ -968,14 +904,22 @@ static int is_refused(void)
 }
 
 /* Prints whether the kernel accepts a new client for the port. */
-BRIEF(connect, (observe("a client is %s", is_refused() ? "refused" : "accepted"), 0))
+BRIEF(connect, observe("a client is %s", is_refused() ? "refused" : "accepted"))
 
 /* Waits until the kernel refuses new clients. */
-COMMAND(refusal)
+AWAIT(refusal, is_refused())
+
+/* Makes a /dev/log that is full and never read. Needs a mount namespace of its own, see unshare(1). */
+COMMAND(full_syslog)
 {
-	while (!is_refused()) {
-		wait_ms(5);
+	struct sockaddr_un path = {AF_UNIX, "/dev/log"};
+	int log = socket(AF_UNIX, SOCK_DGRAM, 0), sender = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
+
+	NEED(mount("none", "/dev", "tmpfs", 0, NULL) == 0, "mount a private /dev");
+	EXPECT(bind(log, (struct sockaddr *)&path, sizeof(path)) == 0);
+	while (sendto(sender, "<29>full", 8, 0, (struct sockaddr *)&path, sizeof(path)) == 8) {
 	}
+	EXPECT(errno == EAGAIN);
 }
 
 /* scribble zeros|ones|random|now|future FLAGS: writes to every word that is shared with the supervisor. A time may have flags
@@ -984,8 +928,7 @@ COMMAND(scribble)
 {
 	uint64_t random = (uint64_t)now_ms() | 1, time = (uint64_t)now_ms() * 1000000, word;
 	struct mapping pages[16];
-	int count = find_shared(pages, 16, shared), i;
-	size_t at_word;
+	int count = find_shared(pages, 16, shared);
 
 	word = is(&at, "zeros") ? 0 : is(&at, "ones") ? UINT64_MAX : 1;
 	if (is(&at, "now")) {
@@ -993,8 +936,8 @@ COMMAND(scribble)
 	} else if (is(&at, "future")) {
 		word = (time + UINT64_C(3600000000000)) << 2 | (uint64_t)number(&at);
 	}
-	for (i = 0; i < count; i++) {
-		for (at_word = 0; at_word < pages[i].length / sizeof(uint64_t); at_word++) {
+	for (int i = 0; i < count; i++) {
+		for (size_t at_word = 0; at_word < pages[i].length / sizeof(uint64_t); at_word++) {
 			pages[i].start[at_word] = word == 1 ? any_number(&random) : word;
 		}
 	}
@@ -1004,15 +947,10 @@ COMMAND(scribble)
 COMMAND(used)
 {
 	long bytes = 0;
-	int fd;
+	struct stat status;
 
-	for (fd = 3; fd < 64; fd++) {
-		char path[32], target[16] = "";
-		struct stat status;
-
-		sprintf(path, "/proc/self/fd/%d", fd);
-		if (readlink(path, target, sizeof(target)) > 7 && memcmp(target, "/memfd:", 7) == 0 &&
-		    fstat(fd, &status) == 0) {
+	for (int fd = 3; fd < 64; fd++) {
+		if (is_memory_file(fd) && fstat(fd, &status) == 0) {
 			bytes += (long)status.st_blocks * 512;
 		}
 	}
@@ -1022,12 +960,8 @@ COMMAND(used)
 /* Ends the process if there is something behind the standard descriptors. */
 COMMAND(astray)
 {
-	int i;
-
-	for (i = 0; i < 3; i++) {
-		if (write(i, "accident", 8) >= 0) {
-			_exit(97);
-		}
+	for (int fd = 0; fd < 3; fd++) {
+		EXPECT(write(fd, "accident", 8) < 0);
 	}
 }
 
@@ -1035,9 +969,8 @@ static void install(struct sock_filter *filter, unsigned short length)
 {
 	struct sock_fprog program = {length, filter};
 
-	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) != 0) {
-		leave_out("cannot install a seccomp filter");
-	}
+	prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+	NEED(prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0, "install a seccomp filter");
 }
 
 /* Allows no system call from now on but exit, the return from a signal handler, and writes to standard output. */
@@ -1076,9 +1009,7 @@ COMMAND(unshare)
 {
 	int kind = is(&at, "time") ? CLONE_NEWTIME : CLONE_NEWPID;
 
-	if (unshare(kind) != 0 && unshare(CLONE_NEWUSER | kind) != 0) {
-		leave_out("cannot make a namespace");
-	}
+	NEED(unshare(kind) == 0 || unshare(CLONE_NEWUSER | kind) == 0, "make a namespace");
 }
 
 /* ---- The interpreter */
@@ -1094,9 +1025,7 @@ COMMAND(at)
 /* repeat NUMBER STATEMENT */
 COMMAND(repeat)
 {
-	long count = number(&at);
-
-	while (count-- > 0) {
+	for (long count = number(&at); count > 0; count--) {
 		execute(at, CS_OK);
 	}
 }
@@ -1111,102 +1040,51 @@ COMMAND(any)
 	is_quiet = was_quiet;
 }
 
-BRIEF(try, (execute(at, 0), 0))
-BRIEF(refused, (execute(at, CS_ERR_BAD_HANDLE), 0))
-
-static const struct {
-	const char *name, *function;
-	int (*make)(const char *at);
-} library[] = {
-	{"initialize", "sam_initialize", call_initialize},
-	{"register", "sam_register", call_register},
-	{"start", "sam_start", call_start},
-	{"stop", "sam_stop", call_stop},
-	{"finalize", "sam_finalize", call_finalize},
-	{"mark_failed", "sam_mark_failed", call_mark_failed},
-	{"heartbeat", "sam_hc_send", call_heartbeat},
-	{"callback", "sam_hc_callback_register", call_callback},
-	{"warn_signal", "sam_warn_signal_set", call_warn_signal},
-	{"store", "sam_data_store", call_store},
-	{"store_size", "sam_data_store", call_store_size},
-	{"fill", "sam_data_store", call_fill},
-	{"getsize", "sam_data_getsize", call_getsize},
-	{"restore", "sam_data_restore", call_restore},
-	{"whole", "sam_data_restore", call_whole},
-};
-
-#define ROW(name) {#name, do_##name}
-
-static const struct {
-	const char *name;
-	void (*execute)(const char *at);
-} commands[] = {
-	ROW(say),	ROW(who),	ROW(pid),	 ROW(value),	  ROW(signals),	   ROW(sleep),
-	ROW(hang),	ROW(beat),	ROW(silence),	 ROW(set),	  ROW(unhealthy),  ROW(time),
-	ROW(await),	ROW(orphan),	ROW(compute),	 ROW(mark),	  ROW(elapsed),	   ROW(idle),
-	ROW(called),	ROW(clock),	ROW(timer),	 ROW(die_within), ROW(itimers),	   ROW(on),
-	ROW(block),	ROW(kill),	ROW(note),	 ROW(leave),	  ROW(ignore),	   ROW(reset),
-	ROW(raise),	ROW(fork),	ROW(go_on),	 ROW(exec),	  ROW(wait),	   ROW(reap),
-	ROW(allocate),	ROW(subreaper), ROW(children),	 ROW(settle),	  ROW(thread),	   ROW(cancel_other),
-	ROW(with_lock), ROW(atfork),	ROW(attach),	 ROW(hold),	  ROW(atexit),	   ROW(exit),
-	ROW(daemon),	ROW(setsid),	ROW(end_thread), ROW(cancel),	  ROW(testcancel), ROW(asynchronous),
-	ROW(user),	ROW(limit),	ROW(fill_heap),	 ROW(memory),	  ROW(space),	   ROW(stack),
-	ROW(close),	ROW(copy),	ROW(files),	 ROW(file),	  ROW(scribble),   ROW(used),
-	ROW(astray),	ROW(seccomp),	ROW(unshare),	 ROW(at),	  ROW(repeat),	   ROW(any),
-	ROW(try),	ROW(refused),	ROW(without_pidfd), ROW(listen),  ROW(close_listener), ROW(connect), ROW(refusal), ROW(one_processor), ROW(quick_exit), ROW(priority), ROW(priority_of),
-	ROW(upgrade),	ROW(supervisors),
-};
+BRIEF(try, execute(at, 0))
+BRIEF(refused, execute(at, CS_ERR_BAD_HANDLE))
 
 /* Calls the library, which must return the code `expected`. Without one, prints the code. */
-static void call(size_t index, const char *at, int expected)
+static void call(const struct command *command, const char *at, int expected)
 {
 	int code;
 
 	result[0] = '\0';
-	code = library[index].make(at);
+	code = command->call(at);
 	if (is_quiet) {
 		return;
 	}
 	if (result[0] != '\0') {
 		observe("%s", result);
 	}
-	if (is_interactive && (library[index].make != call_register || code != CS_OK)) {
-		report(library[index].name, (int)strlen(library[index].name), code);
+	if (is_interactive && (command->call != do_register || code != CS_OK)) {
+		report(command->word, code);
+	} else if (!is_interactive && expected == CS_OK) {
+		expect_code(code, CS_OK, command->function);
 	} else if (!is_interactive && code != expected) {
-		observe("%s: %d", library[index].function, code);
-		if (expected == CS_OK) {
-			give_up();
-		}
+		observe("%s: %d", command->function, code);
 	}
 }
 
 /* Executes one statement. */
 static void execute(const char *at, int expected)
 {
-	size_t length = strcspn(at, " ;}"), i;
-	const char *arguments = at + length + strspn(at + length, " ");
+	const struct command *command = commands;
 
-	if (*at == '{') {
+	while (command < commands_end && (*at != *command->word || !is(&at, command->word))) {
+		command++;
+	}
+	if (command->call != NULL) {
+		call(command, at, expected);
+	} else if (command->execute != NULL) {
+		command->execute(at);
+		if (expected == TOLD) {
+			report(command->word, 1);
+		}
+	} else if (*at == '{') {
 		run(at + 1);
-		return;
+	} else {
+		GIVE_UP(99, "no such command: %s", at);
 	}
-	for (i = 0; i < sizeof(library) / sizeof(library[0]); i++) {
-		if (strlen(library[i].name) == length && strncmp(library[i].name, at, length) == 0) {
-			call(i, arguments, expected);
-			return;
-		}
-	}
-	for (i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
-		if (strlen(commands[i].name) == length && strncmp(commands[i].name, at, length) == 0) {
-			commands[i].execute(arguments);
-			if (expected == TOLD) {
-				report(commands[i].name, (int)length, 1);
-			}
-			return;
-		}
-	}
-	observe("no such command: %s", at);
-	give_up();
 }
 
 /* Executes the statements up to the end of the script or of the block. */
@@ -1222,30 +1100,25 @@ static void run(const char *at)
 	}
 }
 
-/* Reads one byte at a time, because the rest of the input is for the next reader. */
-static int read_line(char *line, size_t size)
+/* Reads one byte at a time, because the rest of the input is for the next reader. Exits at the end of the input. */
+static const char *read_line(void)
 {
-	size_t length = 0;
+	static char lines[256][128]; /* handlers execute theirs later */
+	static unsigned int count;
+	char *line = lines[count++ % 256];
 
-	while (length + 1 < size) {
-		ssize_t count = read(STDIN_FILENO, line + length, 1);
-
-		if (count == 0 || (count < 0 && errno != EINTR)) {
-			return 0;
-		}
-		if (count > 0 && line[length++] == '\n') {
-			break;
+	for (int i = 0; i < 128 && TEMP_FAILURE_RETRY(read(STDIN_FILENO, line + i, 1)) == 1; i++) {
+		if (line[i] == '\n') {
+			line[i] = '\0';
+			return line;
 		}
 	}
-	line[length - 1] = '\0';
-	return 1;
+	exit(0);
 }
 
 static void obey_standard_input(void)
 {
 	struct pollfd input = {STDIN_FILENO, POLLIN, 0};
-	static char lines[256][128]; /* handlers execute theirs later */
-	int next = 0;
 
 	is_interactive = 1;
 	for (;;) {
@@ -1253,27 +1126,22 @@ static void obey_standard_input(void)
 
 		if (is_beating && sam_hc_send() != CS_OK) {
 			is_beating = 0;
-			report("refused", 7, 0);
+			report("refused", 0);
 		}
 		if (ready > 0) {
-			if (!read_line(lines[next], sizeof(lines[next]))) {
-				return;
-			}
-			execute(lines[next], TOLD);
-			next = (next + 1) % 256;
+			execute(read_line(), TOLD);
 		}
 	}
 }
 
 int main(int argc, char **argv)
 {
-	shared = shared_memory(sizeof(*shared));
+	shared = new_memory(sizeof(*shared), MAP_SHARED);
 	shared->supervisor = getpid();
 	starter = getppid();
 	own_arguments = argv;
 	if (argc < 2) {
 		obey_standard_input();
-		return 0;
 	}
 	run(argv[1]);
 	if (argc > 2) {

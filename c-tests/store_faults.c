@@ -2,77 +2,50 @@
  * Faults in the application's memory inside sam_data_store and sam_data_restore must reach the handler. */
 #include "observe.h"
 
-#define SMALL ((size_t)3 << 12)
-#define LARGE ((size_t)1 << 20)
+enum { PAGE = 4096, SMALL = 3 * PAGE, LARGE = 256 * PAGE };
 
 static char *memory;
-static size_t page;
-static volatile sig_atomic_t faults;
+static volatile size_t faults;
 
-static void handler(int signal_number, siginfo_t *info, void *context)
+static void handler(int number, siginfo_t *info, void *context)
 {
-	char *at = (char *)((size_t)info->si_addr & ~(page - 1));
+	size_t at = (size_t)((char *)info->si_addr - memory) / PAGE * PAGE;
 
-	(void)signal_number;
+	(void)number;
 	(void)context;
-	if (at < memory || at >= memory + LARGE || mprotect(at, page, PROT_READ | PROT_WRITE) != 0) {
-		_exit(95);
-	}
+	EXPECT(at < LARGE && mprotect(memory + at, PAGE, PROT_READ | PROT_WRITE) == 0);
 	if (faults++ == 1) {
 		MUST(sam_data_store("from the handler", 17));
 	}
 }
 
-static void protect(void)
+static void store_and_restore(char letter, size_t size)
 {
+	size_t found;
+
+	memset(memory, letter, size);
 	faults = 0;
-	if (mprotect(memory, LARGE, PROT_NONE) != 0) {
-		_exit(96);
-	}
-}
-
-static void store_and_restore(size_t size)
-{
-	size_t found, i;
-
-	memset(memory, 0, LARGE);
-	memset(memory, (int)(size >> 12), size);
-	protect();
+	EXPECT(mprotect(memory, LARGE, PROT_NONE) == 0);
 	MUST(sam_data_store(memory, size));
-	observe("%d pages stored, %s", (int)(size >> 12),
-		faults == (int)(size / page) ? "each after a fault" : "not each after a fault");
+	EXPECT(faults == size / PAGE);
 	memset(memory, 0, size);
 	MUST(sam_data_getsize(&found));
-	protect();
-	faults = 2; /* The handler does not store from here on. */
+	EXPECT(mprotect(memory, LARGE, PROT_NONE) == 0);
 	MUST(sam_data_restore(memory, size));
-	for (i = 0; i < size && memory[i] == (char)(size >> 12); i++) {
-	}
-	observe("%s", found == size && i == size ? "restored whole" : "damaged");
+	EXPECT(found == size && memory[0] == letter && is_uniform(memory, size));
+	observe("%d pages whole", (int)(size / PAGE));
 }
 
 int main(void)
 {
-	struct sigaction action;
-	unsigned int instance;
-
-	page = (size_t)sysconf(_SC_PAGESIZE);
-	memory = mmap(NULL, LARGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	if (memory == MAP_FAILED) {
-		return 2;
-	}
-	if (page != 4096) {
-		leave_out("the page size is not 4096 bytes");
-	}
-	memset(&action, 0, sizeof(action));
-	action.sa_sigaction = handler;
-	action.sa_flags = SA_SIGINFO;
-	sigaction(SIGSEGV, &action, NULL);
+	NEED(getpagesize() == PAGE, "have pages of 4096 bytes");
+	memory = new_memory(LARGE, MAP_PRIVATE);
+	sigaction(SIGSEGV, &(struct sigaction){.sa_sigaction = handler, .sa_flags = SA_SIGINFO}, NULL);
 	MUST(sam_initialize(0, SAM_RECOVERY_POLICY_QUIT));
-	MUST(sam_register(&instance));
+	MUST(sam_register(NULL));
 	MUST(sam_start());
-	store_and_restore(SMALL);
-	store_and_restore(LARGE);
+	store_and_restore('s', SMALL);
+	store_and_restore('L', LARGE);
 	MUST(sam_finalize());
 	return 0;
 }

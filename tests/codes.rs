@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, iter::zip};
 
+use crate::common::runner::{Module, Test};
 use crate::common::{Ended::Exit, Library, PATIENCE, Program, has_original};
 
 /// The statements of `c-tests/steps.c` that lead to each state: not initialized, initialized, registered, started, stopped,
@@ -148,31 +149,11 @@ fn check(initialize: &str) {
     assert!(wrong.is_empty(), "{initialize}, states {STATES:?}:\n{}", wrong.join("\n"));
 }
 
-fn policy_quit_with_interval_returns_listed_codes() {
-    check("initialize 10000 quit");
+pub fn tests() -> Module {
+    // A negative interval sets no deadline. A callback is accepted, but never called.
+    let tests = ["10000 quit", "0 quit", "-1 quit", "10000", "0"].map(|arguments| -> Test {
+        let initialize = format!("initialize {arguments}");
+        (format!("calls_return_listed_codes after {initialize}"), Box::new(move || check(&initialize)))
+    });
+    Module::new(module_path!(), tests.into())
 }
-
-fn policy_quit_without_interval_returns_listed_codes() {
-    check("initialize 0 quit");
-}
-
-/// A negative interval sets no deadline. A callback is accepted, but never called.
-fn policy_quit_with_negative_interval_returns_listed_codes() {
-    check("initialize -1 quit");
-}
-
-fn policy_restart_with_interval_returns_listed_codes() {
-    check("initialize 10000");
-}
-
-fn policy_restart_without_interval_returns_listed_codes() {
-    check("initialize 0");
-}
-
-crate::common::runner::tests![
-    policy_quit_with_interval_returns_listed_codes,
-    policy_quit_without_interval_returns_listed_codes,
-    policy_restart_with_interval_returns_listed_codes,
-    policy_restart_without_interval_returns_listed_codes,
-    policy_quit_with_negative_interval_returns_listed_codes,
-];

@@ -3,7 +3,7 @@
 //! (`c-tests/counts.c`) runs beside the library, because the page faults depend on the kernel, the C library and the size
 //! of a page.
 
-use std::{collections::HashMap, fs, path::Path, process::Command};
+use std::{collections::HashMap, fmt::Debug, fs, process::Command};
 
 use crate::common::{
     Ended::Exit,
@@ -62,27 +62,25 @@ const HANGS: &str = "initialize 0; register; start; pid; hang";
 /// The stores of the last instance, see `c-tests/counts.c`.
 const STORES: usize = 10;
 
+/// Prints a count, and fails if it is too large.
+fn at_most<T: PartialOrd + Debug>(what: &str, count: T, most: T, details: impl Debug) {
+    println!("{what}: {count:?}");
+    assert!(count <= most, "{what}: {count:?}, expected at most {most:?}: {details:#?}");
+}
+
 /// Returns the page faults of the instance and of the supervisor for each restart, and the memory of the supervisor in KiB,
 /// with the library or with the least supervisor: the smallest of several runs, because some page faults depend on the
 /// addresses that the kernel has given the libraries by chance.
 fn counts(of: &str) -> [i64; 3] {
-    const RUNS: usize = 5;
-    let runs: Vec<[i64; 3]> = (0..RUNS).map(|_| counts_of_run(of)).collect();
-    let least = [0, 1, 2].map(|column| runs.iter().map(|run| run[column]).min().expect("a run"));
-    println!(
-        "{of}: {} page faults in the instance, {} in the supervisor, {} KiB",
-        least[0], least[1], least[2]
-    );
-    least
+    let runs = [of; 5].map(counts_of_run);
+    [0, 1, 2].map(|column| runs.iter().map(|run| run[column]).min().expect("a run"))
 }
 
 /// Runs `c-tests/counts.c` once. It prints a line for each restart, of which the medians count, and then the memory.
 fn counts_of_run(of: &str) -> [i64; 3] {
     let outcome = Program::named(&format!("counts {of} 9 0")).with(&[("SAM_LOG", "off")]).run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
-    let numbers = |line: &&str| -> Vec<i64> {
-        line.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
-    };
+    let numbers = |line: &&str| line.split(' ').flat_map(str::parse).collect();
     let lines: Vec<Vec<i64>> = outcome.says().iter().map(numbers).collect();
     let (memory, restarts) = lines.split_last().expect("lines");
     let median = |column: usize| {
@@ -97,98 +95,61 @@ fn page_faults_and_memory_stay_close_to_least_supervisor() {
     let (floor, sam) = (counts("floor"), counts("sam"));
     // SAFETY: sysconf has no conditions.
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as i64 / 1024;
-    let beyond = [sam[0] - floor[0], sam[1] - floor[1], (sam[2] - floor[2]) / page];
-    let most = [FAULTS_OF_INSTANCE, FAULTS_OF_SUPERVISOR, PAGES_OF_SUPERVISOR];
-    assert!(
-        beyond.iter().zip(&most).all(|(seen, most)| seen <= most),
-        "page faults of instance and supervisor, and pages of memory, beyond the least supervisor: {beyond:?}, \
-         expected at most {most:?}"
-    );
+    at_most("more page faults of the instance", sam[0] - floor[0], FAULTS_OF_INSTANCE, floor);
+    at_most("more page faults of the supervisor", sam[1] - floor[1], FAULTS_OF_SUPERVISOR, floor);
+    at_most("more pages of the supervisor", (sam[2] - floor[2]) / page, PAGES_OF_SUPERVISOR, floor);
 }
 
-/// The system calls of each process, in order. A call that is not complete when another process makes one is listed
-/// once.
-fn system_calls(of: &str) -> HashMap<u32, Vec<String>> {
-    let scratch = Scratch::new(&format!("calls-{of}"));
-    let list = scratch.path("calls");
-    let strace = ["strace", "-f", "-qq", "-o", list.to_str().expect("a path in UTF-8")];
-    let program = Program::named(&format!("counts {of} 4 1000")).through(&strace);
-    let outcome = program.with(&[("SAM_LOG", "off")]).run();
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
-    calls_in(&list)
+/// Lets `run` start strace with the given options. Returns the system calls of each thread, in order.
+fn system_calls(name: &str, run: impl FnOnce(&[&str])) -> Vec<Vec<String>> {
+    let scratch = Scratch::new(name);
+    run(&["-ff", "-qq", "-o", scratch.path("calls").to_str().expect("a path in UTF-8")]);
+    let is_call = |line: &&str| line.starts_with(|c: char| c.is_ascii_lowercase());
+    texts(&scratch).map(|text| text.lines().filter(is_call).map(str::to_owned).collect()).collect()
 }
 
-/// Returns the system calls in a list of strace.
-fn calls_in(list: &Path) -> HashMap<u32, Vec<String>> {
-    let mut calls = HashMap::<u32, Vec<String>>::new();
-    for line in fs::read_to_string(list).expect("the list of system calls").lines() {
-        let Some((process, call)) = line.split_once(' ') else { continue };
-        let call = call.trim_start();
-        if call.starts_with(|c: char| c.is_ascii_lowercase()) {
-            calls.entry(process.parse().expect("a pid")).or_default().push(call.to_owned());
-        }
-    }
-    calls
+/// Returns the text of each file in a folder.
+fn texts(scratch: &Scratch) -> impl Iterator<Item = String> {
+    let files = fs::read_dir(scratch.path("")).expect("a folder").flatten();
+    files.map(|file| fs::read_to_string(file.path()).expect("a text"))
 }
 
-fn is_fork(call: &str) -> bool {
-    ["clone(", "clone3(", "fork("].iter().any(|name| call.starts_with(name))
+/// Returns the place of the first call that begins like this.
+fn find(calls: &[String], start: &str) -> Option<usize> {
+    calls.iter().position(|call| call.starts_with(start))
 }
 
-/// Returns the calls of the last instance between two of its marks.
-fn between<'a>(calls: &'a HashMap<u32, Vec<String>>, from: &str, to: &str) -> &'a [String] {
-    let mark = |text: &str| format!("write(-1, \"{text}\"");
-    let last = calls.values().find(|calls| calls.iter().any(|call| call.starts_with(&mark("stored"))));
-    let last = last.expect("the last instance");
-    let position = |text: &str| {
-        last.iter()
-            .position(|call| call.starts_with(&mark(text)))
-            .unwrap_or_else(|| panic!("{text}: {last:#?}"))
-    };
-    let start = if from.is_empty() { 0 } else { position(from) + 1 };
-    &last[start..position(to)]
+fn is_one_of(call: &str, names: &[&str]) -> bool {
+    call.split_once('(').is_some_and(|(name, _)| names.contains(&name))
+}
+
+/// Fails if there are more than `most` calls beside the `ignored` ones.
+fn count(what: &str, calls: &[String], ignored: &[&str], most: usize) {
+    let counted = calls.iter().filter(|call| !is_one_of(call, ignored)).count();
+    at_most(&format!("system calls of {what}"), counted, most, calls);
 }
 
 fn system_calls_of_restart_heartbeat_and_store_are_counted() {
     require(&[Ability::Tracing]);
-    let calls = system_calls("sam");
-    let count = |calls: &[String], what: &str, most: usize| {
-        println!("{what}: {}", calls.len());
-        assert!(calls.len() <= most, "{what}: {}, expected at most {most}: {calls:#?}", calls.len());
-    };
-    let without_fork = |calls: &[String]| -> Vec<String> {
-        let is_of_fork = |call: &&String| CALLS_OF_FORK.contains(&call.split('(').next().unwrap_or(call));
-        calls.iter().filter(|call| !is_of_fork(call)).cloned().collect()
-    };
-    count(between(&calls, "heartbeats", "heartbeats sent"), "system calls of the heartbeats", 0);
-    count(between(&calls, "registered", "started"), "system calls of sam_start", CALLS_OF_START);
-    let stores = between(&calls, "stores", "stored");
-    count(stores, "system calls of the stores", STORES * CALLS_OF_STORE);
-
+    let threads = system_calls("calls", |options| {
+        let program = Program::named("counts sam 4 1000").through(&[&["strace"], options].concat());
+        let outcome = program.with(&[("SAM_LOG", "off")]).run();
+        assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    });
+    let mark = |calls: &[String], step: &str| find(calls, &format!("write(-1, \"{step}\""));
+    let last = threads.iter().find(|calls| mark(calls, "stored").is_some()).expect("the last instance");
+    let at = |step| mark(last, step).expect(step);
+    count("the heartbeats", &last[at("heartbeats") + 1..at("heartbeats sent")], &[], 0);
+    count("sam_start", &last[at("registered") + 1..at("started")], &[], CALLS_OF_START);
+    count("the stores", &last[at("stores") + 1..at("stored")], &[], STORES * CALLS_OF_STORE);
     // The program itself calls getrusage.
-    let mut of_instance = without_fork(between(&calls, "", "registered"));
-    of_instance.retain(|call| !call.starts_with("getrusage("));
-    count(&of_instance, "system calls of the instance", CALLS_OF_INSTANCE);
+    let ignored = [&CALLS_OF_FORK[..], &["getrusage"]].concat();
+    count("the instance", &last[..at("registered")], &ignored, CALLS_OF_INSTANCE);
 
-    let supervisor = calls.values().max_by_key(|calls| calls.iter().filter(|call| is_fork(call)).count());
-    let supervisor = supervisor.expect("the supervisor");
-    let forks: Vec<usize> = (0..supervisor.len()).filter(|&at| is_fork(&supervisor[at])).collect();
-    let [.., before, last] = forks[..] else { panic!("{supervisor:#?}") };
-    count(&without_fork(&supervisor[before..last]), "system calls of the supervisor", CALLS_OF_SUPERVISOR);
-}
-
-/// Returns the system calls by which sam-status looked at a process: from the call that opened the process's folder in
-/// /proc to the one that closed it.
-fn calls_about(process: &str, calls: &HashMap<u32, Vec<String>>) -> Vec<String> {
-    let opens = format!("openat(AT_FDCWD, \"/proc/{process}\",");
-    let of_thread = calls.values().find(|calls| calls.iter().any(|call| call.starts_with(&opens)));
-    let of_thread = of_thread.unwrap_or_else(|| panic!("process {process}: {calls:#?}"));
-    let first = of_thread.iter().position(|call| call.starts_with(&opens)).expect("the first call");
-    let folder = of_thread[first].rsplit(' ').next().expect("a result");
-    let closes = format!("close({folder})");
-    let number =
-        of_thread[first..].iter().position(|call| call.starts_with(&closes)).expect("the last call") + 1;
-    of_thread[first..first + number].to_vec()
+    let is_fork = |call: &String| is_one_of(call, &["clone", "clone3", "fork"]);
+    let supervisor = threads.iter().max_by_key(|calls| calls.split(is_fork).count()).expect("a process");
+    let last_restart = supervisor.rsplit(is_fork).nth(1).expect("the calls between two forks");
+    count("the supervisor", last_restart, &CALLS_OF_FORK, CALLS_OF_SUPERVISOR);
 }
 
 fn system_calls_of_sam_status_for_a_program_are_few() {
@@ -204,20 +165,18 @@ fn system_calls_of_sam_status_for_a_program_are_few() {
     });
     is_shown.expect("a running program");
 
-    let scratch = Scratch::new("calls-of-sam-status");
-    fs::create_dir_all(scratch.path("")).expect("a folder");
-    let list = scratch.path("calls");
-    let mut strace = Command::new("strace");
-    strace.args(["-f", "-qq", "-o"]).arg(&list).arg(&sam_status).arg(&supervisor);
-    let output = strace.output().expect("run strace");
-    assert_eq!(output.status.code(), Some(0), "{output:?}");
-    let calls = calls_in(&list);
+    let threads = system_calls("calls-of-sam-status", |options| {
+        let output = Command::new("strace").args(options).arg(&sam_status).arg(&supervisor).output();
+        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+    });
     for (process, most) in [supervisor, instance].iter().zip(CALLS_OF_LISTING) {
-        let mut calls = calls_about(process, &calls);
+        // From the call that opens the process's folder in /proc to the one that closes it.
+        let opens = format!("openat(AT_FDCWD, \"/proc/{process}\",");
+        let calls = threads.iter().find_map(|calls| calls.get(find(calls, &opens)?..)).expect(&opens);
+        let folder = calls[0].rsplit(' ').next().expect("a result");
+        let last = find(calls, &format!("close({folder})")).expect("the last call");
         // The standard library checks descriptors with fcntl where it is built without optimisation.
-        calls.retain(|call| !call.starts_with("readlinkat(") && !call.starts_with("fcntl("));
-        println!("system calls of sam-status for process {process}: {}", calls.len());
-        assert!(calls.len() <= most, "{} system calls, expected at most {most}: {calls:#?}", calls.len());
+        count("sam-status for a process", &calls[..=last], &["readlinkat", "fcntl"], most);
     }
 }
 
@@ -232,7 +191,6 @@ fn supervisor_is_found_beside_processes_with_too_many_descriptors() {
     program.wait_for("# pid of 1 ");
 
     let scratch = Scratch::new("looks-of-sam-status");
-    fs::create_dir_all(scratch.path("")).expect("a folder");
     let summary = scratch.path("summary");
     let mut strace = Command::new("strace");
     strace.args(["-f", "--seccomp-bpf", "-c", "-e", "trace=readlinkat,openat", "-o"]).arg(&summary);
@@ -249,24 +207,18 @@ fn supervisor_is_found_beside_processes_with_too_many_descriptors() {
         let line = summary.lines().find(|line| line.ends_with(call)).expect("a line about the call");
         let calls: usize =
             line.split_whitespace().nth(3).and_then(|calls| calls.parse().ok()).expect("a number");
-        println!("calls of {call} beside {processes} processes: {calls}");
-        assert!(calls <= most, "{calls} calls of {call} beside {processes} processes");
+        at_most(&format!("calls of {call} beside {processes} processes"), calls, most, line);
     }
 }
 
 /// Returns the instructions of the library in the instance, with this number of heartbeats.
 fn instructions(heartbeats: &str) -> u64 {
     let scratch = Scratch::new(&format!("instructions-{heartbeats}"));
-    fs::create_dir_all(scratch.path("")).expect("a folder");
     let output = format!("--callgrind-out-file={}", scratch.path("%p").display());
     let valgrind = ["valgrind", "--quiet", "--tool=callgrind", &output];
     let outcome = Program::named(&format!("counts sam 0 {heartbeats}")).through(&valgrind).run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
-    let files = fs::read_dir(scratch.path("")).expect("the folder").flatten();
-    files
-        .map(|file| of_library(&fs::read_to_string(file.path()).expect("a file of callgrind")))
-        .max()
-        .unwrap_or(0)
+    texts(&scratch).map(|text| of_library(&text)).max().unwrap_or(0)
 }
 
 /// Returns the instructions that were executed in the library itself, from a file in the format of callgrind.
@@ -296,14 +248,10 @@ fn of_library(text: &str) -> u64 {
 
 fn heartbeat_takes_few_instructions() {
     require(&[Ability::Valgrind]);
-    const MORE: u64 = 2000;
     let (few, many) = (instructions("1000"), instructions("3000"));
-    let each = (many - few) / MORE;
-    println!("instructions of the library per heartbeat: {each}");
-    assert!(
-        each > 0 && each <= INSTRUCTIONS_OF_HEARTBEAT,
-        "{few} instructions with 1000 heartbeats, {many} with 3000"
-    );
+    let each = (many - few) / 2000;
+    assert!(each > 0, "callgrind has not found the library");
+    at_most("instructions of the library per heartbeat", each, INSTRUCTIONS_OF_HEARTBEAT, (few, many));
 }
 
 crate::common::runner::tests![

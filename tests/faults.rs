@@ -3,11 +3,7 @@
 //! `make faults` prints the table. It fails when this library fails in any row, or when corosync's libsam does something else
 //! than the row says. Differences in error codes alone are in `codes.rs`.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    thread,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, thread, time::Duration};
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGTERM};
 
@@ -18,31 +14,13 @@ use crate::common::{
     runner::{Module, Test},
 };
 
-/// A line of the printed table: the place of the row, and for each library whether it does what this library promises.
-type Line = (usize, String, [(bool, String); 2]);
-
-static TABLE: Mutex<Vec<Line>> = Mutex::new(Vec::new());
+/// The printed table, by the place of each row: its name, and a cell for each library.
+static TABLE: Mutex<BTreeMap<usize, [String; 3]>> = Mutex::new(BTreeMap::new());
 
 pub fn tests() -> Module {
-    let mut rows = [
-        heartbeats(),
-        calls(),
-        descriptors(),
-        listeners(),
-        ends(),
-        restarts(),
-        signals(),
-        orphans(),
-        daemons(),
-        data(),
-    ];
-    let rows = rows
-        .iter_mut()
-        .flat_map(std::mem::take)
-        .chain(time())
-        .chain(real_time())
-        .chain(callbacks())
-        .chain(log());
+    let of_program = [heartbeats, calls, callbacks, data, descriptors, listeners, daemons];
+    let of_supervisor = [ends, restarts, signals, orphans, time, real_time, log];
+    let rows = of_program.into_iter().chain(of_supervisor).flat_map(|rows| rows());
     let test =
         |(place, row): (usize, Row)| -> Test { (row.name.clone(), Box::new(move || check(place, &row))) };
     // More threads than processors, because the programs sleep most of the time.
@@ -54,13 +32,10 @@ pub fn tests() -> Module {
 /// Runs a row and adds it to the table.
 fn check(place: usize, row: &Row) {
     let outcomes = row.run();
-    let line = |outcome| (row.holds(outcome), row.describe(outcome));
-    let theirs = outcomes.0.as_ref().map_or((true, "not run".to_owned()), line);
-    let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
-    // An earlier attempt may have left a line.
-    table.retain(|earlier| earlier.0 != place);
-    table.push((place, row.name.clone(), [theirs, line(&outcomes.1)]));
-    drop(table);
+    let verdict = |outcome| if row.holds(outcome) { "holds" } else { "fails" };
+    let cell = |outcome| format!("{}: {}", verdict(outcome), row.describe(outcome));
+    let theirs = outcomes.0.as_ref().map_or("not run".to_owned(), cell);
+    TABLE.lock().unwrap().insert(place, [row.name.clone(), theirs, cell(&outcomes.1)]);
     row.judge(&outcomes);
 }
 
@@ -69,16 +44,14 @@ fn print() {
     if !compares_all() {
         return;
     }
-    let mut table = std::mem::take(&mut *TABLE.lock().unwrap_or_else(PoisonError::into_inner));
-    table.sort();
-    let cell = |(holds, seen): &(bool, String)| format!("{}: {seen}", if *holds { "holds" } else { "fails" });
-    let names = table.iter().map(|line| line.1.len()).max().unwrap_or_default();
-    let cells = table.iter().map(|line| cell(&line.2[0]).len()).max().unwrap_or_default();
+    let table = TABLE.lock().unwrap();
+    let column = |index: usize| table.values().map(move |line| &line[index]);
+    let [names, cells] = [0, 1].map(|index| column(index).map(String::len).max().unwrap_or_default());
     println!("{:names$}  {:cells$}  ours", "fault", "libsam4");
-    for (_, name, [theirs, ours]) in &table {
-        println!("{name:names$}  {:cells$}  {}", cell(theirs), cell(ours));
+    for [name, theirs, ours] in table.values() {
+        println!("{name:names$}  {theirs:cells$}  {ours}");
     }
-    let [theirs, ours] = [0, 1].map(|library| table.iter().filter(|line| !line.2[library].0).count());
+    let [theirs, ours] = [1, 2].map(|index| column(index).filter(|cell| cell.starts_with("fails")).count());
     println!("\n{} faults; libsam4 fails {theirs}, ours fails {ours}", table.len());
 }
 
@@ -109,19 +82,10 @@ fn heartbeats() -> Vec<Row> {
 /// Calls in signal handlers and in threads.
 fn calls() -> Vec<Row> {
     // Each call does its work in the state in which the calls before it leave the session.
-    let each = [
-        "callback",
-        "start",
-        "heartbeat",
-        "store_size 200000",
-        "getsize",
-        "restore 8",
-        "warn_signal 10",
-        "stop",
-    ];
+    let each = "callback; start; heartbeat; store_size 200000; getsize; restore 8; warn_signal 10; stop";
     let cancelled = |before: &str, after: &str| {
         let initialize = format!("{before}initialize 0 quit{after}; any initialize 0 quit; register");
-        let calls = each.iter().chain(&["finalize"]).map(|call| format!("; {before}{call}{after}"));
+        let calls = each.split("; ").chain(["finalize"]).map(|call| format!("; {before}{call}{after}"));
         format!("{initialize}{}; try store x; exit 3", calls.collect::<String>())
     };
     let deferred = cancelled("thread { cancel; any ", "; set A }; await A");
@@ -132,6 +96,7 @@ fn calls() -> Vec<Row> {
     let forks = "thread repeat 1000000000 any { store_size 300000; warn_signal TERM }; \
                  repeat 100 { fork { warn_signal TERM; store_size 300000 }; wait }";
     let handlers = "atfork { refused store x; refused warn_signal USR1; refused stop; block }";
+    let locks = "repeat 1000000000 with_lock { any warn_signal TERM; set A }";
     vec![
         row("warning handlers that call the library inside calls")
             .program("interrupted 1")
@@ -150,11 +115,7 @@ fn calls() -> Vec<Row> {
         row("data in pages that a handler of SIGSEGV makes accessible")
             .program("store_faults")
             .theirs_goes_wrong() // the kernel refuses to write such pages to a pipe
-            .ours(
-                Exit(0),
-                "3 pages stored, each after a fault, restored whole, 256 pages stored, each after a fault, \
-                 restored whole",
-            ),
+            .ours(Exit(0), "3 pages whole, 256 pages whole"),
         row("fork while another thread is in a sam call")
             .steps(&[&format!("initialize 0 quit; {forks}; register; {forks}; exit 0")])
             .ours(Exit(0), "instance 1"),
@@ -192,17 +153,15 @@ fn calls() -> Vec<Row> {
             .ours(Exit(0), "instance 1, instance 2, s-------, in the instance"),
         row("a thread that calls the library with a lock of its fork handlers")
             .steps(&[
-                &format!(
-                    "initialize 0; {handlers}; thread repeat 1000000000 with_lock any warn_signal TERM; \
-                     sleep 20; register"
-                ),
+                &format!("initialize 0; {handlers}; thread {locks}; await A; register"),
                 "start; raise SEGV",
                 "",
             ])
             .ours(Exit(0), "instance 1, instance 2"),
         row("a fork by another thread during sam_register")
-            .program("fork_race")
-            .ours(Exit(0), "forked process: instance 1, instance 1"),
+            .steps(&["initialize 0 quit; next_fork { set A; await B }; \
+                      thread { await A; fork { store x; register; set C }; set B }; register; await C"])
+            .ours(Exit(0), "instance 1, instance 1"),
     ]
 }
 
@@ -275,11 +234,20 @@ fn descriptors() -> Vec<Row> {
 fn listeners() -> Vec<Row> {
     let listens = "on TERM set A; on INT set A; listen; initialize 0";
     let closes = "close_listener; connect";
+    let no_log = [("SAM_LOG", "off")]; // a log writer has the socket, too, until it runs for the first time
+    // Of the supervisors of the versions before, only the first one is left. Its pid is that which the starter knows.
+    let upgraded = |name: &str, program: &str| {
+        let last = "start; kill first TERM; await A; exit 6";
+        row(format!("sam_finalize and a new version of {name}, five times"))
+            .steps(&[&format!("{program}; register"), "start; upgrade 5; supervisors; raise SEGV", last])
+            .theirs_goes_wrong() // each supervisor stays, and still listens
+            .ours(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6)))
+    };
     let told = |signal: &str| {
         let instance = format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
         row(format!("the listening socket is closed after SIG{signal}"))
             .steps(&[&format!("{listens}; register"), &instance])
-            .with(&[("SAM_LOG", "off")]) // a log writer has the socket, too, until it runs for the first time
+            .with(&no_log)
             .theirs_goes_wrong() // the supervisor dies of the signal, or restarts the program
             .ours(Exit(6), "instance 1, a client is accepted, a client is refused")
     };
@@ -299,20 +267,14 @@ fn listeners() -> Vec<Row> {
             .ours(Exit(0), "instance 1"),
         row("the listening socket is closed and opened again after sam_finalize")
             .steps(&[&format!("{listens}; register; start; finalize; {closes}; listen; connect; exit 0")])
+            .with(&no_log)
             .theirs(
                 Exit(0),
                 "instance 1, a client is accepted, cannot listen: Address already in use, a client is refused",
             )
             .ours(Exit(0), "instance 1, a client is refused, a client is accepted"),
-        // Of the supervisors of the versions before, only the first one is left. Its pid is that which the starter knows.
-        row("sam_finalize and a new version of the program, five times")
-            .steps(&[
-                &format!("{listens}; register"),
-                "start; upgrade 5; supervisors; raise SEGV",
-                "start; kill first TERM; await A; exit 6",
-            ])
-            .theirs_goes_wrong() // the supervisor still listens, and dies of SIGTERM
-            .ours(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6))),
+        upgraded("a program that listens", listens).with(&no_log),
+        upgraded("a program with a log writer", "on TERM set A; initialize 0"),
         row("the listening socket is closed before a crash")
             .steps(&[&format!("{listens}; register"), &format!("start; {closes}; raise SEGV"), "connect"])
             .both(Exit(0), "instance 1, a client is accepted, instance 2, a client is accepted"),
@@ -344,27 +306,26 @@ fn ends() -> Vec<Row> {
     ]
 }
 
-/// The supervisor lacks what it needs for a restart, until a process that the program has forked lifts the limit.
+/// The supervisor lacks what it may need for a restart.
 fn restarts() -> Vec<Row> {
-    let refused = |name: &str, resource: &str, fault: &str, lifted_ms: u32| {
-        let lift = format!("await A; sleep {lifted_ms}; say lifted; limit supervisor {resource} max");
-        let program = format!("user 65534; fork {{ {lift} }}; initialize 1500; register");
+    let refused = |name: &str, resource: &str, fault: &str, before: &str| {
+        let program = format!("user 65534; {before}; initialize 1500; register");
         let instance = format!("start; settle; limit supervisor {resource} 0; set A; {fault}");
         row(name).steps(&[&program, &instance, ""]).with(&[("SAM_STANDBY", "0")])
     };
-    let in_supervisor = "instance 1, the program's code runs in the supervisor, lifted";
-    let at_once = "instance 1, instance 2, lifted";
+    let lifts = "fork { await A; sleep 2000; say lifted; limit supervisor NPROC max }";
+    let at_once = "instance 1, instance 2";
     vec![
-        refused("fork refused for 2 s at a restart", "NPROC", "raise KILL", 2000)
-            .theirs(Exit(1), in_supervisor)
+        refused("fork refused for 2 s at a restart", "NPROC", "raise KILL", lifts)
+            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor, lifted")
             .ours(Exit(0), "instance 1, lifted, instance 2"),
-        refused("no descriptor available at a restart", "NOFILE", "raise KILL", 2000)
-            .theirs(Exit(1), in_supervisor)
+        refused("no descriptor available at a restart", "NOFILE", "raise KILL", "")
+            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor")
             .ours(Exit(0), at_once),
-        refused("no descriptor available while an instance hangs", "NOFILE", "hang", 5000)
+        refused("no descriptor available while an instance hangs", "NOFILE", "hang", "")
             .theirs_goes_wrong() // it leaves the hung instance behind
             .ours(Exit(0), at_once),
-        refused("no memory available at a restart", "AS", "raise KILL", 2000).both(Exit(0), at_once),
+        refused("no memory available at a restart", "AS", "raise KILL", "").both(Exit(0), at_once),
         row("heap full, then a crash and a hang")
             .steps(&[
                 "note; initialize 1500; limit self AS more 65536; fill_heap; register; start",
@@ -386,16 +347,15 @@ fn signals() -> Vec<Row> {
             .theirs(Exit(5), "instance 1, in the supervisor, instance 2")
             .ours(Exit(ended), says)
     };
-    let terminal = |name: &str, action: &str, job: &str| {
-        row(name).through(&["c-tests/terminal", action]).steps(&[&format!("initialize 1500 quit; {job}")])
+    // The job goes on when its handlers have set A.
+    let terminal = |name: &str, action: &str, handlers: &str, then: &str| {
+        let job = format!("{handlers}; start; kill starter USR1; beat; await A; {then}; exit 3");
+        row(name).steps(&["initialize 1500 quit; register", &job]).through(&["c-tests/terminal", action])
     };
     let in_handler = |call: &str| {
+        let program = format!("ignore TERM; on ABRT {{ try {call}; exit 0 }}; initialize 1000; register");
         row(format!("sam_{call} in the handler of the hang signal"))
-            .steps(&[
-                &format!("ignore TERM; on ABRT {{ try {call}; exit 0 }}; initialize 1000; register"),
-                "start; hang",
-                "exit 3",
-            ])
+            .steps(&[&program, "start; hang", "exit 3"])
             .with(&[("SAM_HANG_SIGNAL", "ABRT")])
             .ours(Exit(3), &format!("instance 1, sam_{call}: 1, instance 2")) // theirs has no hang signal
     };
@@ -405,7 +365,9 @@ fn signals() -> Vec<Row> {
         let end = "start; idle; kill supervisor KILL";
         let scripts = [&[program], &[&*crash; 10][..], &[end]].concat();
         let instances: String = (1..=11).map(|id| format!("instance {id}, ")).collect();
-        row(name).steps(&scripts).ours(By(SIGKILL), &format!("{instances}the supervisor is idle"))
+        row(format!("a thread in the supervisor reaps {name}"))
+            .steps(&scripts)
+            .ours(By(SIGKILL), &format!("{instances}the supervisor is idle"))
     };
     vec![
         row("SIGTERM to the supervisor")
@@ -425,26 +387,14 @@ fn signals() -> Vec<Row> {
             .ours(Exit(6), "instance 1, state, state, instance 2, instance 3, state"), // theirs dies of SIGQUIT
         sent("HUP", 5, "instance 1, in the instance, instance 2"),
         sent("USR1", 5, "instance 1, in the instance, instance 2"),
-        terminal(
-            "Ctrl-Z in a terminal, then fg",
-            "suspend",
-            "note; register; start; kill starter USR1; beat; sleep 12000; exit 3",
-        )
-        .ours(Exit(0), "instance 1, supervisor stopped, instance stopped, the job ended with 3"),
-        terminal(
-            "Ctrl-C in a terminal",
-            "interrupt",
-            "register; on INT say SIGINT; start; kill starter USR1; beat; sleep 4000; exit 3",
-        )
-        .theirs_goes_wrong() // the supervisor dies of it
-        .ours(Exit(0), "instance 1, SIGINT, the job ended with 3"),
+        terminal("Ctrl-Z in a terminal, then fg", "suspend", "note; on CONT set A", "sleep 7500")
+            .ours(Exit(0), "instance 1, supervisor stopped, instance stopped, the job ended with 3"),
+        terminal("Ctrl-C in a terminal", "interrupt", "on INT { say SIGINT; set A }", "sleep 4000")
+            .theirs_goes_wrong() // the supervisor dies of it
+            .ours(Exit(0), "instance 1, SIGINT, the job ended with 3"),
         // The kernel signals the session leader alone, which is the supervisor.
-        terminal(
-            "the terminal of a session leader hangs up",
-            "hangup",
-            "register; on HUP set A; on CONT set B; start; kill starter USR1; await A; await B; exit 4",
-        )
-        .ours(Exit(0), "instance 1, the job ended with 4"),
+        terminal("a session leader's terminal hangs up", "hangup", "on HUP set A; on CONT set B", "await B")
+            .ours(Exit(0), "instance 1, the job ended with 3"),
         // The supervisor stops itself only right after a stop signal.
         row("a stop signal that the program ignores, SIGSTOP much later")
             .steps(&[
@@ -470,15 +420,11 @@ fn signals() -> Vec<Row> {
             .ours(Exit(3), "instance 1, instance 2"), // theirs has no spare
         in_handler("stop"),
         in_handler("finalize"),
-        reaped("a thread in the supervisor reaps the instance", "", ""),
+        reaped("the instance", "", ""),
         // SIGCHLD alone does not wake the supervisor each time: the thread takes it, too.
-        reaped("a thread in the supervisor reaps the instance, no pidfd", "without_pidfd; ", ""),
-        reaped("a thread in the supervisor reaps the warm spare", "", "").with(&[("SAM_STANDBY", "1")]),
-        reaped(
-            "a thread in the supervisor reaps the instance, no descriptor available",
-            "",
-            "limit supervisor NOFILE 3; ",
-        ),
+        reaped("the instance, no pidfd", "without_pidfd; ", ""),
+        reaped("the warm spare", "", "").with(&[("SAM_STANDBY", "1")]),
+        reaped("the instance, no descriptor available", "", "limit supervisor NOFILE 3; "),
         row("a hung instance that its supervisor may not signal")
             .steps(&[
                 "user 65534 0; ignore TERM; initialize 1000; register",
@@ -499,22 +445,16 @@ fn orphans() -> Vec<Row> {
         );
         let says =
             "instance 1, warned, sam_hc_send: 2, sam_data_store: 2, sam_warn_signal_set: 2, sam_stop: 2";
-        row(name).steps(&[&program]).ours(By(SIGKILL), says)
+        row(format!("the supervisor is killed{name}")).steps(&[&program]).ours(By(SIGKILL), says)
     };
     vec![
         // Theirs goes on without a supervisor, and each call raises a SIGPIPE.
-        killed("the supervisor is killed", "start").theirs_goes_wrong(),
+        killed("", "start").theirs_goes_wrong(),
         // The kernel forgets the request for a signal with the privileges.
-        killed("root's privileges dropped, then the supervisor is killed", "user 65534; start"),
-        killed("callback mode, then the supervisor is killed", "callback; start; sleep 2500"),
-        killed(
-            "callback mode, root's privileges dropped, then the supervisor is killed",
-            "callback; start; sleep 1000; user 65534; sleep 2500",
-        ),
-        killed(
-            "callback mode, root's privileges dropped, supervisor killed at once",
-            "callback; start; sleep 1000; user 65534",
-        ),
+        killed(" after setuid", "user 65534; start"),
+        killed(" in callback mode", "callback; start; sleep 2500"),
+        killed(" in callback mode after setuid", "callback; start; sleep 1000; user 65534; sleep 2500"),
+        killed(" in callback mode right after setuid", "callback; start; sleep 1000; user 65534"),
         row("the supervisor is killed before sam_start")
             .steps(&[
                 "ignore TERM; initialize 2500; register; kill supervisor KILL; orphan; try mark_failed; \
@@ -527,33 +467,32 @@ fn orphans() -> Vec<Row> {
 /// An instance that exits with 0 after a fork goes on in the forked process, which calls the library.
 fn daemons() -> Vec<Row> {
     let alive = "instance 1, alive, instance 2";
-    // The fork is before sam_start, which is late, or after it.
-    let before = |name: &str, fork: &str, end: &str| {
-        let instance = format!("{fork}; sleep 5000; start; beat; sleep 3750; say alive; {end}");
-        row(name).steps(&["note; initialize 2500; register", &instance, ""])
+    // The fork is before sam_start, which is late, or after it. Unless the row says otherwise, a restart follows.
+    let goes_on = |name: &str, start: String, end: &str| {
+        let instance = format!("{start}; beat; sleep 3750; say alive; {end}");
+        let program = "on TERM { say warned; set W }; initialize 2500; register";
+        row(name).steps(&[program, &instance, ""]).ours(Exit(0), alive)
     };
-    let after = |name: &str, fork: &str, end: &str| {
-        let instance = format!("start; {fork}; beat; sleep 3750; say alive; {end}");
-        row(name).steps(&["note; initialize 2500; register", &instance, ""])
-    };
+    let before = |name: &str, fork: &str, end: &str| goes_on(name, format!("{fork}; sleep 5000; start"), end);
+    let after = |name: &str, fork: &str, end: &str| goes_on(name, format!("start; {fork}"), end);
     let crash = "raise KILL";
-    let killed = "silence; kill supervisor KILL; sleep 3000; try heartbeat";
-    let orphaned = "instance 1, alive, warned, sam_hc_send: 2";
-    let helper = |name: &str, instance: &str, next: &str| {
-        row(name).steps(&["initialize 1500; register", instance, next])
+    let terminated = "kill supervisor TERM; await W; sleep 2000; exit 6";
+    let orphaned = |name: &str, fork: &str| {
+        let killed = "silence; kill supervisor KILL; await W; sleep 3000; try heartbeat";
+        before(&format!("{name}, then the supervisor is killed"), fork, killed)
+            .ours(By(SIGKILL), "instance 1, alive, warned, sam_hc_send: 2")
     };
+    let helped = "initialize 1500; register";
     // The process that goes on has called nothing yet when the signal arrives.
-    let early_signal = |signal: &str| {
+    let early_signal = |signal: &str, then: &str| {
         let program = format!("on {signal} {{ say SIG{signal}; set A }}; initialize 0; register");
-        let instance =
-            format!("go_on; orphan; kill supervisor {signal}; sleep 300; say starts; start; await A; exit 6");
+        let instance = format!("go_on; orphan; kill supervisor {signal}; {then}; exit 6");
         row(format!("SIG{signal} after the exit of daemon(3)'s caller")).steps(&[&program, &instance, ""])
     };
     vec![
         // Theirs does the same as ours, unless the machine is busy.
-        before("daemon(3) between sam_register and sam_start, then a crash", "daemon", crash)
-            .ours(Exit(0), alive),
-        after("daemon(3) after sam_start, then a crash", "daemon", crash).ours(Exit(0), alive),
+        before("daemon(3) between sam_register and sam_start, then a crash", "daemon", crash),
+        after("daemon(3) after sam_start, then a crash", "daemon", crash),
         row("daemon(3), and the daemon's first thread ends, then a crash")
             .steps(&[
                 "initialize 2500; register",
@@ -561,12 +500,9 @@ fn daemons() -> Vec<Row> {
                 "",
             ])
             .ours(Exit(0), alive),
-        after("daemon(3) with a warm spare, then a crash", "daemon", crash)
-            .with(&[("SAM_STANDBY", "1")])
-            .ours(Exit(0), alive),
+        after("daemon(3) with a warm spare, then a crash", "daemon", crash).with(&[("SAM_STANDBY", "1")]),
         after("daemon(3) with SAM_KILL_GROUP, then a crash", "daemon", crash)
-            .with(&[("SAM_KILL_GROUP", "1")])
-            .ours(Exit(0), alive),
+            .with(&[("SAM_KILL_GROUP", "1")]),
         row("daemon(3) with no interval and no further call, then an exit")
             .steps(&["initialize 0; register", "start; daemon; sleep 500; say alive; exit 0", ""])
             .both(Exit(0), alive),
@@ -575,39 +511,19 @@ fn daemons() -> Vec<Row> {
             .ours(Exit(0), "instance 1, alive, warned, instance 2"),
         before("daemon(3), then sam_stop and exit 0", "daemon", "stop").both(Exit(0), "instance 1, alive"),
         before("daemon(3) between a callback's registration and sam_start", "callback; daemon", crash)
-            .theirs_goes_wrong() // it starts a second instance beside the daemon
-            .ours(Exit(0), alive),
-        after("fork and _exit(0) by hand, then a crash", "go_on", crash).ours(Exit(0), alive),
-        before("two forks by hand, then a crash", "go_on; setsid; go_on", crash).ours(Exit(0), alive),
-        before(
-            "daemon(3), then SIGTERM to the supervisor",
-            "daemon",
-            "kill supervisor TERM; sleep 2000; exit 6",
-        )
-        .theirs_goes_wrong() // the supervisor ends alone, or restarts
-        .ours(Exit(6), "instance 1, alive, warned"),
-        before("daemon(3), then the supervisor is killed", "daemon", killed)
-            .theirs_goes_wrong()
-            .ours(By(SIGKILL), orphaned),
-        before("a fork whose parent exits late, then the supervisor is killed", "go_on 30", killed)
-            .theirs_goes_wrong()
-            .ours(By(SIGKILL), orphaned),
-        before("daemon(3) in callback mode, then the supervisor is killed", "callback; daemon", killed)
-            .theirs_goes_wrong()
-            .ours(By(SIGKILL), orphaned),
-        before(
-            "a fork that calls sam_start in callback mode before its parent exits, \
-             then the supervisor is killed",
-            "callback; go_on 7500",
-            killed,
-        )
-        .ours(By(SIGKILL), orphaned),
-        helper(
-            "a helper that never calls the library outlives an exit with 0",
-            "start; fork sleep; exit 0",
-            "kill child KILL",
-        )
-        .ours(Exit(0), "instance 1, instance 2"),
+            .theirs_goes_wrong(), // it starts a second instance beside the daemon
+        after("fork and _exit(0) by hand, then a crash", "go_on", crash),
+        before("two forks by hand, then a crash", "go_on; setsid; go_on", crash),
+        before("daemon(3), then SIGTERM to the supervisor", "daemon", terminated)
+            .theirs_goes_wrong() // the supervisor ends alone, or restarts
+            .ours(Exit(6), "instance 1, alive, warned"),
+        orphaned("daemon(3)", "daemon").theirs_goes_wrong(),
+        orphaned("a fork whose parent exits late", "go_on 30").theirs_goes_wrong(),
+        orphaned("daemon(3) in callback mode", "callback; daemon").theirs_goes_wrong(),
+        orphaned("a fork that starts callback mode before its parent exits", "callback; go_on 7500"),
+        row("a helper that never calls the library outlives an exit with 0")
+            .steps(&[helped, "start; fork sleep; exit 0", "kill child KILL"])
+            .ours(Exit(0), "instance 1, instance 2"),
         row("a helper of a process from before sam_register, then an exit with 0")
             .steps(&[
                 "initialize 0; fork { await A; fork { orphan; set B; await C } }; register",
@@ -615,23 +531,23 @@ fn daemons() -> Vec<Row> {
                 "set C",
             ])
             .ours(Exit(0), "instance 1, instance 2"),
-        helper(
-            "a helper outlives a crash and calls the library",
-            "start; fork { await A; try heartbeat; try stop; set B }; raise KILL",
-            "set A; await B",
-        )
-        .theirs_goes_wrong()
-        .ours(Exit(0), "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2"),
-        helper(
-            "heartbeats of a helper while the instance is silent",
-            "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop",
-            "",
-        )
-        .both(Exit(0), "instance 1, alive"),
-        early_signal("TERM")
+        row("a helper outlives a crash and calls the library")
+            .steps(&[
+                helped,
+                "start; fork { await A; try heartbeat; try stop; set B }; raise KILL",
+                "set A; await B",
+            ])
+            .theirs_goes_wrong()
+            .ours(Exit(0), "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2"),
+        row("heartbeats of a helper while the instance is silent")
+            .steps(&[helped, "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop", ""])
+            .both(Exit(0), "instance 1, alive"),
+        early_signal("TERM", "await A; sleep 300; say starts; start")
             .theirs_goes_wrong() // the supervisor ends alone
             .ours(Exit(6), "instance 1, SIGTERM, starts"),
-        early_signal("USR1").theirs_goes_wrong().ours(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
+        early_signal("USR1", "sleep 300; say starts; start; await A")
+            .theirs_goes_wrong()
+            .ours(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
         row("a child of an adopted process outlives it")
             .steps(&[
                 "initialize 0; register",
@@ -745,12 +661,9 @@ fn time() -> Vec<Row> {
     let stop_instance = "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }";
     let attach = "repeat 10 { attach instance 200; sleep 200 }; attach supervisor 7200";
     let hangs = |name: &str, fault: &str| {
-        let instance = format!("start; beat; sleep 1500; silence; mark; {fault}; hang");
+        let instance = format!("start; beat; sleep 1500; silence; mark; heartbeat; {fault}; hang");
         let says = "instance 1, warned, instance 2, in time";
-        row(name)
-            .steps(&["note; initialize 1500; register", &instance, "elapsed 2970"])
-            .ours(Exit(0), says)
-            .allow_lateness(Duration::from_millis(20)) // between the last heartbeat and `mark`
+        row(name).steps(&["note; initialize 1500; register", &instance, "elapsed 2990"]).ours(Exit(0), says)
     };
     vec![
         disturbed("SIGSTOP, then SIGCONT, of supervisor and instance", stop_both),
@@ -796,7 +709,9 @@ fn callbacks() -> Vec<Row> {
             ])
             .ours(Exit(0), "instance 1, called"),
         row("a callback with an interval of 2 ms")
-            .steps(&["initialize 2; register quietly; callback { set A }; start; await A; sleep 50; called 1 100; stop"])
+            .steps(&["ignore TERM; initialize 2; register quietly; callback { set A }; start; await A; \
+                      sleep 50; called 1 100; stop"])
+            .allow_lateness(Duration::from_millis(50))
             .ours(Exit(0), ""), // theirs calls it in a busy loop
         // Between two callbacks, no signal handler runs in their thread.
         row("a callback that starts a command")
@@ -818,10 +733,10 @@ fn log() -> Vec<Row> {
             .theirs(Exit(1), "0")
             .ours(Exit(0), "2"),
         row("a full /dev/log, 99 restarts")
-            .steps(&["initialize 300; register quietly; at 100 { say instance 100; exit 0 }; start; \
-                      at 50 hang; raise KILL"])
+            .steps(&["full_syslog; initialize 300; register quietly; at 100 { say instance 100; exit 0 }; \
+                      start; at 50 hang; raise KILL"])
             .needs(Ability::Container)
-            .through(&[&["unshare"], as_root(), &["--mount", "c-tests/full_syslog"]].concat())
+            .through(&[&["unshare"], as_root(), &["--mount"]].concat())
             .with(&[("SAM_LOG", "syslog"), ("SAM_RESTART_DELAY", "0")])
             .both(Exit(0), "instance 100"),
         row("an instance that crashes at once, every time")

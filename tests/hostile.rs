@@ -70,9 +70,10 @@ fn flood_of_signals_and_children_does_not_delay_restart() {
 
 fn instance_as_nobody_reaches_no_other_page_of_its_supervisor() {
     require(&[Ability::OtherUser]);
-    for standby in ["0", "1"] {
-        let outcome = Program::named("reach_pages").with(&[("SAM_STANDBY", standby)]).run();
-        outcome.expect(Exit(0), &["has pages", "reached 0 others"]);
+    // The children of the supervisor are the instance, the writer of the log, and a spare.
+    for (standby, command) in [("0", "reach_pages 2"), ("1", "reach_pages 3")] {
+        let outcome = Program::named(command).with(&[("SAM_STANDBY", standby)]).run();
+        outcome.expect(Exit(0), &["looked everywhere"]);
     }
 }
 

@@ -22,13 +22,9 @@ fn sessions() -> Vec<Row> {
         row(format!("exit_is_final after {program}")).steps(&[program]).both(Exit(code), "instance 1")
     };
     let restarted = |interval: &str, end: &str| {
+        let instance = format!("start; {end}");
         row(format!("end_of_started_instance_restarts_it by {end}, interval {interval}"))
-            .steps(&[
-                &format!("initialize {interval}; register"),
-                &format!("start; {end}"),
-                &format!("start; {end}"),
-                "exit 5",
-            ])
+            .steps(&[&format!("initialize {interval}; register"), &instance, &instance, "exit 5"])
             .both(Exit(5), "instance 1, instance 2, instance 3")
     };
     vec![
@@ -53,40 +49,24 @@ fn sessions() -> Vec<Row> {
 }
 
 fn silence() -> Vec<Row> {
-    let timed = "on TERM { say warned; elapsed 1490 }; initialize 1500";
+    let timed = "on TERM { say warned; elapsed 1490 }; initialize 1500; register";
+    let without_deadline = |name: &str, program: &str| {
+        row(name)
+            .steps(&[program, "start; sleep 1000; raise KILL", "start; heartbeat; stop"])
+            .both(Exit(0), "instance 1, instance 2")
+    };
     vec![
         row("hang_is_warned_then_killed_then_restarted")
-            .steps(&[
-                &format!("{timed}; register"),
-                "start; beat; sleep 750; heartbeat; mark; hang",
-                "elapsed 2980",
-            ])
-            .allow_lateness(std::time::Duration::from_millis(10)) // between the last heartbeat and `mark`
+            .steps(&[timed, "start; beat; sleep 750; mark; heartbeat; hang", "elapsed 2980"])
             .both(Exit(0), "instance 1, warned, in time, instance 2, in time"),
         row("heartbeats_in_time_keep_the_instance")
             .steps(&["note; initialize 2500; register; start; beat; sleep 7500; stop; exit 4"])
             .both(Exit(4), "instance 1"),
         row("silence_counts_only_between_start_and_stop")
-            .steps(&[
-                &format!("{timed}; register"),
-                "sleep 4500; start; stop; sleep 4500; mark; start; hang",
-                "",
-            ])
+            .steps(&[timed, "sleep 4500; start; stop; sleep 4500; mark; start; hang", ""])
             .both(Exit(0), "instance 1, warned, in time, instance 2"),
-        row("interval_of_0_sets_no_deadline")
-            .steps(&[
-                "note; initialize 0; register",
-                "start; sleep 1000; raise KILL",
-                "start; heartbeat; stop",
-            ])
-            .both(Exit(0), "instance 1, instance 2"),
-        row("negative_interval_sets_no_deadline")
-            .steps(&[
-                "note; initialize -1; register",
-                "start; sleep 1000; raise KILL",
-                "start; heartbeat; stop",
-            ])
-            .both(Exit(0), "instance 1, instance 2"),
+        without_deadline("interval_of_0_sets_no_deadline", "note; initialize 0; register"),
+        without_deadline("negative_interval_sets_no_deadline", "note; initialize -1; register"),
         row("stopped_supervisor_does_not_kill_healthy_instance")
             .steps(&["note; initialize 2000; register; start; fork { kill supervisor STOP; sleep 6000; \
                       kill supervisor CONT; sleep 2000; set A }; beat; await A; stop"])
@@ -123,19 +103,17 @@ fn warnings() -> Vec<Row> {
             ])
             .both(Exit(0), "instance 1, warned"),
         row("stop_in_warning_handler_cancels_recovery")
-            .steps(&["on TERM { say warned; stop }; initialize 1500; register; start; sleep 6000; exit 3"])
+            .steps(&["on TERM { say warned; stop; set A }; initialize 1500; register; start; await A; \
+                      sleep 4500; exit 3"])
             .both(Exit(3), "instance 1, warned"),
     ]
 }
 
 fn callbacks() -> Vec<Row> {
     let recovers = |name: &str, callback: &str| {
+        let instance = format!("callback {{ say called; {callback} }}; start; hang");
         row(name)
-            .steps(&[
-                "note; initialize 2000; register",
-                &format!("callback {{ say called; {callback} }}; start; hang"),
-                "",
-            ])
+            .steps(&["note; initialize 2000; register", &instance, ""])
             .both(Exit(0), "instance 1, called, warned, instance 2")
     };
     vec![
@@ -207,8 +185,8 @@ fn data() -> Vec<Row> {
             ])
             .both(Exit(0), "instance 1, instance 2, instance 3, small---"),
         row("store_beyond_the_limit_of_the_file_size_does_not_end_the_instance")
-            .through(&["sh", "-c", r#"ulimit -f 8; exec "$@""#, "sh"])
             .steps(&["initialize 0; register; start; store small; any store_size 1048576; stop; exit 4"])
+            .through(&["sh", "-c", r#"ulimit -f 8; exec "$@""#, "sh"])
             .both(Exit(4), "instance 1"),
         row("data_is_readable_after_supervisor_was_killed")
             .steps(&["ignore TERM; initialize 0; register; start; store kept; kill supervisor KILL; \

@@ -56,19 +56,14 @@ pub fn compares_all() -> bool {
 }
 
 impl Row {
-    /// The program is `c-tests/steps.c` with these scripts.
+    /// The program is `c-tests/steps.c` with these scripts. Call this or `program` first.
     pub fn steps(self, scripts: &[&str]) -> Row {
-        self.runs(Program::steps(scripts))
+        Row { program: Program::steps(scripts), ..self }
     }
 
     /// The program is another one of `c-tests/`, given with its arguments.
     pub fn program(self, command: &str) -> Row {
-        self.runs(Program::named(command))
-    }
-
-    /// Replaces the command of the program, and keeps how it is started.
-    fn runs(self, Program { words, .. }: Program) -> Row {
-        Row { program: Program { words, ..self.program }, ..self }
+        Row { program: Program::named(command), ..self }
     }
 
     /// Sets these variables in the environment of the program.
@@ -168,17 +163,8 @@ impl Row {
         let says = outcome.says();
         let expected = self.ours.1.split(", ");
         let wrong = says.iter().zip(expected.chain([""; 99])).find(|(said, expected)| *said != expected);
-        let ended = match outcome.ended {
-            Ended::Exit(code) => format!("exit {code}"),
-            Ended::By(signal) => signal.to_string(),
-            Ended::ByRealTime(number) => format!("signal {number}"),
-            Ended::Never => "stuck".to_owned(),
-        };
-        match (wrong, says.last()) {
-            (Some((line, _)), _) => (*line).to_owned(),
-            (None, Some(last)) => format!("{last}, {ended}"),
-            (None, None) => ended,
-        }
+        let end = format!("{}, {:?}", says.last().unwrap_or(&"no line"), outcome.ended);
+        wrong.map_or(end, |(line, _)| (*line).to_owned())
     }
 }
 
