@@ -1,7 +1,7 @@
 """A TCP server for tests/check-programs that reports to its service manager (sd_notify(3)).
 
 Usage: server.py PORT. Answers each line with `ok`, its pid and the line. `silent` ends its heartbeats, `exit N` ends
-it, `send HEX` sends a notification, and `stopping` sends STOPPING=1."""
+it, and `send HEX` sends a notification."""
 
 import os
 import signal
@@ -37,12 +37,7 @@ def serve(client):
             elif word == "exit":
                 os._exit(int(argument))
             elif word == "send":
-                try:
-                    notify(bytes.fromhex(argument))
-                except OSError as error:
-                    line = f"{error}\n"
-            elif word == "stopping":
-                notify(b"STOPPING=1")
+                notify(bytes.fromhex(argument))
             stream.write(f"ok {os.getpid()} {line}")
             stream.flush()
 

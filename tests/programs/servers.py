@@ -1,4 +1,4 @@
-"""The servers of the table in docs/sam-run.md: how each takes the socket of --listen.
+"""The real servers of tests/check-programs.
 
 Each function writes what its server needs to a folder, and returns the command. `find` returns the path of a file by its pattern.
 """
@@ -8,9 +8,15 @@ import signal
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 Find = Callable[[str], str]
 
+IS_ROOT = os.geteuid() == 0
+NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+AS_USER = NOBODY if IS_ROOT else []
+
+SSL_REQUEST = b"\0\0\0\x08\x04\xd2\x16\x2f"
 HTTP = b"GET / HTTP/1.0\r\n\r\n"
 # A request of FastCGI for /ping: the begin of request 1, its parameters, their end, and an empty input.
 PARAMETERS = b"".join(bytes([len(name), len(value)]) + name + value for name, value in [
@@ -25,21 +31,21 @@ class Server:
 
     name: str
     command: Callable[[Find, str, int], list[str]]
-    question: bytes = HTTP
+    # None: it has no port, and touches the file `beat`.
+    question: bytes | None = HTTP
     answer: bytes = b"HTTP/1."
     reload: signal.Signals | None = None
     # The signal at which it finishes its work and ends.
     stop: str = "TERM"
     # It opens its port itself, so HAProxy takes the clients, and connects to it.
     is_behind_haproxy: bool = False
-    # It refuses to run as root.
-    needs_user: bool = False
-    options: tuple[str, ...] = ()
+    # Ends a running server by its own means.
+    quit: Callable | None = None
+    options: str = ""
 
 
 def write(path: str, text: str) -> str:
-    with open(path, "w", encoding="utf-8") as file:
-        file.write(text)
+    Path(path).write_text(text, encoding="utf-8")
     return path
 
 
@@ -48,7 +54,7 @@ def nginx(find: Find, folder: str, port: int) -> list[str]:
     config = write(f"{folder}/nginx.conf",
                    f"pid {folder}/pid; error_log stderr; worker_processes 2; events {{}}\n"
                    f"http {{ access_log off; {paths} server {{ listen 127.0.0.1:{port}; return 200 'here'; }} }}\n")
-    return ["env", "NGINX=3;", find("usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c", config]
+    return [find("usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c", config]
 
 
 def haproxy(find: Find, folder: str, port: int) -> list[str]:
@@ -101,9 +107,8 @@ def mariadb(find: Find, folder: str, port: int) -> list[str]:
     os.mkdir(data)
     tables = "create database mysql;\nuse mysql;\n"
     for name in [system_tables, system_tables.replace(".sql", "_data.sql")]:
-        with open(name, encoding="utf-8") as file:
-            tables += file.read()
-    root = ["--user=root"] if os.geteuid() == 0 else []
+        tables += Path(name).read_text(encoding="utf-8")
+    root = ["--user=root"] if IS_ROOT else []
     subprocess.run([*options, *root, "--bootstrap"], input=tables, text=True, capture_output=True, check=True)
     return [*options, *root]
 
@@ -122,18 +127,39 @@ def redis(find: Find, folder: str, port: int) -> list[str]:
     return [find("usr/bin/redis-server"), "--port", str(port), "--save", "", "--dir", folder, "--bind", "127.0.0.1"]
 
 
-def servers(postgres: Callable[[str, int], list[str]]) -> list[Server]:
-    """Returns the ten servers. `postgres` makes a database in a folder."""
-    return [
-        Server("nginx", nginx, reload=signal.SIGHUP, stop="QUIT", options=("--non-blocking",)),
-        Server("apache", apache, reload=signal.SIGUSR1, stop="WINCH", is_behind_haproxy=True),
-        Server("haproxy", haproxy, reload=signal.SIGUSR2, stop="USR1"),
-        Server("lighttpd", lighttpd, reload=signal.SIGUSR1, stop="INT"),
-        Server("node", node),
-        Server("gunicorn", gunicorn, reload=signal.SIGHUP),
-        Server("php_fpm", php_fpm, FASTCGI, b"\1\6", reload=signal.SIGUSR2, stop="QUIT"),
-        Server("mariadb", mariadb, b"", b"", reload=signal.SIGHUP),
-        Server("postgres", lambda _, folder, port: postgres(folder, port), b"\0\0\0\x08\x04\xd2\x16\x2f", b"N",
-               reload=signal.SIGHUP, stop="INT", is_behind_haproxy=True, needs_user=True),
-        Server("redis", redis, b"PING\r\n", b"+PONG", is_behind_haproxy=True),
-    ]
+def memcached(find: Find, folder: str, port: int) -> list[str]:
+    return [find("usr/bin/memcached"), "-p", str(port), "-l", "127.0.0.1", "-A", "-u", "nobody"]
+
+
+def sshd(find: Find, folder: str, port: int) -> list[str]:
+    if not os.path.exists(f"{folder}/key"):
+        subprocess.check_call([find("usr/bin/ssh-keygen"), "-q", "-t", "ed25519", "-N", "", "-f", f"{folder}/key"])
+    if IS_ROOT:
+        # As root sshd needs a user of its own, which the package would make.
+        os.chown(f"{folder}/key", 65534, 65534)
+    config = f"Port {port}\nListenAddress 127.0.0.1\nHostKey {folder}/key\nPidFile none\nUsePAM no\n"
+    return [*AS_USER, find("usr/sbin/sshd"), "-D", "-e", "-f", write(f"{folder}/config", config)]
+
+
+def postgres(find: Find, folder: str, port: int) -> list[str]:
+    data, programs = f"{folder}/data", os.path.dirname(find("usr/lib/postgresql/*/bin/postgres"))
+    if not os.path.exists(data):
+        os.chmod(folder, 0o777)
+        subprocess.check_output([*AS_USER, f"{programs}/initdb", "-D", data, "-A", "trust", "-N", "-U", "test"])
+    return [*AS_USER, f"{programs}/postgres", "-D", data, "-p", str(port), "-k", folder, "-h", "127.0.0.1"]
+
+
+# The table in docs/sam-run.md: how each takes the socket of --listen.
+SERVERS = [
+    Server("nginx", lambda *place: ["env", "NGINX=3;", *nginx(*place)], reload=signal.SIGHUP, stop="QUIT",
+           options="--non-blocking"),
+    Server("apache", apache, reload=signal.SIGUSR1, stop="WINCH", is_behind_haproxy=True),
+    Server("haproxy", haproxy, reload=signal.SIGUSR2, stop="USR1"),
+    Server("lighttpd", lighttpd, reload=signal.SIGUSR1, stop="INT"),
+    Server("node", node),
+    Server("gunicorn", gunicorn, reload=signal.SIGHUP),
+    Server("php_fpm", php_fpm, FASTCGI, b"\1\6", reload=signal.SIGUSR2, stop="QUIT"),
+    Server("mariadb", mariadb, b"", b"", reload=signal.SIGHUP),
+    Server("postgres", postgres, SSL_REQUEST, b"N", reload=signal.SIGHUP, stop="INT", is_behind_haproxy=True),
+    Server("redis", redis, b"PING\r\n", b"+PONG", is_behind_haproxy=True),
+]
