@@ -3,10 +3,8 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::common::{
-    prefix,
-    tools::{command, run},
-};
+use crate::common::prefix;
+use crate::common::shell::{cmd, output, sources};
 
 fn library() -> PathBuf {
     prefix().join("lib/libsam.so.4.4.0")
@@ -14,18 +12,13 @@ fn library() -> PathBuf {
 
 /// Names, versions, soname, needed libraries and flags.
 fn library_passes_the_check_of_each_build() {
-    let mut check = command("tools/check-library");
-    check.arg(library()).current_dir(env!("CARGO_MANIFEST_DIR"));
-    let (status, said) = run(check);
-    assert!(status.success() && said.is_empty(), "{status}\n{said}");
+    assert_eq!(output(cmd!("env", "-C", sources(), "tools/check-library", library())), "");
 }
 
 /// Most of it are std's own panic hook and its reader of debug information, which no process ever touches.
 fn library_is_small() {
     const LIMIT: u64 = if cfg!(target_arch = "x86_64") { 700 * 1024 } else { 900 * 1024 };
-    let mut readelf = command("readelf");
-    readelf.arg("-lW").arg(library());
-    let (_, segments) = run(readelf);
+    let segments = output(cmd!("readelf", "-lW", library()));
     let sizes = segments.lines().filter_map(|line| {
         let size = line.trim().strip_prefix("LOAD ")?.split_whitespace().nth(3)?;
         u64::from_str_radix(size.trim_start_matches("0x"), 16).ok()
@@ -35,9 +28,7 @@ fn library_is_small() {
 }
 
 fn dlopen_note_lists_libraries_opened_at_run_time() {
-    let mut readelf = command("readelf");
-    readelf.arg("-SW").arg(library());
-    let (_, sections) = run(readelf);
+    let sections = output(cmd!("readelf", "-SW", library()));
     let section =
         sections.lines().find(|line| line.contains(" .note.dlopen ")).expect("the section of the note");
     // The flag A keeps the section when the library is stripped.

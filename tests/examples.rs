@@ -1,77 +1,51 @@
 //! The programs of `examples/`: they compile without a warning, and show what they are meant to show.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::path::PathBuf;
+use std::process::Stdio;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 use crate::common::machine::{Ability, require};
+use crate::common::shell::{assert_contains, cmd, exits, files, output, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
-use crate::common::{Ended, PATIENCE, Running};
+use crate::common::{Ended, PATIENCE, Running, signal};
 
-/// Compiles an example with `compiler`. Returns a command that runs it.
-fn compile(scratch: &Scratch, compiler: &[&str], file: &str) -> Command {
-    command(build_example(scratch, compiler, file))
-}
-
-/// Compiles a C example with gcc and clang. Returns a command that runs the program of gcc.
-fn c(scratch: &Scratch, file: &str) -> Command {
-    compile(scratch, &["clang", "-std=c11", "-D_GNU_SOURCE"], file);
-    compile(scratch, &["gcc", "-std=c11", "-D_GNU_SOURCE"], file)
+/// Compiles an example with clang and gcc. Returns the program of gcc.
+fn compile(scratch: &Scratch, file: &str) -> PathBuf {
+    let [clang, gcc, standard] =
+        if file.ends_with(".c") { ["clang", "gcc", "-std=c11"] } else { ["clang++", "g++", "-std=c++11"] };
+    build_example(scratch, &[clang, standard, "-D_GNU_SOURCE"], file);
+    build_example(scratch, &[gcc, standard, "-D_GNU_SOURCE"], file)
 }
 
 /// Runs an example and compares its exit code and its output.
-fn prints(example: Command, exit: i32, lines: &[&str]) {
-    let name = format!("{example:?}");
-    let (status, text) = run(example);
-    assert!(
-        status.code() == Some(exit) && text.lines().eq(lines.iter().copied()),
-        "expected exit code {exit} and output {lines:#?}, but {name} ended with {status} and printed:\n{text}"
-    );
+fn prints(file: &str, arguments: &[&str], exit: i32, lines: &[&str]) {
+    let scratch = Scratch::new(file);
+    assert_eq!(exits(exit, cmd!(compile(&scratch, file); arguments)), lines.join("\n") + "\n");
 }
 
+/// tests/check-programs tests `alerts.yml`.
 fn every_example_is_tested() {
-    let there: BTreeSet<String> = fs::read_dir(example(""))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| !name.starts_with('.'))
-        .collect();
-    let tested = [
-        "alerts.yml", // by check-programs
-        "daemon.c",
-        "poll_loop.c",
-        "quorum.c",
-        "raii.cpp",
-        "ready.py",
-        "server.c",
-        "state.c",
-        "supervised.py",
-        "supervised.service",
-        "visitors.c",
-        "warning.c",
-    ];
-    assert_eq!(there, tested.map(str::to_owned).into());
+    let mut there = files(&example(""));
+    there.retain(|name| !name.starts_with('.'));
+    let tested = "alerts.yml daemon.c poll_loop.c quorum.c raii.cpp ready.py server.c state.c supervised.py \
+        supervised.service visitors.c warning.c";
+    assert_eq!(there.join(" "), tested);
 }
 
 /// tests/readme.rs runs this server, and `ready.py`, as README does.
 fn server_of_the_quick_start_compiles_without_a_warning() {
-    c(&Scratch::new("visitors"), "visitors.c");
+    compile(&Scratch::new("visitors"), "visitors.c");
 }
 
 fn daemon_that_crashes_is_restarted() {
-    let scratch = Scratch::new("daemon");
-    let mut daemon = c(&scratch, "daemon.c");
-    daemon.arg("3");
-    prints(daemon, 0, &["instance 1 works", "instance 2 works", "instance 2 is done"]);
+    prints("daemon.c", &["3"], 0, &["instance 1 works", "instance 2 works", "instance 2 is done"]);
 }
 
 fn poll_loop_that_hangs_is_restarted() {
-    let scratch = Scratch::new("poll_loop");
     let says = [
         "instance 1: hello",
         "instance 1: hang",
@@ -79,11 +53,10 @@ fn poll_loop_that_hangs_is_restarted() {
         "instance 2: hang",
         "instance 2: quit",
     ];
-    prints(c(&scratch, "poll_loop.c"), 0, &says);
+    prints("poll_loop.c", &[], 0, &says);
 }
 
 fn state_survives_crash_and_item_that_caused_it_is_skipped() {
-    let scratch = Scratch::new("state");
     let says = [
         "instance 1: \"state\", 5 letters so far",
         "instance 1: \"survives\", 13 letters so far",
@@ -91,23 +64,22 @@ fn state_survives_crash_and_item_that_caused_it_is_skipped() {
         "instance 2: \"as\", 15 letters so far",
         "instance 2: \"well\", 19 letters so far",
     ];
-    prints(c(&scratch, "state.c"), 0, &says);
+    prints("state.c", &[], 0, &says);
 }
 
 fn warning_handler_saves_only_consistent_state() {
-    let scratch = Scratch::new("warning");
     let says = [
         "instance 1: credit 0, debit 0",
         "warned: saves",
         "instance 2: credit 20, debit 20",
         "instance 2: credit 60, debit 60",
     ];
-    prints(c(&scratch, "warning.c"), 0, &says);
+    prints("warning.c", &[], 0, &says);
 }
 
 fn quorum_is_waited_for_or_corosync_reported_unreachable() {
     let scratch = Scratch::new("quorum");
-    let (status, text) = run(c(&scratch, "quorum.c"));
+    let (status, text) = run(command(compile(&scratch, "quorum.c")));
     let works = ["instance 1 waits for quorum", "instance 1 works"];
     match status.code() {
         // The machine runs corosync.
@@ -118,8 +90,6 @@ fn quorum_is_waited_for_or_corosync_reported_unreachable() {
 }
 
 fn exception_that_leaves_cxx_block_stops_health_checking() {
-    let scratch = Scratch::new("raii");
-    compile(&scratch, &["clang++", "-std=c++11"], "raii.cpp");
     let says = [
         "instance 1: step 1",
         "instance 1: step 2",
@@ -128,13 +98,11 @@ fn exception_that_leaves_cxx_block_stops_health_checking() {
         "instance 2: step 3",
         "instance 2 gives up: no paper",
     ];
-    prints(compile(&scratch, &["g++", "-std=c++11"], "raii.cpp"), 3, &says);
+    prints("raii.cpp", &[], 3, &says);
 }
 
 fn python_program_that_crashes_is_restarted_with_its_data() {
-    let mut python = command("/usr/bin/python3");
-    python.arg(example("supervised.py"));
-    prints(python, 0, &["instance 2 has one two three"]);
+    assert_eq!(output(cmd!("/usr/bin/python3", example("supervised.py"))), "instance 2 has one two three\n");
 }
 
 /// Sends a server one line. Returns the connection and the answer, which is empty if the server closes the connection.
@@ -151,9 +119,9 @@ fn ask(server: SocketAddr, line: &str) -> (TcpStream, String) {
 fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     require(&[Ability::Loopback]);
     let scratch = Scratch::new("server");
-    compile(&scratch, &["clang", "-std=c11", "-D_GNU_SOURCE"], "server.c");
+    build_example(&scratch, &["clang", "-std=c11", "-D_GNU_SOURCE"], "server.c");
     // The command of docs/writing.md selects no standard and no feature macro.
-    let mut server = compile(&scratch, &["cc", "-pthread"], "server.c");
+    let mut server = command(build_example(&scratch, &["cc", "-pthread"], "server.c"));
     // Clients come during the delay.
     server.env("SAM_RESTART_DELAY", "3000");
     server.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -174,41 +142,23 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     hung.write_all(b"hang\n").unwrap();
     server.wait_for_error("instance 2 hangs");
     assert_eq!(ask(address, "add 1\n").1, "7\n");
-    kill(Pid::from_raw(server.pid() as i32), Signal::SIGTERM).unwrap();
-    server.finish(PATIENCE).expect(
-        Ended::Exit(0),
-        &[
-            &format!("port {port}"),
-            "instance 1 serves, sum 0",
-            "instance 2 serves, sum 5",
-            "instance 3 serves, sum 6",
-            "instance 3 stops",
-        ],
-    );
-}
-
-/// Runs `systemd-analyze verify` on a unit. Returns its status and its output.
-fn verify(unit: &Path) -> (ExitStatus, String) {
-    let mut verify = command("systemd-analyze");
-    verify.args(["verify", "--man=no", "--recursive-errors=no"]).arg(unit);
-    run(verify)
+    signal(server.pid(), Signal::SIGTERM);
+    let serves = ["instance 1 serves, sum 0", "instance 2 serves, sum 5", "instance 3 serves, sum 6"];
+    let port = format!("port {port}");
+    server.finish(PATIENCE).expect(Ended::Exit(0), &[&[&*port], &serves[..], &["instance 3 stops"]].concat());
 }
 
 fn systemd_accepts_the_unit() {
     let scratch = Scratch::new("unit");
-    let text = fs::read_to_string(example("supervised.service")).unwrap();
-    let real = text.replace("/usr/local/bin/daemon", "/bin/true");
-    assert_ne!(real, text, "the unit does not start /usr/local/bin/daemon");
-
-    let broken = scratch.path("broken.service");
-    fs::write(&broken, real.replace("KillMode=mixed", "KillMode=sometimes")).unwrap();
-    let (_, said) = verify(&broken);
-    assert!(said.contains("kill mode"), "systemd-analyze did not report KillMode=sometimes: {said}");
-
     let unit = scratch.path("supervised.service");
-    fs::write(&unit, real).unwrap();
-    let (status, said) = verify(&unit);
-    assert!(status.success() && said.is_empty(), "systemd-analyze verify ended with {status}:\n{said}");
+    let verify = |text: &str| {
+        fs::write(&unit, text.replace("/usr/local/bin/daemon", "/bin/true")).unwrap();
+        cmd!("systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit)
+    };
+    let text = read(example("supervised.service"));
+    assert_contains(&text, &["/usr/local/bin/daemon"]);
+    assert_contains(&run(verify(&text.replace("KillMode=mixed", "KillMode=sometimes"))).1, &["kill mode"]);
+    assert_eq!(output(verify(&text)), "");
 }
 
 crate::common::runner::tests![

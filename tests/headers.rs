@@ -1,14 +1,12 @@
 //! The headers, as C and C++ programs use them.
 
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::{fs, io::Write};
 
-use crate::common::{
-    prefix, reset_process_state,
-    tools::{Scratch, run},
-};
+use crate::common::shell::{cmd, output};
+use crate::common::tools::{Scratch, command};
 
+const GNU: [&str; 4] = ["gnu99", "gnu17", "gnu++11", "gnu++20"];
 const C: [&str; 10] = ["c89", "c99", "c11", "c17", "c2x", "gnu89", "gnu99", "gnu11", "gnu17", "gnu2x"];
 const CXX: [&str; 10] =
     ["c++98", "c++11", "c++14", "c++17", "c++20", "gnu++98", "gnu++11", "gnu++14", "gnu++17", "gnu++20"];
@@ -17,27 +15,15 @@ const CXX: [&str; 10] =
 const NEIGHBOURS: [&str; 5] = ["cpg", "cmap", "quorum", "votequorum", "cfg"];
 
 fn include_directory() -> PathBuf {
-    prefix().join("include")
+    crate::common::prefix().join("include")
 }
 
 /// Compiles `source` with these options, every warning being an error. Panics with the compiler's output if that fails.
 fn compile(compiler: &str, standard: &str, include: &Path, options: &[&str], source: &str) {
     let language = if standard.contains("++") { "c++" } else { "c" };
-    reset_process_state();
-    let mut child = Command::new(compiler)
-        .args(["-x", language, "-", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-pedantic-errors"])
-        .arg(format!("-std={standard}"))
-        .arg("-I")
-        .arg(include)
-        .args(options)
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap_or_else(|error| panic!("{compiler}: {error}"));
-    child.stdin.take().unwrap().write_all(source.as_bytes()).unwrap();
-    let done = child.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{compiler} -std={standard} {options:?}:\n{said}\nof:\n{source}");
+    let script = r#"printf %s "$0" | "$@" -Wall -Wextra -Wpedantic -Werror -pedantic-errors -"#;
+    let standard = format!("-std={standard}");
+    output(cmd!("sh", "-c", script, source, compiler, "-x", language, standard, "-I", include; options));
 }
 
 /// Checks that `source` compiles with gcc and clang in these standards.
@@ -91,30 +77,21 @@ fn each_header_compiles_alone_in_every_standard() {
 }
 
 fn our_corotypes_compiles_with_corosyncs_headers() {
-    for neighbour in NEIGHBOURS {
-        let neighbour = format!("#include <corosync/{neighbour}.h>\n");
-        let sam = "#include <corosync/sam.h>\n";
-        for includes in [format!("{neighbour}{sam}"), format!("{sam}{neighbour}")] {
-            compiles(&["gnu99", "gnu17", "gnu++11", "gnu++20"], &include_directory(), &user(&includes));
-        }
-    }
-    let all: String = NEIGHBOURS.map(|neighbour| format!("#include <corosync/{neighbour}.h>\n")).concat();
-    for includes in [format!("#include <corosync/sam.h>\n{all}"), format!("{all}#include <corosync/sam.h>\n")]
-    {
-        compiles(&C, &include_directory(), &user(&includes));
-        compiles(&CXX, &include_directory(), &user(&includes));
-    }
+    let sam = "#include <corosync/sam.h>\n";
+    let in_both_orders = |standards: &[&str], others: &str| {
+        compiles(standards, &include_directory(), &user(&format!("{others}{sam}")));
+        compiles(standards, &include_directory(), &user(&format!("{sam}{others}")));
+    };
+    let neighbours = NEIGHBOURS.map(|neighbour| format!("#include <corosync/{neighbour}.h>\n"));
+    neighbours.iter().for_each(|neighbour| in_both_orders(&GNU, neighbour));
+    in_both_orders(&[C, CXX].concat(), &neighbours.concat());
 }
 
 fn sam_h_compiles_with_corosyncs_corotypes() {
     let scratch = Scratch::new("headers");
     fs::create_dir(scratch.path("corosync")).unwrap();
     fs::copy(include_directory().join("corosync/sam.h"), scratch.path("corosync/sam.h")).unwrap();
-    compiles(
-        &["gnu99", "gnu17", "gnu++11", "gnu++20"],
-        &scratch.path(""),
-        &user("#include <corosync/sam.h>"),
-    );
+    compiles(&GNU, &scratch.path(""), &user("#include <corosync/sam.h>"));
 }
 
 /// Returns every name that has a value, with its value, printed by a program built with these headers.
@@ -138,10 +115,8 @@ fn values(include: &Path) -> String {
         .split_whitespace()
         .map(|name| format!("  printf(\"%s %lld\\n\", \"{name}\", (long long)({name}));\n"))
         .collect();
-    let texts: String = ["CS_PRI_NODE_ID", "CS_PRI_NODE_ID_PADDED", "CS_PRI_RING_ID_SEQ", "CS_PRI_RING_ID"]
-        .iter()
-        .map(|name| format!("  puts(\"{name}\" {name});\n"))
-        .collect();
+    let texts = ["CS_PRI_NODE_ID", "CS_PRI_NODE_ID_PADDED", "CS_PRI_RING_ID_SEQ", "CS_PRI_RING_ID"];
+    let texts = texts.map(|name| format!("  puts(\"{name}\" {name});\n")).concat();
     let source = format!(
         "#include <inttypes.h>\n#include <stddef.h>\n#include <stdio.h>\n#include <corosync/sam.h>\nint main(void)\n{{\n{print}{texts}\
          \n  return cs_timestamp_get() == 0;\n}}\n"
@@ -149,9 +124,7 @@ fn values(include: &Path) -> String {
     let scratch = Scratch::new("values");
     let program = scratch.path("program");
     compile("gcc", "gnu99", include, &["-o", program.to_str().unwrap()], &source);
-    let (status, said) = run(Command::new(&program));
-    assert!(status.success(), "{said}");
-    said
+    output(command(program))
 }
 
 fn values_and_sizes_equal_corosyncs() {
@@ -184,14 +157,12 @@ int main(void)
     let check = |compiler: &str, standard: &str, options: &str, before: &str, after: &str| {
         let stamp = "#ifdef __cplusplus\nextern \"C\"\n#endif\nuint64_t stamp(void);\n\
             uint64_t stamp(void) { return cs_timestamp_get(); }\n";
-        let (object, program) = (path(&format!("{compiler}.o")), path(compiler));
+        let (object, program) = (path(&format!("{compiler}.o")), path(&format!("{compiler}-{standard}")));
         let options: Vec<&str> = options.split_whitespace().chain(["-c", "-o", &object]).collect();
         let source = format!("{before}#include <corosync/corotypes.h>\n{after}{stamp}");
         compile(compiler, standard, &include_directory(), &options, &source);
-        let mut script = Command::new("sh");
-        script.args(["-c", "cc \"$1\" \"$2\" -o \"$3\" && \"$3\"", "sh", &path("main.o"), &object, &program]);
-        let (status, said) = run(script);
-        assert!(status.success(), "{compiler} -std={standard} {options:?}: {status} {said}\n{source}");
+        output(cmd!("cc", path("main.o"), object, "-o", program));
+        output(command(program));
     };
     // The timestamp must not depend on the other headers of the program, nor on its feature test macros.
     let time = "#include <time.h>\n#include <sys/time.h>\n";
@@ -208,18 +179,11 @@ int main(void)
     }
 }
 
-/// Returns the macros of a set of headers, with their definitions.
-fn macros(include: &Path) -> Vec<String> {
-    let mut gcc = Command::new("gcc");
-    gcc.args(["-E", "-dM", "-include", "corosync/sam.h", "-x", "c", "/dev/null", "-I"]).arg(include);
-    let (_, text) = run(gcc);
-    let is_ours = |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");
-    text.lines().filter(is_ours).map(str::to_owned).collect()
-}
-
 fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
-    let theirs = macros(Path::new("/usr/include"));
-    assert!(theirs.iter().any(|line| line == "#define CS_TRUE !CS_FALSE"), "{theirs:#?}");
+    let macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
+    let is_public = |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");
+    let theirs: Vec<&str> = macros.lines().filter(is_public).collect();
+    assert!(theirs.contains(&"#define CS_TRUE !CS_FALSE"), "{theirs:#?}");
     let source = format!("#include <corosync/sam.h>\n{}\nextern int nothing_else;\n", theirs.join("\n"));
     compiles(&["gnu99", "c2x", "gnu++17"], &include_directory(), &source);
 }

@@ -1,20 +1,12 @@
 //! The commands of README.md and of the guides work as printed, in a shell whose home is a private folder. Of README, `make
 //! demo` and `make check` are left to tests/check-fresh.
 
-use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require};
-use crate::common::tools::{Scratch, command, run};
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
-fn read(page: &str) -> String {
-    fs::read_to_string(root().join(page)).unwrap()
-}
+use crate::common::shell::{assert_contains, cmd, files, output, read, sources};
+use crate::common::tools::Scratch;
 
 /// Returns the text of a section of README.
 fn section(title: &str) -> String {
@@ -59,9 +51,9 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
         .replace("8080", &port)
         .replace("sam-run ", "sam-run --name \"$SAM_NAME\" ");
     let home = scratch.path("");
-    let mut shell = command("bash");
-    shell.args(["-euc", &format!("{WORLD}{script}")]).current_dir(&home).env("HOME", &home);
-    shell.env("SOURCES", root()).env("PROGRAM", program).env_remove("LD_LIBRARY_PATH");
+    let mut shell = cmd!("bash", "-euc", format!("{WORLD}{script}"));
+    shell.current_dir(&home).env("HOME", &home);
+    shell.env("SOURCES", sources()).env("PROGRAM", program).env_remove("LD_LIBRARY_PATH");
     shell.env("SAM_NAME", format!("{program}-{}", std::process::id()));
     // The compiler and the crates of this machine may be in the real home.
     let home_of_user = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
@@ -69,19 +61,8 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
         shell.env(variable, std::env::var_os(variable).unwrap_or_else(|| home_of_user.join(folder).into()));
     }
     // These come from the make and the cargo that run the tests.
-    for variable in ["MAKEFLAGS", "MFLAGS", "CARGO_MAKEFLAGS"] {
-        shell.env_remove(variable);
-    }
-    let (status, text) = run(shell);
-    assert!(status.success(), "{status}\n{script}\n{text}");
-    text
-}
-
-/// Fails unless `text` contains all `parts`.
-fn contains(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "no {part:?} in:\n{text}");
-    }
+    shell.env_remove("MAKEFLAGS").env_remove("MFLAGS").env_remove("CARGO_MAKEFLAGS");
+    output(shell)
 }
 
 fn commands_of_quick_start_and_guides_work() {
@@ -95,21 +76,19 @@ fn commands_of_quick_start_and_guides_work() {
 
     let script = [&clone, install, variables, start, visits, end].map(String::as_str).concat();
     let text = follow(&scratch, "visitors", &script);
-    contains(&text, &["PROGRAM", "running"]);
+    assert_contains(&text, &["PROGRAM", "running"]);
     let answers: Vec<&str> = visits.lines().filter_map(|line| Some(line.split_once("# ")?.1)).collect();
     assert_eq!(answers.len(), 3, "{visits}");
-    contains(&text, &answers);
+    assert_contains(&text, &answers);
 
     // A new terminal, in the folder of the sources.
     let begin = format!("cd libsam-rs\n{variables}");
-    contains(&follow(&scratch, "ready.py", &format!("{begin}{sam_run}")), &["served by process "]);
+    assert_contains(&follow(&scratch, "ready.py", &format!("{begin}{sam_run}")), &["served by process "]);
 
     let writing = blocks(&read("docs/writing.md")).concat();
     let text = follow(&scratch, "server", &format!("{begin}{writing}"));
-    contains(
-        &text,
-        &["died of SIGSEGV", "sent SIGKILL", "instance 3 stops", "exited 0, the supervisor ends"],
-    );
+    assert_contains(&text, &["died of SIGSEGV", "sent SIGKILL"]);
+    assert_contains(&text, &["instance 3 stops", "exited 0, the supervisor ends"]);
     let sums: Vec<&str> = text.lines().filter(|line| ["5", "10", "15"].contains(line)).collect();
     assert_eq!(sums, ["5", "10", "15"], "{text}");
 
@@ -117,7 +96,7 @@ fn commands_of_quick_start_and_guides_work() {
         format!("{begin}cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon\ncd ~\n");
     let migrating = blocks(&read("docs/migrating.md")).concat().replace("/opt/libsam", "~/libsam");
     let text = follow(&scratch, "daemon", &format!("{begin}{migrating}"));
-    contains(&text, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
+    assert_contains(&text, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
 
     let operations = blocks(&read("docs/operations.md"))
         .concat()
@@ -125,81 +104,48 @@ fn commands_of_quick_start_and_guides_work() {
         .replace("ulimit -c unlimited", "ulimit -c 0")
         .replace("./daemon", "./daemon 3");
     let text = follow(&scratch, "daemon", &format!("{begin}{operations}"));
-    contains(&text, &["counter needs attention", "instance 2 is done"]);
-    contains(&fs::read_to_string(scratch.path("sam.prom")).unwrap(), &["sam_failing"]);
+    assert_contains(&text, &["counter needs attention", "instance 2 is done"]);
+    assert_contains(&read(scratch.path("sam.prom")), &["sam_failing"]);
 
     let troubleshooting = blocks(&read("docs/troubleshooting.md")).concat();
     follow(&scratch, "daemon", &format!("{begin}./daemon &\n{troubleshooting}kill $!\n"));
-}
-
-/// Returns the files and links below a folder.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let entry = entry.unwrap();
-        if entry.file_type().unwrap().is_dir() {
-            found.extend(files(&entry.path()));
-        } else {
-            found.push(entry.path());
-        }
-    }
-    found
 }
 
 /// `sudo` is a function here that installs below a private folder.
 fn commands_to_install_for_all_users_and_to_uninstall_work() {
     let scratch = Scratch::new("install");
     let stage = scratch.path("root");
-    fs::create_dir(&stage).unwrap();
-    let install = blocks(&section("Install")).concat();
-    let as_printed = |script: &str| {
-        let script = format!("cd \"$SOURCES\"\nsudo() {{ \"$@\" DESTDIR='{}'; }}\n{script}", stage.display());
-        let mut shell = command("sh");
-        shell.args(["-euc", &script]).env("SOURCES", root()).env_remove("MAKEFLAGS").env_remove("MFLAGS");
-        let (status, text) = run(shell);
-        assert!(status.success(), "{status}\n{script}\n{text}");
-    };
-    as_printed(&install);
+    std::fs::create_dir(&stage).unwrap();
+    let begin = r#"cd "$SOURCES"; sudo() { "$@" DESTDIR="$HOME/root"; }"#;
+    let as_printed = |script: &str| follow(&scratch, "", &format!("{begin}\n{script}"));
+    as_printed(&blocks(&section("Install")).concat());
     assert!(stage.join("opt/libsam/include/corosync/sam.h").exists(), "{:?}", files(&stage));
     let uninstall = "sudo make uninstall prefix=/opt/libsam";
     assert!(section("Install").contains(&format!("`{uninstall}`")));
     as_printed(uninstall);
-    assert_eq!(files(&stage), Vec::<PathBuf>::new());
-}
-
-/// Returns the names and the texts of all documents.
-fn documents() -> Vec<(PathBuf, String)> {
-    let mut paths: Vec<PathBuf> = files(&root().join("docs"));
-    let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "ARCHITECTURE.md"];
-    paths.extend(others.map(|name| root().join(name)));
-    paths.retain(|path| path.extension().is_some_and(|kind| kind == "md"));
-    paths.into_iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+    assert_eq!(files(&stage), Vec::<String>::new());
 }
 
 /// Returns the anchors that GitHub makes of the headings of a document.
 fn anchors(text: &str) -> Vec<String> {
-    let headings =
-        text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim());
-    let kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-    headings
-        .map(|heading| heading.to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-"))
-        .collect()
+    let headings = text.lines().filter(|line| line.starts_with('#'));
+    let is_dropped = |c: char| !c.is_alphanumeric() && !" -_".contains(c);
+    headings.map(|line| line.replace(is_dropped, "").trim().to_lowercase().replace(' ', "-")).collect()
 }
 
 fn relative_links_lead_to_existing_files_and_headings() {
     let mut seen = 0;
-    for (document, text) in documents() {
+    let documents = ["", "docs"].into_iter().flat_map(|folder| sources().join(folder).read_dir().unwrap());
+    let documents = documents.map(|entry| entry.unwrap().path());
+    for document in documents.filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
+        let text = read(&document);
         let targets = text.split("](").skip(1).map(|rest| rest.split(')').next().unwrap());
         for target in targets.filter(|target| !target.contains("://")) {
             let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
             let path = if file.is_empty() { document.clone() } else { document.parent().unwrap().join(file) };
-            assert!(path.exists(), "{} has a link to {target}, which does not exist", document.display());
-            assert!(
-                anchor.is_empty()
-                    || anchors(&fs::read_to_string(&path).unwrap()).iter().any(|known| known == anchor),
-                "{} has a link to {target}, which has no such heading",
-                document.display()
-            );
+            let is_there =
+                path.exists() && (anchor.is_empty() || anchors(&read(path)).contains(&anchor.into()));
+            assert!(is_there, "{} has a link to {target}, which does not exist", document.display());
             seen += 1;
         }
     }
@@ -210,17 +156,15 @@ fn relative_links_lead_to_existing_files_and_headings() {
 fn files_that_the_documents_name_exist() {
     let folders =
         ["src", "libsam", "tools", "tests", "c-tests", "docs", "fuzz", "packaging", "examples", "benches"];
-    let known: Vec<PathBuf> = folders.iter().flat_map(|folder| files(&root().join(folder))).collect();
+    let paths =
+        |folder| files(&sources().join(folder)).into_iter().map(move |file| Path::new(folder).join(file));
+    let known: Vec<PathBuf> = folders.into_iter().flat_map(paths).collect();
     for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"] {
         let mut seen = 0;
         let text = read(document);
-        let names = text
-            .split('`')
-            .skip(1)
-            .step_by(2)
-            .filter(|name| name.ends_with(".rs") || name.starts_with("src/"));
-        for name in names.filter(|name| !name.contains(char::is_whitespace)) {
-            let is_there = root().join(name).exists() || known.iter().any(|path| path.ends_with(name));
+        let words = text.split('`').skip(1).step_by(2).filter(|code| !code.contains(char::is_whitespace));
+        for name in words.filter(|word| word.ends_with(".rs") || word.starts_with("src/")) {
+            let is_there = sources().join(name).exists() || known.iter().any(|path| path.ends_with(name));
             assert!(is_there, "{document} names {name}, which does not exist");
             seen += 1;
         }

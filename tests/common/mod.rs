@@ -9,6 +9,7 @@ mod process;
 pub mod rows;
 pub mod runner;
 mod running;
+pub mod shell;
 pub mod tools;
 
 use std::collections::{BTreeMap, BTreeSet};
