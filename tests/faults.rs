@@ -9,7 +9,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGTERM};
 
 use crate::common::{
     Ended::{By, Exit, Never},
-    machine::{Ability, as_root},
+    machine::{Ability, unshare},
     rows::{Row, compares_all, row},
     runner::{Module, Test},
 };
@@ -736,7 +736,7 @@ fn log() -> Vec<Row> {
             .steps(&["full_syslog; initialize 300; register quietly; at 100 { say instance 100; exit 0 }; \
                       start; at 50 hang; raise KILL"])
             .needs(Ability::Container)
-            .through(&[&["unshare"], as_root(), &["--mount"]].concat())
+            .through(&unshare("--mount"))
             .with(&[("SAM_LOG", "syslog"), ("SAM_RESTART_DELAY", "0")])
             .both(Exit(0), "instance 100"),
         row("an instance that crashes at once, every time")

@@ -25,8 +25,6 @@ mod tools;
 
 use std::process::ExitCode;
 
-use cluster::program; // for tests/soak.rs
-
 fn main() -> ExitCode {
     if !common::prefix().join("lib/libsam.so.4").exists() {
         eprintln!("these tests need an installed library: run `make check`");

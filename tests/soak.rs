@@ -7,7 +7,7 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    env,
     hash::{DefaultHasher, Hasher},
     panic::{AssertUnwindSafe, catch_unwind},
     process::Stdio,
@@ -25,7 +25,7 @@ use crate::cluster::program::Said;
 use crate::common::{
     self,
     Ended::{self, By, Exit},
-    Library, PATIENCE, Program, Running, canary, runner, wait_for,
+    Library, PATIENCE, Process, Program, Running, canary, runner, wait_for,
 };
 
 /// The longest time in ms from a deadline until a warning or a restart is observed, while many other programs run.
@@ -176,14 +176,16 @@ impl Supervised {
     /// Returns what is wrong with the processes, descriptors and mappings of the program.
     fn looks_right(&mut self) -> Result<(), String> {
         let (supervisor, instance) = (self.running.pid() as i32, self.instance.pid);
-        let children = children(supervisor);
+        let children = Process::of(supervisor).children();
+        let lives = |child| Process::of(child).lives();
         // The instance, the writer of the log, and a spare.
         let number = 2 + usize::from(self.restarts && number_from("SAM_STANDBY") == Some(1));
         if !children.contains(&instance) || children.len() != number || !children.iter().all(lives) {
             return Err(format!("children are {children:?}, expected {number} living ones with {instance}"));
         }
-        if state(supervisor) != Some('S') {
-            return Err(format!("the supervisor is in state {:?}, expected S (sleeping)", state(supervisor)));
+        let state = Process::of(supervisor).status("State");
+        if !state.starts_with('S') {
+            return Err(format!("the supervisor is in state {state:?}, expected S (sleeping)"));
         }
         // The first restarts may allocate memory, which the supervisor keeps for later restarts.
         let maps = (self.instance.id > 2).then(|| maps(supervisor));
@@ -367,40 +369,17 @@ fn in_time(what: &str, took_ms: u64, least_ms: u64, most_ms: u64) {
     assert!(expected.contains(&took_ms), "{what} after {took_ms} ms, expected {expected:?}");
 }
 
-fn lives(process: &i32) -> bool {
-    state(*process).is_some_and(|state| state != 'Z')
-}
-
-/// Returns the children of a process.
-fn children(process: i32) -> Vec<i32> {
-    let list = fs::read_to_string(format!("/proc/{process}/task/{process}/children")).unwrap_or_default();
-    list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()
-}
-
-/// Returns the state of a process as in /proc/PID/stat, such as S for sleeping and Z for zombie, or `None` if there is
-/// no such process.
-fn state(process: i32) -> Option<char> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    stat.rsplit_once(") ")?.1.chars().next()
-}
-
 /// Returns the targets of the descriptors of a process.
 fn files(process: i32) -> Vec<String> {
-    let Ok(entries) = fs::read_dir(format!("/proc/{process}/fd")) else { return vec![] };
-    let mut files: Vec<String> = entries
-        .flatten()
-        .filter_map(|entry| fs::read_link(entry.path()).ok())
-        .map(|link| link.to_string_lossy().into_owned())
-        .map(|link| if link.contains("pidfd") { "pidfd".to_owned() } else { link })
-        .collect();
+    let name = |(_, name): (_, String)| if name.contains("pidfd") { "pidfd".to_owned() } else { name };
+    let mut files: Vec<String> = Process::of(process).descriptors().into_iter().map(name).collect();
     files.sort();
     files
 }
 
 /// Returns the mappings of a process, each as its size in bytes, its permissions and its file.
 fn maps(process: i32) -> Vec<String> {
-    let maps = fs::read_to_string(format!("/proc/{process}/maps")).unwrap_or_default();
-    let mut maps: Vec<String> = maps.lines().filter_map(mapping).collect();
+    let mut maps: Vec<String> = Process::of(process).read("maps").lines().filter_map(mapping).collect();
     maps.sort();
     maps
 }
@@ -469,8 +448,8 @@ fn random_attacks() {
         panic!("replay: make soak SECONDS={} SEED={seed} SOAK_SLOT={slot}", seconds());
     }
     // Orphans are reparented to this process, which is a subreaper.
-    let mut left = children(std::process::id() as i32);
-    left.retain(|pid| lives(pid) && Some(*pid) != canary::process());
+    let mut left = Process::of(std::process::id()).children();
+    left.retain(|pid| Process::of(pid).lives() && Some(*pid) != canary::process());
     assert!(left.is_empty(), "processes left behind: {left:?}");
 }
 
