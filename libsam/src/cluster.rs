@@ -13,13 +13,8 @@ mod keys;
 pub mod mailbox;
 pub mod record;
 
-use std::time::Duration;
-
-use self::mailbox::Mailbox;
-use crate::policy::Policy;
-use crate::signal::Pid;
 use crate::sys::shared_page::SharedPage;
-use crate::sys::wake::{EventCount, EventFdWaker};
+use crate::sys::wake::EventCount;
 
 /// A counter in memory that all instances share with the cluster helper. An instance increments the counter in
 /// `sam_start`, `sam_stop` and `sam_finalize`. That wakes the cluster helper, which wakes the supervisor.
@@ -27,41 +22,7 @@ use crate::sys::wake::{EventCount, EventFdWaker};
 pub struct Doorbell(SharedPage);
 
 impl Doorbell {
-    fn new() -> nix::Result<Doorbell> {
-        SharedPage::new().map(Doorbell)
-    }
-
     pub fn rings(&self) -> EventCount<'_> {
         EventCount(&self.0.futexes()[0])
     }
-}
-
-/// The shared memory and the descriptors through which the supervisor, the cluster helper and the instances wake each
-/// other. Forked processes inherit them.
-#[derive(Debug)]
-pub struct Channels {
-    pub mailbox: Mailbox,
-    pub doorbell: Doorbell,
-    pub supervisor_waker: EventFdWaker,
-    pub helper_waker: EventFdWaker,
-}
-
-impl Channels {
-    pub fn new() -> nix::Result<Channels> {
-        Ok(Channels {
-            mailbox: Mailbox::new()?,
-            doorbell: Doorbell::new()?,
-            supervisor_waker: EventFdWaker::new()?,
-            helper_waker: EventFdWaker::new()?,
-        })
-    }
-}
-
-/// The facts about a supervisor that never change and that its keys in cmap show.
-#[derive(Debug, Clone, Copy)]
-pub struct SupervisorInfo {
-    pub policy: Policy,
-    pub interval: Option<Duration>,
-    /// The pid of the supervisor. The names of its keys contain it.
-    pub pid: Pid,
 }

@@ -11,15 +11,16 @@ const QUORUM: u32 = 0x08;
 const CMAP: u32 = 0x10;
 
 /// The reaction of the supervisor to the failure of an instance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Recovery {
     /// The supervisor ends too, with the same exit status or by the same signal.
     Quit,
     /// The supervisor forks the next instance.
+    #[default]
     Restart,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Policy {
     pub recovery: Recovery,
     /// `true` if `sam_start` waits until the cluster has quorum, and an instance that loses quorum is killed.

@@ -120,7 +120,7 @@ pub struct Wrapper {
 pub const HEARTBEATS_PER_INTERVAL: u32 = 4;
 
 /// The rules of one supervisor: the arguments of `sam_initialize`, and the settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Rules {
     pub policy: Policy,
     /// The longest allowed silence between two heartbeats. `None`: no limit.

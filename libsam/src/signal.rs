@@ -122,7 +122,7 @@ impl Received {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum ExitStatus {
     Exited(i32),
     /// This signal killed the process. `core` is `true` if the kernel says that it has written a core file.
@@ -131,7 +131,14 @@ pub enum ExitStatus {
         core: bool,
     },
     /// The exit status is lost, because another thread of the program has reaped the process.
+    #[default]
     Unknown,
+}
+
+impl ExitStatus {
+    pub fn signal(self) -> Option<Signal> {
+        if let ExitStatus::Killed { signal, .. } = self { Some(signal) } else { None }
+    }
 }
 
 impl fmt::Display for ExitStatus {

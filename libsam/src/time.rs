@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// A time of CLOCK_MONOTONIC, with a resolution of 1 ns. This clock stands still while the machine is suspended, and
 /// ignores changes of the time of day.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MonotonicTime(u64);
 
 impl MonotonicTime {

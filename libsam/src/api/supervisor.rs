@@ -56,8 +56,7 @@ impl Supervisor {
     /// let supervisor = libsam::Supervisor::without_interval();
     /// ```
     pub fn without_interval() -> Self {
-        let policy = Policy { recovery: Recovery::Restart, quorum: false, cmap: false };
-        Supervisor { interval: None, policy, defaults: BTreeMap::new() }
+        Supervisor { interval: None, policy: Policy::default(), defaults: BTreeMap::new() }
     }
 
     /// Sets what follows the failure of an instance. The default is a restart.

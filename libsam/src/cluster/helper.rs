@@ -12,8 +12,8 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::keys::CmapKeys;
-use super::{Channels, SupervisorInfo};
-use crate::cluster::mailbox::{HelperSide, QuorumState};
+use crate::cluster::mailbox::{Mailbox, QuorumState};
+use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
 use crate::sys::process;
@@ -27,17 +27,17 @@ const RETRY_PAUSE_MS: u16 = 100;
 
 /// Connects to corosync's quorum service once, and stores the result in the mailbox. Runs in a process of its own,
 /// because corosync may block the call.
-pub fn probe(channels: &Channels) {
+pub fn probe(mailbox: &Mailbox) {
     process::signal_on_death_of_parent(Some(Signal::KILL));
-    channels.mailbox.helper_side().set_connection_result(Quorum::connect().map(drop));
+    mailbox.set_connection_result(Quorum::connect().map(drop));
 }
 
 /// Runs the cluster helper, and ends its process when the supervisor has ended. The process exits at once with code 1
 /// if the helper panics or cannot start its second thread.
-pub fn serve(channels: &Channels, supervisor: Pid, info: SupervisorInfo) {
+pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
-        let listener = thread::Builder::new().spawn_scoped(scope, || listen(channels));
-        let talk = || talk(channels, supervisor, info);
+        let listener = thread::Builder::new().spawn_scoped(scope, || listen(mailbox));
+        let talk = || talk(mailbox, supervisor, rules);
         let done = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
         // The end of the scope would wait for the listener, which has none.
         process::exit_now((!done).into());
@@ -46,36 +46,43 @@ pub fn serve(channels: &Channels, supervisor: Pid, info: SupervisorInfo) {
 
 /// Wakes the supervisor when an instance has incremented the counter that all instances share. Even a hostile instance
 /// can wake the supervisor only a thousand times per second.
-fn listen(channels: &Channels) {
+fn listen(mailbox: &Mailbox) {
     loop {
-        let seen = channels.doorbell.rings().count();
-        channels.supervisor_waker.wake();
+        let seen = mailbox.doorbell.rings().count();
+        mailbox.supervisor_waker.wake();
         thread::sleep(Duration::from_millis(1));
-        channels.doorbell.rings().wait(seen, None);
+        mailbox.doorbell.rings().wait(seen, None);
     }
 }
 
 /// Stores the state of quorum in the mailbox, and writes to cmap what the supervisor requests in the mailbox. Returns
 /// after the supervisor has ended.
-fn talk(channels: &Channels, supervisor: Pid, info: SupervisorInfo) {
-    let mailbox = &channels.mailbox;
-    let mut quorum: Option<Quorum> = None;
-    let mut cmap = CmapPublisher { connection: None, refused: false, keys: CmapKeys::new(info, mailbox) };
+fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
+    let (mut quorum, mut cmap, mut keys) = (None, None, CmapKeys::new(rules, supervisor, mailbox));
     loop {
         mailbox.record_sign_of_life();
-        let was_lost = mailbox.report().lost;
-        let quorum_is_done = !info.policy.quorum || update_quorum(&mut quorum, channels);
-        let cmap_is_done = !info.policy.cmap || cmap.update(channels);
-        let lost = info.policy.quorum && quorum.is_none() || info.policy.cmap && cmap.connection.is_none();
-        if lost != was_lost {
-            mailbox.helper_side().set_lost(lost);
-            channels.supervisor_waker.wake();
+        let mut is_done = !rules.policy.quorum || update_quorum(&mut quorum, mailbox);
+        let mut can_publish = false;
+        if rules.policy.cmap {
+            let connection = connected(&mut cmap, Cmap::connect);
+            // If corosync refuses, nobody can read cmap, so the helper does not wait to write the end of the program there.
+            can_publish = matches!(connection, Ok(_) | Err(TRY_AGAIN));
+            let result = connection.and_then(|cmap| keys.publish(cmap, mailbox));
+            if result != Err(TRY_AGAIN) {
+                mailbox.set_connection_result(result);
+                if result.is_err() {
+                    lose(&mut cmap, &mut keys, mailbox);
+                }
+            }
+            is_done &= result.is_ok();
         }
-        let can_publish = info.policy.cmap && !cmap.refused;
+        mailbox.set_lost(rules.policy.quorum && quorum.is_none() || rules.policy.cmap && cmap.is_none());
         if process::parent() != Some(supervisor) && !(can_publish && mailbox.owes_final_state()) {
             return;
         }
-        sleep(channels, &quorum, &mut cmap, quorum_is_done && cmap_is_done);
+        if !sleep(mailbox, &quorum, &cmap, is_done) {
+            lose(&mut cmap, &mut keys, mailbox);
+        }
     }
 }
 
@@ -89,7 +96,7 @@ fn connected<C>(connection: &mut Option<C>, connect: fn() -> Result<C, Refusal>)
 
 /// Stores in the mailbox whether the cluster partition is quorate. Returns `false` if corosync has to be asked again
 /// soon, because it was busy or could not be reached.
-fn update_quorum(connection: &mut Option<Quorum>, channels: &Channels) -> bool {
+fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
     let quorum = match connected(connection, Quorum::connect).and_then(Quorum::is_quorate) {
         Ok(Some(true)) => QuorumState::Yes,
         Ok(Some(false)) => QuorumState::No,
@@ -100,65 +107,24 @@ fn update_quorum(connection: &mut Option<Quorum>, channels: &Channels) -> bool {
             QuorumState::Gone
         }
     };
-    if channels.mailbox.report().quorum != quorum {
-        channels.mailbox.helper_side().set_quorum(quorum);
-        channels.supervisor_waker.wake();
-    }
+    mailbox.set_quorum(quorum);
     connection.is_some()
 }
 
-/// The connection to cmap, the key-value store of corosync, and the keys that the helper has written there.
-struct CmapPublisher {
-    connection: Option<Cmap>,
-    /// `true` if corosync refused the last attempt to connect. Then nobody can read cmap, so the helper does not wait
-    /// to write the end of the program there.
-    refused: bool,
-    keys: CmapKeys,
-}
-
-impl CmapPublisher {
-    /// Writes to cmap what the supervisor has requested. Returns `false` if the caller has to try again soon, because
-    /// corosync was busy or the connection failed.
-    fn update(&mut self, channels: &Channels) -> bool {
-        let mailbox = channels.mailbox.helper_side();
-        let connection = connected(&mut self.connection, Cmap::connect);
-        self.refused = connection.as_ref().is_err_and(|refusal| *refusal != TRY_AGAIN);
-        match connection.and_then(|cmap| self.keys.publish(cmap, &channels.mailbox)) {
-            Ok(changed) => {
-                mailbox.set_connection_result(Ok(()));
-                if changed {
-                    channels.supervisor_waker.wake();
-                }
-                true
-            }
-            Err(TRY_AGAIN) => false,
-            Err(refusal) => {
-                mailbox.set_connection_result(Err(refusal));
-                self.lose(mailbox);
-                false
-            }
-        }
-    }
-
-    /// Drops a connection that has failed, and notes that cmap has no keys: the keys end with corosync.
-    fn lose(&mut self, mailbox: HelperSide<'_>) {
-        self.connection = None;
-        self.keys.forget();
-        mailbox.set_published(None);
-    }
+/// Drops a connection that has failed, and notes that cmap has no keys: they end with corosync.
+fn lose(cmap: &mut Option<Cmap>, keys: &mut CmapKeys, mailbox: &Mailbox) {
+    (*cmap, keys.written) = (None, None);
+    mailbox.set_published(None);
 }
 
 /// Sleeps until the supervisor or corosync has news, for a second at most. If `done` is `false`, sleeps for 100 ms at
-/// most, because corosync has to be asked again.
-fn sleep(channels: &Channels, quorum: &Option<Quorum>, cmap: &mut CmapPublisher, done: bool) {
-    let mut fds = vec![PollFd::new(channels.helper_waker.as_fd(), PollFlags::POLLIN)];
+/// most, because corosync has to be asked again. Returns `false` if cmap has hung up.
+fn sleep(mailbox: &Mailbox, quorum: &Option<Quorum>, cmap: &Option<Cmap>, done: bool) -> bool {
+    let mut fds = vec![PollFd::new(mailbox.helper_waker.0.as_fd(), PollFlags::POLLIN)];
     fds.extend(quorum.as_ref().map(|quorum| PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN)));
     // cmap sends nothing. The descriptor tells of the end of the connection alone.
-    fds.extend(cmap.connection.as_ref().map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())));
+    fds.extend(cmap.as_ref().map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())));
     let _ = poll(&mut fds, PollTimeout::from(if done { SIGN_OF_LIFE_PERIOD_MS } else { RETRY_PAUSE_MS }));
-    let hung_up = cmap.connection.is_some() && fds.last().and_then(PollFd::any).unwrap_or(false);
-    channels.helper_waker.drain();
-    if hung_up {
-        cmap.lose(channels.mailbox.helper_side());
-    }
+    mailbox.helper_waker.drain();
+    cmap.is_none() || fds.last().and_then(PollFd::any) != Some(true)
 }

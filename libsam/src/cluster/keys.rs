@@ -6,55 +6,52 @@
 
 use std::ffi::CString;
 
-use super::SupervisorInfo;
 use crate::cluster::mailbox::Mailbox;
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
+use crate::settings::Rules;
+use crate::signal::Pid;
 use crate::sys::corosync::{Cmap, Refusal};
-use crate::time::MonotonicTime;
 
 /// The keys of one supervisor in cmap, and the values that they have there.
 #[derive(Debug)]
 pub struct CmapKeys {
-    info: SupervisorInfo,
+    rules: Rules,
+    /// The pid of the supervisor, which is in the names of the keys.
+    pid: Pid,
     /// The facts that the keys show. `None` if keys are missing or may be: before the first write, after the end of
     /// corosync, and when a deletion was cut off. No other process changes the keys.
-    written: Option<CmapRecord>,
+    pub written: Option<CmapRecord>,
     /// `true` if cmap may have keys of an earlier process with the same pid. They are deleted before the first write.
     may_be_foreign: bool,
 }
 
 impl CmapKeys {
-    pub fn new(info: SupervisorInfo, mailbox: &Mailbox) -> CmapKeys {
-        CmapKeys { info, written: None, may_be_foreign: mailbox.report().published.is_none() }
-    }
-
-    /// Notes that corosync has ended, and cmap with it. The next call of `publish` writes all keys again.
-    pub fn forget(&mut self) {
-        self.written = None;
+    pub fn new(rules: Rules, pid: Pid, mailbox: &Mailbox) -> CmapKeys {
+        CmapKeys { rules, pid, written: None, may_be_foreign: mailbox.report().published.is_none() }
     }
 
     /// Writes to cmap the state that the supervisor has requested, and then notes in the mailbox that cmap shows this
-    /// state. Returns `true` if the supervisor has to be woken.
+    /// state.
     ///
     /// # Errors
     /// The error of corosync's client library. In this case some keys may be written and others not.
-    pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<bool, Refusal> {
-        let Some(requested) = mailbox.requested() else { return Ok(false) };
+    pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), Refusal> {
+        let Some(requested) = mailbox.requested() else { return Ok(()) };
         let is_published = mailbox.report().published == Some(requested.state);
         if is_published && self.written.is_some_and(|written| written.state == requested.state) {
-            return self.write(cmap, requested).map(|()| false);
+            return self.write(cmap, requested);
         }
-        mailbox.helper_side().set_published(None);
-        let Some(requested) = mailbox.requested() else { return Ok(true) };
+        mailbox.set_published(None);
+        let Some(requested) = mailbox.requested() else { return Ok(()) };
         self.write(cmap, requested)?;
-        mailbox.helper_side().set_published(Some(requested.state));
-        Ok(true)
+        mailbox.set_published(Some(requested.state));
+        Ok(())
     }
 
     /// Writes the keys that are missing or have changed, or deletes all for [`CmapState::Gone`].
     fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
-        let SupervisorInfo { pid, policy, interval } = self.info;
+        let (pid, Rules { policy, interval, .. }) = (self.pid, self.rules);
         let key = |name: &str| CString::new(format!("resources.process.{pid}.{name}")).unwrap_or_default();
         if self.written == Some(requested) {
             return Ok(());
@@ -76,10 +73,7 @@ impl CmapKeys {
                 cmap.set_uint64(&key("poll_period"), interval.unwrap_or_default().as_millis() as u64)?;
             }
             if written.is_none_or(|written| written.last_updated != requested.last_updated) {
-                cmap.set_uint64(
-                    &key("last_updated"),
-                    requested.last_updated.map_or(0, MonotonicTime::as_ns),
-                )?;
+                cmap.set_uint64(&key("last_updated"), requested.last_updated.unwrap_or_default().as_ns())?;
             }
             if !is_shown {
                 cmap.set_string(&key("state"), state)?;

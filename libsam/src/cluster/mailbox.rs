@@ -7,10 +7,11 @@
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use super::Doorbell;
 use super::record::{CmapRecord, CmapState};
-use crate::sys::corosync::Refusal;
+use crate::sys::corosync::{self, Refusal};
 use crate::sys::shared_page::SharedPage;
-use crate::sys::wake::EventCount;
+use crate::sys::wake::{EventCount, EventFdWaker};
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
 
@@ -24,9 +25,10 @@ enum Word {
 }
 
 /// The quorum of this cluster partition, as the cluster helper last reported it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum QuorumState {
     /// corosync has not answered yet.
+    #[default]
     Unknown = 0,
     Yes = 1,
     No = 2,
@@ -34,21 +36,16 @@ pub enum QuorumState {
     Gone = 3,
 }
 
-// The word of the result of the first connection is one of these, or an error code of corosync's library.
+/// The word of the result of the first connection, until it has a `cs_error_t`.
 const PENDING: u32 = 0;
-const CONNECTED: u32 = 1;
-const LIBRARY_MISSING: u32 = u32::MAX;
 
 #[derive(Debug)]
-pub struct Mailbox(SharedPage);
-
-/// The mailbox as the supervisor uses it, to store what cmap is to show and to look for signs of life of the helper.
-#[derive(Debug, Clone, Copy)]
-pub struct SupervisorSide<'a>(&'a Mailbox);
-
-/// The mailbox as the cluster helper uses it, to report the state of quorum and what cmap shows.
-#[derive(Debug, Clone, Copy)]
-pub struct HelperSide<'a>(&'a Mailbox);
+pub struct Mailbox {
+    page: SharedPage,
+    pub doorbell: Doorbell,
+    pub supervisor_waker: EventFdWaker,
+    pub helper_waker: EventFdWaker,
+}
 
 /// The last report of the cluster helper about corosync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,19 +59,17 @@ pub struct ClusterReport {
 
 impl Mailbox {
     pub fn new() -> nix::Result<Mailbox> {
-        SharedPage::new().map(Mailbox)
-    }
-
-    pub fn supervisor_side(&self) -> SupervisorSide<'_> {
-        SupervisorSide(self)
-    }
-
-    pub fn helper_side(&self) -> HelperSide<'_> {
-        HelperSide(self)
+        let (page, doorbell) = (SharedPage::new()?, Doorbell(SharedPage::new()?));
+        Ok(Mailbox {
+            page,
+            doorbell,
+            supervisor_waker: EventFdWaker::new()?,
+            helper_waker: EventFdWaker::new()?,
+        })
     }
 
     fn word(&self, word: Word) -> &AtomicU64 {
-        &self.0.words()[word as usize]
+        &self.page.words()[word as usize]
     }
 
     pub fn requested(&self) -> Option<CmapRecord> {
@@ -88,13 +83,9 @@ impl Mailbox {
     }
 
     pub fn report(&self) -> ClusterReport {
+        let states = [QuorumState::Unknown, QuorumState::Yes, QuorumState::No, QuorumState::Gone];
         ClusterReport {
-            quorum: match self.word(Word::Quorum).load(SeqCst) {
-                1 => QuorumState::Yes,
-                2 => QuorumState::No,
-                3 => QuorumState::Gone,
-                _ => QuorumState::Unknown,
-            },
+            quorum: states.get(self.word(Word::Quorum).load(SeqCst) as usize).copied().unwrap_or_default(),
             published: CmapState::from_word(self.word(Word::Published).load(SeqCst)),
             lost: self.word(Word::CorosyncLost).load(SeqCst) != 0,
         }
@@ -104,54 +95,50 @@ impl Mailbox {
     pub fn record_sign_of_life(&self) {
         self.word(Word::SignOfLife).store(clock::now().as_ns(), SeqCst);
     }
-}
 
-impl SupervisorSide<'_> {
-    pub fn request(self, record: CmapRecord) {
-        self.0.word(Word::Requested).store(record.to_word(), SeqCst);
+    pub fn request(&self, record: CmapRecord) {
+        self.word(Word::Requested).store(record.to_word(), SeqCst);
+        self.helper_waker.wake();
     }
 
     /// Returns the time at which the cluster helper last gave a sign of life.
-    pub fn last_sign_of_life(self) -> MonotonicTime {
-        MonotonicTime::from_ns(self.0.word(Word::SignOfLife).load(SeqCst))
+    pub fn last_sign_of_life(&self) -> MonotonicTime {
+        MonotonicTime::from_ns(self.word(Word::SignOfLife).load(SeqCst))
     }
 
-    /// Waits for the result of the first connection to corosync. Returns `None` if there is no result after `timeout`.
-    pub fn wait_for_connection(self, timeout: Duration) -> Option<Result<(), Refusal>> {
-        let result = &self.0.0.futexes()[0];
+    /// Waits for the result of the first connection to corosync. Fails if there is no result after `timeout`.
+    pub fn wait_for_connection(&self, timeout: Duration) -> Result<(), Refusal> {
+        let result = &self.page.futexes()[0];
         let has_come = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
-        has_come.then(|| match result.load(SeqCst) {
-            CONNECTED => Ok(()),
-            LIBRARY_MISSING => Err(Refusal::Missing),
-            code => Err(Refusal::Code(code as i32)),
-        })
+        if has_come { corosync::result_of(result.load(SeqCst) as i32) } else { Err(corosync::TIMEOUT) }
     }
-}
 
-impl HelperSide<'_> {
-    pub fn set_quorum(self, quorum: QuorumState) {
-        self.0.word(Word::Quorum).store(quorum as u64, SeqCst);
+    /// Stores a part of the helper's report, and wakes the supervisor if it has changed.
+    fn tell(&self, word: Word, value: u64) {
+        if self.word(word).swap(value, SeqCst) != value {
+            self.supervisor_waker.wake();
+        }
+    }
+
+    pub fn set_quorum(&self, quorum: QuorumState) {
+        self.tell(Word::Quorum, quorum as u64);
     }
 
     /// Stores the state that cmap shows. The helper has to store `None` before it reads a request and writes it to
     /// cmap. So if the supervisor stores a request and then reads the same state here, cmap shows it.
-    pub fn set_published(self, state: Option<CmapState>) {
-        self.0.word(Word::Published).store(state.map_or(0, |state| state as u64), SeqCst);
+    pub fn set_published(&self, state: Option<CmapState>) {
+        self.tell(Word::Published, state.map_or(0, |state| state as u64));
     }
 
-    pub fn set_lost(self, lost: bool) {
-        self.0.word(Word::CorosyncLost).store(lost.into(), SeqCst);
+    pub fn set_lost(&self, lost: bool) {
+        self.tell(Word::CorosyncLost, lost.into());
     }
 
     /// Stores the result of the first connection to corosync, and wakes the process that waits for it. Ignores later
     /// ones.
-    pub fn set_connection_result(self, result: Result<(), Refusal>) {
-        let value = match result {
-            Ok(()) => CONNECTED,
-            Err(Refusal::Code(code)) => code as u32,
-            Err(Refusal::Missing) => LIBRARY_MISSING,
-        };
-        let word = &self.0.0.futexes()[0];
+    pub fn set_connection_result(&self, result: Result<(), Refusal>) {
+        let value = result.err().map_or(corosync::OK, |Refusal(code)| code) as u32;
+        let word = &self.page.futexes()[0];
         if word.compare_exchange(PENDING, value, SeqCst, SeqCst).is_ok() {
             futex::wake_all(word);
         }

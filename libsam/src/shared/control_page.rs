@@ -188,7 +188,7 @@ impl InstanceSide {
         let answers = EventCount(&self.0.futexes()[ANSWERS]);
         let seen = answers.count();
         if !has_come() {
-            answers.wait_once(seen, timeout);
+            futex::wait(answers.0, seen, Some(timeout));
         }
         has_come()
     }

@@ -140,7 +140,7 @@ impl Supervisor {
         let refused = |errno: Errno| Error::System(errno as i32);
         let (signals, children) = (SignalQueue::open().map_err(refused)?, Children::new().map_err(refused)?);
         let mut machine = Machine::new(rules, warn_signal);
-        machine.reserve().map_err(|_| refused(Errno::ENOMEM))?;
+        machine.restarts.reserve().map_err(|_| refused(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;
         let needs_helper = rules.policy.quorum || rules.policy.cmap;
         let helper = needs_helper.then(|| ClusterHelper::new(rules)).transpose()?;
@@ -231,7 +231,7 @@ impl Supervisor {
             (Effect::Suspend, _) => signals::send_to_self(Signal::STOP),
             (Effect::Publish(record), _) => {
                 if let Some(helper) = &self.helper {
-                    helper.publish(record);
+                    helper.mailbox.request(record);
                     // If cmap shows the record already, the helper does not wake the supervisor.
                     events.push_back(Event::Corosync(helper.report()));
                 }
@@ -260,7 +260,7 @@ impl Supervisor {
     }
 
     fn child_outcome(&mut self, id: Option<u32>, control_page: InstanceSide) -> RegisterOutcome {
-        let doorbell = self.helper.take().map(ClusterHelper::into_doorbell);
+        let doorbell = self.helper.take().map(|helper| helper.mailbox.doorbell);
         RegisterOutcome::Child(ForkedInstance { supervisor: self.pid, id, control_page, doorbell })
     }
 
@@ -297,7 +297,7 @@ impl Supervisor {
 
     /// Returns the children that no instance has left behind, such as the spare and the cluster helper.
     fn other_children(&self) -> Vec<Pid> {
-        let helper = self.helper.as_ref().and_then(ClusterHelper::pid);
+        let helper = self.helper.as_ref().and_then(|helper| helper.pid);
         heap::gather(self.children.others().chain(helper).chain(self.reporter.log.writer()))
     }
 
@@ -322,7 +322,7 @@ impl Supervisor {
     fn wait(&self) {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
-        let helper = self.helper.as_ref().and_then(ClusterHelper::wake_at);
+        let helper = self.helper.as_ref().and_then(|helper| helper.wake_at);
         let service_manager = self.reporter.due(now);
         let instance = self.children.living();
         let pidfd = instance.and_then(|instance| instance.process.pidfd.as_ref());
@@ -335,7 +335,7 @@ impl Supervisor {
         let urgent = self.signals.urgent.as_fd();
         let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.signals.others.as_fd());
         let ending = pidfd.map(AsFd::as_fd);
-        let helper = self.helper.as_ref().map(ClusterHelper::fd);
+        let helper = self.helper.as_ref().map(|helper| helper.mailbox.supervisor_waker.0.as_fd());
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
         let mut fds = [Some(urgent), others, ending, helper]
             .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
@@ -358,7 +358,7 @@ impl Supervisor {
             events.extend(self.signals.others().take(BATCH).map(|received| self.signal(received)));
         }
         if let Some(helper) = &mut self.helper {
-            if let Some(pid) = helper.pid().filter(|&pid| process::is_reaped_by_another(pid)) {
+            if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {
                 helper.ended(pid);
             }
             events.push_back(Event::Corosync(helper.report()));

@@ -78,7 +78,7 @@ pub enum LogKind {
     CorosyncStalled { silent: Duration },
     Lost { status: ExitStatus, phase: Phase, reason: Option<WarnReason>, planned: bool, restarts: bool },
     Left { limit: Option<Duration> },
-    Adopted { before: Pid },
+    Adopted { before: Option<Pid> },
     OutOfReach,
     NoMoreProcesses,
     Restarted { took: Duration },
@@ -143,7 +143,7 @@ impl LogEvent {
                 line! { Error Killed Some("silent"), Some(Signal::KILL),
                 "{it} did not end within {} ms after {hang_signal} (SAM_HANG_SIGNAL), sent SIGKILL", ms(after) }
             }
-            LogKind::Dying { end, grace } => line! { Notice Dying None, signal_of(end),
+            LogKind::Dying { end, grace } => line! { Notice Dying None, end.signal(),
             "{it} {end}, its core file or memory keeps the kernel busy, SIGKILL follows in {} ms", ms(grace) },
             LogKind::KilledWhileDying => line! { Error Killed Some("signal"), Some(Signal::KILL),
             "{it} is still dying, sent SIGKILL, its core file is incomplete (SAM_CORE_GRACE)" },
@@ -173,14 +173,14 @@ impl LogEvent {
                     if planned { (Info, LogId::Stopped, "stopped: ") } else { (Error, LogId::Lost, "") };
                 let next = if restarts { " and is restarted" } else { ", the supervisor ends" };
                 let text = format!("{stopped}{it} {status}{}{next}", circumstance(phase, reason, planned));
-                LogLine(priority, id, self.reason(), signal_of(status), text)
+                LogLine(priority, id, self.reason(), status.signal(), text)
             }
             LogKind::Left { limit } => line! { Notice Left None, None,
             "{it} exited 0 and may have gone into the background, waiting {}for the process that goes on",
             optional(limit, |limit| format!("at most {} ms ", ms(limit))) },
             LogKind::Adopted { before } => line! { Notice Adopted None, None,
             "{} went into the background: it exited 0, pid {} is supervised in its place",
-            InstanceLabel(self.id, Some(before)), self.pid.map_or(0, Pid::as_raw) },
+            InstanceLabel(self.id, before), self.pid.map_or(0, Pid::as_raw) },
             LogKind::OutOfReach => line! { Error GaveUp Some("not-a-child"), None,
             "{it} exited 0 and may go on in another process without supervision, the supervisor ends (start it in the foreground)" },
             LogKind::GroupEnded { ended, left: 0 } => line! { Notice GroupEnded None, None,
@@ -261,10 +261,6 @@ impl LogEvent {
 
 fn ms(duration: Duration) -> u128 {
     duration.as_millis()
-}
-
-fn signal_of(end: ExitStatus) -> Option<Signal> {
-    if let ExitStatus::Killed { signal, .. } = end { Some(signal) } else { None }
 }
 
 /// Returns the journal field SAM_REASON: why the ended instance was warned or killed, or else how it ended.

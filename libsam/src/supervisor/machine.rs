@@ -11,13 +11,11 @@ mod health;
 mod signals;
 mod spare;
 
-use std::collections::TryReserveError;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance, Orphan};
-use self::health::WatchedInstance;
-use self::spare::SpareState;
+use self::health::{Health, WatchedInstance};
 use super::backoff::Backoff;
 use super::log_event::{LogEvent, LogKind, WarnReason};
 use super::restarts::RestartLimiter;
@@ -33,8 +31,8 @@ use crate::time::MonotonicTime;
 /// The largest number of effects that one event can have. The event loop reserves memory for so many.
 pub const MAX_EFFECTS: usize = 16;
 
-/// The pauses before the supervisor tries again to fork an instance or a spare, after a fork has failed.
-const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
+/// The first and the longest pause before the supervisor tries again to fork, or to find a daemonized child.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 /// The end of a supervisor that the service manager has aborted.
 const ABORTED: ExitStatus = ExitStatus::Killed { signal: Signal::ABRT, core: false };
@@ -123,40 +121,30 @@ pub struct Context<'a> {
     pub effects: &'a mut Vec<Effect>,
 }
 
-impl Context<'_> {
-    fn ask_for(&mut self, effect: Effect) {
-        self.effects.push(effect);
-    }
-}
-
-#[derive(Debug, Clone, Copy, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Hash, Default)]
 enum State {
     /// The state machine has requested an instance, which the event loop has not launched yet.
+    #[default]
     Launching,
     /// There is no instance. The next one is launched at the time in `Machine::wake`.
     Pausing,
-    Watching(WatchedInstance),
-    /// The instance exited with 0 at `since`. The supervisor looks for a process that continues in its place.
-    Searching {
-        watch: WatchedInstance,
-        since: MonotonicTime,
-        backoff: Backoff,
-    },
-    /// The program has ended for good. The supervisor waits until cmap shows that, and not longer than `until`.
-    Closing {
-        status: ExitStatus,
-        until: MonotonicTime,
-    },
+    Watching,
+    /// The instance exited with 0 at this time. The supervisor looks for a process that continues in its place.
+    Searching(MonotonicTime),
+    /// The program has ended for good. The supervisor waits until cmap shows that, or until `Machine::wake`.
+    Closing(ExitStatus),
     Finished,
 }
 
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, Hash, Default)]
 pub struct Machine {
     pub rules: Rules,
     state: State,
     /// The time at which the present state needs an [`Event::Tick`]. `None` if it waits only for other events.
     wake: Option<MonotonicTime>,
-    spare: SpareState,
+    watch: WatchedInstance,
+    /// The time from which a spare may be forked. `None` if there is one, or if no other may follow.
+    spare_from: Option<MonotonicTime>,
     has_released: bool,
     spare_retry: Backoff,
     /// The durations of the last fork and of the one before it.
@@ -170,8 +158,9 @@ pub struct Machine {
     /// The time of the last stop signal of a terminal, such as SIGTSTP after Ctrl-Z. SIGCONT and a restart clear it.
     stop_received: Option<MonotonicTime>,
     lost_at: Option<MonotonicTime>,
-    restarts: RestartLimiter,
-    launch_retry: Backoff,
+    pub restarts: RestartLimiter,
+    /// The pauses between attempts to launch an instance, or to find its daemonized child.
+    retry: Backoff,
     last_status: ExitStatus,
     quorum: QuorumState,
     /// The last call of `sam_start` that was allowed to return, identified by the time at which it began to wait.
@@ -184,45 +173,18 @@ pub struct Machine {
 impl Machine {
     /// Makes the state machine of a supervisor that launches its first instance, which has the id 1.
     pub fn new(rules: Rules, warn_signal: Option<Signal>) -> Machine {
-        Machine {
-            rules,
-            state: State::Launching,
-            wake: None,
-            spare: SpareState::Due(None),
-            has_released: false,
-            spare_retry: RETRY_BACKOFF,
-            fork_times: [Duration::ZERO; 2],
-            id: 1,
-            restarted: 0,
-            warn_signal,
-            termination: None,
-            stop_received: None,
-            lost_at: None,
-            restarts: RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay),
-            launch_retry: RETRY_BACKOFF,
-            last_status: ExitStatus::Exited(0),
-            quorum: QuorumState::Unknown,
-            granted: MonotonicTime::from_ns(0),
-            acknowledged: MonotonicTime::from_ns(0),
-            cmap: CmapRequests::new(rules.interval),
-        }
-    }
-
-    /// Reserves all memory that the state machine will ever need, because an allocation may fail later.
-    ///
-    /// # Errors
-    /// There is not enough memory.
-    pub fn reserve(&mut self) -> Result<(), TryReserveError> {
-        self.restarts.reserve()
+        let restarts = RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay);
+        let cmap = CmapRequests::new(rules.interval);
+        Machine { rules, id: 1, warn_signal, restarts, cmap, ..Machine::default() }
     }
 
     /// Returns the time at which the state machine needs the next [`Event::Tick`]. `None` if it needs none.
     pub fn wake_at(&self) -> Option<MonotonicTime> {
-        if !matches!(self.state, State::Watching(_)) {
+        if self.state != State::Watching {
             // While no instance lives, no spare is made and no heartbeat is published.
             return self.wake;
         }
-        self.wake.into_iter().chain(self.spare_due()).chain(self.cmap.due()).min()
+        self.wake.into_iter().chain(self.spare_due()).chain(self.cmap.due).min()
     }
 
     pub fn note_fork(&mut self, took: Duration) {
@@ -251,57 +213,53 @@ impl Machine {
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
     pub fn activity(&self) -> (Activity, Option<MonotonicTime>) {
         match self.state {
-            State::Launching | State::Searching { .. } => (Activity::Launching, None),
+            State::Launching | State::Searching(_) => (Activity::Launching, None),
             State::Pausing => (Activity::Pausing, self.wake),
-            State::Watching(watch) => self.activity_of(&watch),
-            State::Closing { .. } | State::Finished => (Activity::Over, None),
+            State::Watching => self.activity_while_watching(),
+            State::Closing(_) | State::Finished => (Activity::Over, None),
         }
     }
 
     /// Handles an event: changes the state, and adds the effects to `cx`.
     pub fn handle(&mut self, event: Event, mut cx: Context<'_>) {
         self.supervise(event, &mut cx);
-        if let State::Watching(watch) = self.state {
-            self.answer_instance(watch, &mut cx);
+        if self.state == State::Watching {
+            self.answer_instance(&mut cx);
         }
         self.maintain_spare(event, &mut cx);
     }
 
     fn supervise(&mut self, event: Event, cx: &mut Context<'_>) {
+        let is_due = self.wake.is_some_and(|at| cx.now >= at);
         match (self.state, event) {
             (State::Finished, _) => {}
-            (State::Closing { status, until }, Event::Tick) if cx.now >= until => self.finish(status, cx),
+            (State::Closing(status), Event::Tick) if is_due => self.finish(status, cx),
             (_, Event::Corosync(report)) => self.take_report(report, cx),
 
             (State::Launching, Event::Launched(pid)) => self.launched(pid, cx),
-            (State::Launching, Event::LaunchFailed(errno)) => self.retry_launch(errno, cx),
+            (State::Launching, Event::LaunchFailed(errno)) => {
+                let pause = self.retry.advance(RETRY_PAUSES);
+                self.pause(pause, LogKind::LaunchFailed { errno, pause }, cx);
+            }
             (State::Launching, Event::LaunchImpossible) => self.give_up_launching(cx),
-            (State::Pausing, Event::Tick) if self.is_due(cx.now) => self.launch(cx),
+            (State::Pausing, Event::Tick) if is_due => self.launch(cx),
 
-            (State::Watching(watch), Event::Tick) if self.must_inspect(&watch, cx) => {
-                cx.ask_for(Effect::Inspect);
+            (State::Watching, Event::Tick) if self.must_inspect(cx) => cx.effects.push(Effect::Inspect),
+            (State::Watching, Event::Tick) => self.evaluate(cx),
+            (State::Watching, Event::Inspected { traced, dying }) => self.inspected(traced, dying, cx),
+            (State::Watching, Event::Refused(signal, errno)) => self.refused(signal, errno, cx),
+            (State::Watching, Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
+                cx.effects.push(Effect::Suspend);
             }
-            (State::Watching(watch), Event::Tick) => self.evaluate(watch, cx),
-            (State::Watching(watch), Event::Inspected { traced, dying }) => {
-                self.inspected(watch, traced, dying, cx);
-            }
-            (State::Watching(watch), Event::Refused(signal, errno)) => self.refused(watch, signal, errno, cx),
-            (State::Watching(_), Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
-                cx.ask_for(Effect::Suspend);
-            }
-            (State::Watching(watch), Event::Died(ExitStatus::Exited(0))) => self.begin_search(watch, cx),
-            (State::Watching(watch), Event::Died(status)) => self.died(watch, status, cx),
+            (State::Watching, Event::Died(ExitStatus::Exited(0))) => self.begin_search(cx),
+            (State::Watching, Event::Died(status)) => self.died(status, cx),
 
-            (State::Watching(watch), Event::Replaced(pid)) => {
-                self.state = State::Watching(WatchedInstance { pid, ..watch })
-            }
+            (State::Watching, Event::Replaced(pid)) => self.watch.pid = Some(pid),
 
-            (State::Searching { .. }, Event::Tick) => cx.ask_for(Effect::FindDaemonizedChild),
-            (State::Searching { watch, since, backoff }, Event::Searched(daemon)) => {
-                self.searched(watch, since, backoff, daemon, cx);
-            }
+            (State::Searching(_), Event::Tick) => cx.effects.push(Effect::FindDaemonizedChild),
+            (State::Searching(since), Event::Searched(daemon)) => self.searched(since, daemon, cx),
 
-            (State::Watching(watch), Event::Aborted) => self.aborted(watch, cx),
+            (State::Watching, Event::Aborted) => self.aborted(cx),
             // Nothing lives that could end in its own way, as after SIGTERM.
             (State::Pausing, Event::Aborted) => {
                 let abort = Received { ends_program: true, ..Received::by_supervisor(Signal::ABRT) };
@@ -314,149 +272,143 @@ impl Machine {
         }
     }
 
-    fn is_due(&self, now: MonotonicTime) -> bool {
-        self.wake.is_some_and(|at| now >= at)
-    }
-
     /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
     /// listening socket and finishes its work wants new clients to be refused.
     fn release_listeners(&mut self, cx: &mut Context<'_>) {
         if !std::mem::replace(&mut self.has_released, true) {
-            self.spare = SpareState::Ready;
-            cx.ask_for(Effect::ReleaseListeners);
+            self.spare_from = None;
+            cx.effects.push(Effect::ReleaseListeners);
         }
     }
 
-    /// Requests a log line about the instance. `pid` is `None` if there is no instance.
-    fn log(&self, pid: Option<Pid>, kind: LogKind, cx: &mut Context<'_>) {
-        cx.ask_for(Effect::Log(LogEvent::of(self.id, pid, kind)));
+    /// Requests a log line about the instance, or about the next one if none lives.
+    fn log(&self, kind: LogKind, cx: &mut Context<'_>) {
+        cx.effects.push(Effect::Log(LogEvent::of(self.id, self.watch.pid, kind)));
+    }
+
+    fn enter(&mut self, state: State, wake: Option<MonotonicTime>) {
+        (self.state, self.wake) = (state, wake);
     }
 
     fn launch(&mut self, cx: &mut Context<'_>) {
-        self.state = State::Launching;
-        self.wake = None;
-        cx.ask_for(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
+        self.enter(State::Launching, None);
+        cx.effects.push(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
     }
 
     fn launched(&mut self, pid: Pid, cx: &mut Context<'_>) {
         let now = cx.now;
+        self.watch = WatchedInstance { pid: Some(pid), born: now, last_activity: now, ..Default::default() };
         if let Some(lost_at) = self.lost_at {
+            // The first instance is as a program without a supervisor would be.
+            self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
             self.restarted += 1;
-            self.log(Some(pid), LogKind::Restarted { took: now.saturating_since(lost_at) }, cx);
+            self.log(LogKind::Restarted { took: now.saturating_since(lost_at) }, cx);
         }
-        self.launch_retry.reset();
         self.stop_received = None;
         if self.rules.policy.recovery == Recovery::Quit {
             self.release_listeners(cx);
         }
-        self.state = State::Watching(WatchedInstance::new(pid, now, self.lost_at.is_some()));
-        self.wake = self.inspection_after(now);
-    }
-
-    fn retry_launch(&mut self, errno: i32, cx: &mut Context<'_>) {
-        let pause = self.launch_retry.advance();
-        self.pause(pause, LogKind::LaunchFailed { errno, pause }, cx);
+        self.enter(State::Watching, self.inspection_after(now));
     }
 
     fn pause(&mut self, pause: Duration, kind: LogKind, cx: &mut Context<'_>) {
-        self.state = State::Pausing;
-        self.wake = Some(cx.now + pause);
-        self.log(None, kind, cx);
+        self.enter(State::Pausing, Some(cx.now + pause));
+        self.log(kind, cx);
     }
 
     fn give_up_launching(&mut self, cx: &mut Context<'_>) {
-        self.log(None, LogKind::NoMoreProcesses, cx);
+        self.log(LogKind::NoMoreProcesses, cx);
         let state = if self.end_is_final() { CmapState::Gone } else { CmapState::Failed };
         self.close(self.last_status, state, cx);
     }
 
     /// Decides what follows after the end of the instance: a restart, a pause before it, or the end of the supervisor.
-    fn died(&mut self, mut watch: WatchedInstance, status: ExitStatus, cx: &mut Context<'_>) {
+    fn died(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
         let (now, view) = (cx.now, cx.view);
         self.update_warn_signal(view);
-        let status = match (status, watch.dying) {
+        let status = match (status, self.watch.dying) {
             // SIGKILL after a crash hides its signal.
             (ExitStatus::Killed { signal: Signal::KILL, .. }, Some(end)) if end != ExitStatus::Unknown => end,
             _ => status,
         };
         self.last_status = status;
-        self.catch_up_quietly(&mut watch, cx);
+        self.catch_up_quietly(cx);
 
-        let phase = watch.phase(view);
+        let (phase, reason) = (self.watch.phase(view), self.watch.reason);
         // A restart would not help a program whose first instance ends early, for example because of its configuration.
         let is_early = matches!(phase, Phase::Registered | Phase::Waiting) && self.lost_at.is_some();
-        let has_obeyed = self.has_obeyed(status, watch.reason);
+        let has_obeyed = self.has_obeyed(status, reason);
         let is_final = has_obeyed
             || self.rules.policy.recovery == Recovery::Quit
             || phase != Phase::Started && !(is_early && self.rules.settings.restart_early)
             // sam_mark_failed calls no recovery off, so it counts also after the decision to end the instance.
             || view.marked_failed;
-        let planned = is_final && is_planned(has_obeyed, phase, &watch, status, view);
+        // The end is as intended after a termination signal, or with exit status 0 while health checking was off.
+        let is_orderly = status.signal().is_none_or(|signal| Signal::TERMINATION.contains(&signal));
+        let said = phase != Phase::Started && status == ExitStatus::Exited(0);
+        let planned =
+            is_final && reason.is_none() && !view.marked_failed && (has_obeyed && is_orderly || said);
         // Neither a hang nor a core dump is time in which the instance was well.
-        let well_until = match watch.reason {
-            None if watch.dying.is_none() => now,
+        let well_until = match reason {
+            None if self.watch.dying.is_none() => now,
             Some(WarnReason::NoQuorum) => now,
-            _ => watch.last_activity,
+            _ => self.watch.last_activity,
         };
-        let ran = well_until.saturating_since(watch.born);
-        let has_failed = status != ExitStatus::Exited(0) || watch.reason.is_some();
-        let restart = (!is_final).then(|| self.restarts.next(now, ran, has_failed));
-        let (reason, restarts) = (watch.reason, matches!(restart, Some(Ok(_))));
-        self.log(Some(watch.pid), LogKind::Lost { status, phase, reason, planned, restarts }, cx);
-        cx.ask_for(Effect::CleanUp(self.id));
+        let ran = well_until.saturating_since(self.watch.born);
+        let has_failed = status != ExitStatus::Exited(0) || reason.is_some();
+        let restart = (!is_final).then(|| self.restarts.count(now));
+        let restarts = restart == Some(Ok(()));
+        self.log(LogKind::Lost { status, phase, reason, planned, restarts }, cx);
+        cx.effects.push(Effect::CleanUp(self.id));
+        (self.watch, self.retry) = Default::default();
         match restart {
-            Some(Ok(delay)) => {
-                self.publish(CmapState::Stopped, None, cx);
+            Some(Ok(())) => {
+                self.publish(CmapRecord { state: CmapState::Stopped, last_updated: None }, cx);
                 self.lost_at = Some(now);
                 self.termination = None;
                 // An id is an int in C.
                 self.id = if self.id >= i32::MAX as u32 { 0 } else { self.id + 1 };
-                if delay.is_zero() {
-                    self.launch(cx)
-                } else {
-                    self.pause(delay, LogKind::Delayed { pause: delay }, cx)
+                match self.restarts.delay_after(ran, has_failed) {
+                    Duration::ZERO => self.launch(cx),
+                    pause => self.pause(pause, LogKind::Delayed { pause }, cx),
                 }
             }
             Some(Err(limit)) => {
-                self.log(None, LogKind::LimitReached { limit }, cx);
+                self.log(LogKind::LimitReached { limit }, cx);
                 self.close(status, CmapState::Failed, cx);
             }
             None => {
                 // An instance that ends after a termination signal has not failed.
-                let obeyed = has_obeyed && matches!(watch.reason, None | Some(WarnReason::Aborted));
+                let obeyed = has_obeyed && matches!(reason, None | Some(WarnReason::Aborted));
                 let failed =
                     self.rules.policy.recovery == Recovery::Quit && phase == Phase::Started && !obeyed;
                 let state = if failed || view.marked_failed { CmapState::Failed } else { CmapState::Gone };
                 // A clean end of the instance must not look like a success of the program.
-                let is_aborted = watch.reason == Some(WarnReason::Aborted);
+                let is_aborted = reason == Some(WarnReason::Aborted);
                 self.close(if is_aborted { ABORTED } else { status }, state, cx);
             }
         }
     }
 
     /// Catches up with an instance that has ended. The log tells of the end alone, not of what it did since the last look.
-    fn catch_up_quietly(&self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
+    fn catch_up_quietly(&mut self, cx: &mut Context<'_>) {
         let logged = cx.effects.len();
-        self.catch_up(watch, cx);
+        self.catch_up(cx);
         cx.effects.truncate(logged);
     }
 
     /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
     fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut Context<'_>) {
-        if self.publish(state, Some(cx.now), cx) {
-            let until = cx.now + ACK_TIMEOUT;
-            self.state = State::Closing { status, until };
-            self.wake = Some(until);
+        if self.publish(CmapRecord { state, last_updated: Some(cx.now) }, cx) {
+            self.enter(State::Closing(status), Some(cx.now + ACK_TIMEOUT));
         } else {
             self.finish(status, cx);
         }
     }
 
     fn finish(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
-        self.state = State::Finished;
-        self.wake = None;
-        self.spare = SpareState::Ready;
-        cx.ask_for(Effect::Finish(status));
+        self.enter(State::Finished, None);
+        cx.effects.push(Effect::Finish(status));
     }
 
     /// Takes over the warning signal that the instance has chosen. Later instances begin with the same one.
@@ -466,23 +418,6 @@ impl Machine {
             self.warn_signal = signal;
         }
     }
-}
-
-/// Returns `true` if the program ended as intended: after a termination signal, or with exit status 0 while health
-/// checking was off.
-fn is_planned(
-    has_obeyed: bool,
-    phase: Phase,
-    watch: &WatchedInstance,
-    status: ExitStatus,
-    view: &View,
-) -> bool {
-    let obeyed = match status {
-        ExitStatus::Exited(_) | ExitStatus::Unknown => true,
-        ExitStatus::Killed { signal, .. } => Signal::TERMINATION.contains(&signal),
-    };
-    let said = phase != Phase::Started && status == ExitStatus::Exited(0);
-    watch.reason.is_none() && !view.marked_failed && (has_obeyed && obeyed || said)
 }
 
 #[cfg(any(test, fuzzing))]

@@ -15,7 +15,7 @@ const LOOP_TIME: Duration = Duration::from_secs(1);
 const LOOP_LENGTH: u32 = 10;
 
 /// The past restarts of the program, which decide whether another one is allowed and how long it is delayed.
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, Hash, Default)]
 pub struct RestartLimiter {
     limit: Option<RestartLimit>,
     delay: RestartDelay,
@@ -31,14 +31,7 @@ pub struct RestartLimiter {
 
 impl RestartLimiter {
     pub fn new(limit: Option<RestartLimit>, delay: RestartDelay) -> RestartLimiter {
-        RestartLimiter {
-            limit,
-            delay,
-            backoff: backoff(delay),
-            in_loop: 0,
-            succeeded: Duration::ZERO,
-            latest: VecDeque::new(),
-        }
+        RestartLimiter { limit, delay, ..RestartLimiter::default() }
     }
 
     /// Reserves memory for as many restarts as the limit allows, because an allocation may fail later.
@@ -49,59 +42,41 @@ impl RestartLimiter {
         self.latest.try_reserve_exact(self.limit.map_or(0, |limit| limit.restarts))
     }
 
-    /// Records a restart, and returns the delay before it. `ran` is the time for which the last instance was well, and
-    /// `has_failed` is `false` if the instance ended with success.
+    /// Records a restart.
     ///
     /// # Errors
     /// The limit, if this restart would exceed it.
-    pub fn next(
-        &mut self,
-        now: MonotonicTime,
-        ran: Duration,
-        has_failed: bool,
-    ) -> Result<Duration, RestartLimit> {
-        if let Some(limit) = self.limit {
-            while self.latest.front().is_some_and(|&at| now.saturating_since(at) >= limit.window) {
-                self.latest.pop_front();
-            }
-            if self.latest.len() >= limit.restarts {
-                return Err(limit);
-            }
-            self.latest.push_back(now);
+    pub fn count(&mut self, now: MonotonicTime) -> Result<(), RestartLimit> {
+        let Some(limit) = self.limit else { return Ok(()) };
+        while self.latest.front().is_some_and(|&at| now.saturating_since(at) >= limit.window) {
+            self.latest.pop_front();
         }
-        Ok(self.delay_after(ran, has_failed))
+        (self.latest.len() < limit.restarts).then(|| self.latest.push_back(now)).ok_or(limit)
     }
 
-    fn delay_after(&mut self, ran: Duration, has_failed: bool) -> Duration {
-        let RestartDelay { reset, only_loops, .. } = self.delay;
+    /// Returns the delay before the next instance. `ran` is the time for which the last one was well.
+    pub fn delay_after(&mut self, ran: Duration, has_failed: bool) -> Duration {
+        let RestartDelay { first, last, reset, only_loops } = self.delay;
         if only_loops && !has_failed {
             self.succeeded += ran;
             return Duration::ZERO;
         }
         if mem::take(&mut self.succeeded) + ran >= reset {
-            self.backoff.reset();
+            self.backoff = Backoff::default();
             self.in_loop = 0;
         }
         if only_loops && self.in_loop < LOOP_LENGTH {
             self.in_loop += u32::from(ran < LOOP_TIME);
             return Duration::ZERO;
         }
-        self.backoff.advance()
+        self.backoff.advance([first, last])
     }
-}
-
-fn backoff(delay: RestartDelay) -> Backoff {
-    Backoff::new(delay.first, delay.last)
 }
 
 /// Returns `true` if a program that always fails at once exceeds the limit. With long delays it never does.
 pub fn can_exceed(limit: RestartLimit, delay: RestartDelay) -> bool {
-    let mut backoff = backoff(delay);
-    let mut passed = Duration::ZERO;
-    (0..limit.restarts).all(|_| {
-        passed += backoff.advance();
-        passed < limit.window
-    })
+    let mut backoff = Backoff::default();
+    (0..limit.restarts).map(|_| backoff.advance([delay.first, delay.last])).sum::<Duration>() < limit.window
 }
 
 #[cfg(test)]
@@ -118,14 +93,16 @@ mod tests {
 
     /// Returns the delays in ms after instances that ran for these times in ms, and whether each of them failed.
     fn delays(restarts: &mut RestartLimiter, ends: impl IntoIterator<Item = (u64, bool)>) -> Vec<u128> {
-        let delays = ends.into_iter().map(|(ran, has_failed)| restarts.next(at(0), ms(ran), has_failed));
-        delays.map(|delay| delay.unwrap().as_millis()).collect()
+        ends.into_iter()
+            .map(|(ran, has_failed)| restarts.delay_after(ms(ran), has_failed).as_millis())
+            .collect()
     }
 
     #[test]
     fn restarts_without_limit_and_delay_come_at_once_for_ever() {
         let mut restarts = RestartLimiter::new(None, RestartDelay::NONE);
         assert_eq!(delays(&mut restarts, [(0, true); 10_000]), [0; 10_000]);
+        assert!((0..10_000).all(|_| restarts.count(at(0)).is_ok()));
     }
 
     #[test]
@@ -160,19 +137,10 @@ mod tests {
     fn restart_beyond_the_limit_within_the_window_is_refused() {
         let limit = RestartLimit { restarts: 3, window: Duration::from_secs(10) };
         let mut restarts = RestartLimiter::new(Some(limit), RestartDelay::NONE);
-        let mut is_restarted = |seconds| restarts.next(at(seconds), Duration::ZERO, true).is_ok();
-        assert_eq!([is_restarted(100), is_restarted(105), is_restarted(109)], [true; 3]);
-        // The first has just left the window; three are in it then.
-        assert_eq!([is_restarted(110), is_restarted(114)], [true, false]);
-        // Giving up is for ever in the supervisor; the window itself slides on.
-        assert_eq!(
-            [is_restarted(115), is_restarted(118), is_restarted(119), is_restarted(120)],
-            [true, false, true, true]
-        );
-        assert_eq!([is_restarted(124), is_restarted(1000)], [false, true]);
-        assert_eq!(restarts.next(at(1000), Duration::ZERO, true), Ok(Duration::ZERO));
-        assert_eq!(restarts.next(at(1000), Duration::ZERO, true), Ok(Duration::ZERO));
-        assert_eq!(restarts.next(at(1000), Duration::ZERO, true), Err(limit));
+        // The supervisor gives up for ever; the window itself slides on.
+        let seconds = [100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000];
+        let refused = seconds.into_iter().filter(|&second| restarts.count(at(second)) == Err(limit));
+        assert_eq!(refused.collect::<Vec<_>>(), [114, 118, 124, 1000]);
     }
 
     fn delay(first: u64, last: u64) -> RestartDelay {
@@ -183,6 +151,7 @@ mod tests {
     fn delay_doubles_up_to_the_longest() {
         let mut restarts = RestartLimiter::new(None, delay(100, 500));
         assert_eq!(delays(&mut restarts, [(0, true); 6]), [100, 200, 400, 500, 500, 500]);
+        assert_eq!(delays(&mut RestartLimiter::new(None, delay(70, 70)), [(0, true); 5]), [70; 5]);
     }
 
     #[test]
@@ -201,10 +170,5 @@ mod tests {
         assert!(can_exceed(limit(3, 1), delay(100, 5000)));
         assert!(!can_exceed(limit(4, 1), delay(100, 5000)));
         assert!(!can_exceed(limit(1, 1), delay(1000, 1000)));
-    }
-
-    #[test]
-    fn delay_without_a_range_stays_as_it_is() {
-        assert_eq!(delays(&mut RestartLimiter::new(None, delay(70, 70)), [(0, true); 5]), [70; 5]);
     }
 }

@@ -4,10 +4,10 @@
 //! Only the cluster helper and the probe of `sam_initialize` load them. A recovery policy without QUORUM and CMAP works on a
 //! machine where these libraries are not installed. Every call may block for an unlimited time if corosync does not answer.
 
+use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::ptr;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 
@@ -15,59 +15,56 @@ use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 pub const LIBQUORUM: &str = "libquorum.so.5";
 pub const LIBCMAP: &str = "libcmap.so.4";
 
-/// The reason why a call to corosync failed.
+/// The `cs_error_t` of a call to corosync that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
-    Missing,
-    /// The call returned this `cs_error_t`.
-    Code(c_int),
-}
+pub struct Refusal(pub c_int);
 
+pub const OK: c_int = 1;
+/// The client library or its function is not installed. corosync has no code for that.
+pub const MISSING: Refusal = Refusal(-1);
+pub const TIMEOUT: Refusal = Refusal(5);
 /// The error code of corosync if it is busy or has no news (`CS_ERR_TRY_AGAIN`).
-pub const TRY_AGAIN: Refusal = Refusal::Code(6);
-const INVALID_PARAM: Refusal = Refusal::Code(7);
+pub const TRY_AGAIN: Refusal = Refusal(6);
+const INVALID_PARAM: Refusal = Refusal(7);
 /// The error code of cmap for a key that is not set (`CS_ERR_NOT_EXIST`).
-const NOT_EXIST: Refusal = Refusal::Code(12);
+const NOT_EXIST: Refusal = Refusal(12);
+
+pub fn result_of(code: c_int) -> Result<(), Refusal> {
+    if code == OK { Ok(()) } else { Err(Refusal(code)) }
+}
 
 fn open(name: &str) -> Result<Library, Refusal> {
     if cfg!(target_feature = "crt-static") {
         // It would bring another C library with it.
-        return Err(Refusal::Missing);
+        return Err(MISSING);
     }
     // SAFETY: loading runs the constructors of the library and its dependencies, which must be sound. corosync's
     // libraries and libqb have none of their own (Debian 12). The other dependencies are system libraries that any
     // program may load.
-    unsafe { Library::open(Some(name), RTLD_NOW | RTLD_LOCAL) }.map_err(|_| Refusal::Missing)
+    unsafe { Library::open(Some(name), RTLD_NOW | RTLD_LOCAL) }.map_err(|_| MISSING)
 }
 
-/// Calls a function of a client library, and converts its result: 1 is `CS_OK`. The types of the arguments must be
+/// Calls a function of a client library, and converts its result. The types of the arguments must be
 /// those of its header. C passes its enums as int.
 macro_rules! call {
     (on $connection:expr, $name:expr, $($rest:tt)+) => {
         call!($connection.library, $name, $connection.handle => u64, $($rest)+)
     };
     ($library:expr, $name:expr, $($argument:expr => $type:ty),+) => {
-        match $library.get::<unsafe extern "C" fn($($type),+) -> c_int>($name.to_bytes_with_nul()) {
-            Ok(function) => match function($($argument),+) {
-                1 => Ok(()),
-                code => Err(Refusal::Code(code)),
-            },
-            Err(_) => Err(Refusal::Missing),
-        }
+        $library.get::<unsafe extern "C" fn($($type),+) -> c_int>($name.to_bytes_with_nul())
+            .map_or(Err(MISSING), |function| result_of(function($($argument),+)))
     };
 }
 
-/// The functions that libquorum calls back, as the structure `quorum_callbacks_t` of <corosync/quorum.h>.
+/// The structure `quorum_callbacks_t` of <corosync/quorum.h>: the function that libquorum calls back.
 #[repr(C)]
-struct Callbacks {
-    notify: extern "C" fn(u64, u32, u64, u32, *mut u32),
-}
+struct Callbacks(extern "C" fn(u64, u32, u64, u32, *mut u32));
 
-/// The last state that corosync has reported: 0 for none yet, 1 for no quorum, 2 for quorum.
-static LAST_NOTIFICATION: AtomicU32 = AtomicU32::new(0);
+// libquorum calls back in the thread that dispatches.
+thread_local!(static IS_QUORATE: Cell<Option<bool>> = const { Cell::new(None) });
 
 extern "C" fn notify(_handle: u64, quorate: u32, _ring: u64, _entries: u32, _members: *mut u32) {
-    LAST_NOTIFICATION.store(1 + u32::from(quorate != 0), Ordering::Relaxed);
+    IS_QUORATE.set(Some(quorate != 0));
 }
 
 /// A connection to a service of corosync. Its descriptor is readable when corosync has sent a notification, and reports
@@ -100,8 +97,8 @@ impl Quorum {
     pub fn connect() -> Result<Quorum, Refusal> {
         const CS_TRACK_CURRENT_AND_CHANGES: c_uint = 1 | 2;
         let library = open(LIBQUORUM)?;
-        let (mut handle, mut provider, mut callbacks) = (0, 0, Callbacks { notify });
-        LAST_NOTIFICATION.store(0, Ordering::Relaxed);
+        let (mut handle, mut provider, mut callbacks) = (0, 0, Callbacks(notify));
+        IS_QUORATE.set(None);
         // SAFETY: all three pointers are valid during the call. The library copies the callbacks.
         unsafe {
             call!(library, c"quorum_initialize", &mut handle => *mut u64, &mut callbacks => *mut Callbacks,
@@ -123,13 +120,10 @@ impl Quorum {
         loop {
             // SAFETY: the handle is open. The library calls `notify`, whose type is quorum_notification_fn_t.
             match unsafe { call!(on self.0, c"quorum_dispatch", CS_DISPATCH_ONE_NONBLOCKING => c_int) } {
-                Ok(()) => {}
-                Err(TRY_AGAIN) => break,
-                Err(refusal) => return Err(refusal),
+                Err(TRY_AGAIN) => return Ok(IS_QUORATE.get()),
+                dispatched => dispatched?,
             }
         }
-        let last = LAST_NOTIFICATION.load(Ordering::Relaxed);
-        Ok((last != 0).then_some(last == 2))
     }
 }
 

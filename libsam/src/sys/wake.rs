@@ -1,6 +1,6 @@
 //! Waking another thread or process: one that waits for a counter, or one that sleeps in poll(2).
 
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -26,11 +26,6 @@ impl EventCount<'_> {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Sleeps until the count is no longer `seen`, for `timeout` at most. May return early.
-    pub fn wait_once(self, seen: u32, timeout: Duration) {
-        futex::wait(self.0, seen, Some(timeout));
-    }
-
     /// Sleeps until the count is no longer `seen`. Returns `false` if it still is at `deadline`.
     pub fn wait(self, seen: u32, deadline: Option<MonotonicTime>) -> bool {
         while self.count() == seen {
@@ -46,7 +41,7 @@ impl EventCount<'_> {
 
 /// A descriptor by which one process wakes another one that sleeps in poll(2), see eventfd(2).
 #[derive(Debug)]
-pub struct EventFdWaker(OwnedFd);
+pub struct EventFdWaker(pub OwnedFd);
 
 impl EventFdWaker {
     pub fn new() -> nix::Result<EventFdWaker> {
@@ -61,15 +56,5 @@ impl EventFdWaker {
 
     pub fn drain(&self) {
         let _ = nix::unistd::read(&self.0, &mut [0; 8]);
-    }
-
-    pub fn number(&self) -> RawFd {
-        self.0.as_raw_fd()
-    }
-}
-
-impl AsFd for EventFdWaker {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
     }
 }

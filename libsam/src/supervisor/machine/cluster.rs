@@ -1,11 +1,10 @@
 //! The decisions that depend on corosync: on quorum, and on the state that cmap shows.
 
-use super::{Context, Effect, Machine, State, WatchedInstance};
+use super::{Context, Effect, Health, Machine, State};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
-use crate::cluster::record::CmapState;
+use crate::cluster::record::{CmapRecord, CmapState};
 use crate::shared::control_page::Phase;
 use crate::supervisor::log_event::{LogEvent, LogKind};
-use crate::time::MonotonicTime;
 
 impl Machine {
     /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is no quorum.
@@ -17,7 +16,7 @@ impl Machine {
     /// shows the end of the program.
     pub(super) fn take_report(&mut self, report: ClusterReport, cx: &mut Context<'_>) {
         self.cmap.published = report.published;
-        if let State::Closing { status, .. } = self.state {
+        if let State::Closing(status) = self.state {
             if self.cmap.is_done() {
                 self.finish(status, cx);
             }
@@ -29,62 +28,55 @@ impl Machine {
             return;
         }
         let kind = if lacked { LogKind::QuorumBack } else { LogKind::QuorumLost };
-        cx.ask_for(Effect::Log(LogEvent::of_no_instance(kind)));
-        if let State::Watching(watch) = self.state {
-            self.evaluate(watch, cx);
+        cx.effects.push(Effect::Log(LogEvent::of_no_instance(kind)));
+        if self.state == State::Watching {
+            self.evaluate(cx);
         }
     }
 
     /// Has the cluster helper write a state and the time of the last sign of life to cmap. Returns `false` if there is
     /// nothing new to write, or if the policy does not include CMAP.
-    pub(super) fn publish(
-        &mut self,
-        state: CmapState,
-        last_activity: Option<MonotonicTime>,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        let record =
-            self.rules.policy.cmap.then(|| self.cmap.publish(cx.now, state, last_activity)).flatten();
+    pub(super) fn publish(&mut self, current: CmapRecord, cx: &mut Context<'_>) -> bool {
+        let record = self.rules.policy.cmap.then(|| self.cmap.publish(cx.now, current)).flatten();
         cx.effects.extend(record.map(Effect::Publish));
         record.is_some()
     }
 
     /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
-    pub(super) fn answer_instance(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
-        let view = cx.view;
-        let (state, last_activity) = match watch.phase(view) {
+    pub(super) fn answer_instance(&mut self, cx: &mut Context<'_>) {
+        let (view, watch) = (cx.view, &self.watch);
+        let state = match watch.phase(view) {
+            Phase::Started => CmapState::Running,
+            Phase::Waiting => CmapState::Waiting,
+            Phase::Registered | Phase::Stopped | Phase::Finalized => CmapState::Stopped,
+        };
+        let last_updated = match watch.health {
             // While a debugger holds the instance, or the kernel writes its core file, the watchdog is not to look at the
             // age of its heartbeat.
-            Phase::Started if watch.traced || watch.dying.is_some() => (CmapState::Running, None),
+            _ if watch.traced || watch.dying.is_some() => None,
             // Heartbeats after the decision to end the instance do not count.
-            Phase::Started if watch.end_decided_at.is_some() => {
-                (CmapState::Running, Some(watch.last_activity))
-            }
+            _ if watch.end_decided_at.is_some() => Some(watch.last_activity),
             // A warning is published as if it were a heartbeat, once per silence. corosync's watchdog service takes one and a
             // half intervals of silence for a failure, and an instance may recover later than that.
-            Phase::Started => {
-                (CmapState::Running, Some(watch.last_activity_in(cx.now, view)).max(watch.warned_at()))
-            }
-            Phase::Waiting => (CmapState::Waiting, None),
-            Phase::Registered | Phase::Stopped | Phase::Finalized => (CmapState::Stopped, None),
+            Health::Warned { at, .. } | Health::QuorumLost { at } => Some(watch.last_activity_in(cx).max(at)),
+            _ => Some(watch.last_activity_in(cx)),
         };
-        self.publish(state, last_activity, cx);
         let is_over = watch.phase(view) == Phase::Finalized;
+        self.publish(CmapRecord { state, last_updated }, cx);
         if is_over {
             self.release_listeners(cx);
         }
         let is_done = if self.rules.policy.cmap { self.cmap.is_done() } else { is_over };
         if is_done && self.acknowledged != view.since {
             self.acknowledged = view.since;
-            cx.ask_for(Effect::AckPublished(view.since));
+            cx.effects.push(Effect::AckPublished(view.since));
         }
         let may_start = state == CmapState::Waiting && self.quorum == QuorumState::Yes;
         if may_start && self.granted != view.since {
             self.granted = view.since;
             // This ends a warning for the loss of quorum. At the next look the instance may have started again.
-            self.catch_up(&mut watch, cx);
-            self.state = State::Watching(watch);
-            cx.ask_for(Effect::GrantStart(view.since));
+            self.catch_up(cx);
+            cx.effects.push(Effect::GrantStart(view.since));
         }
     }
 }

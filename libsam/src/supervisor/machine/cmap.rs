@@ -17,14 +17,15 @@ const LEAST_PAUSE: Duration = Duration::from_millis(125);
 
 /// The record that the supervisor last requested for cmap, and the state that cmap shows. A new state is requested
 /// once, and a new heartbeat four times per interval at most.
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, Hash, Default)]
 pub struct CmapRequests {
     /// The interval for which heartbeats are published. `None` if there is none, or one above `LONGEST_INTERVAL`.
     interval: Option<Duration>,
     requested: Option<CmapRecord>,
     /// The state that cmap shows, as the cluster helper has reported it. `None` if that is not known.
     pub published: Option<CmapState>,
-    due: Option<MonotonicTime>,
+    /// The time at which the next heartbeat is to be published. `None` while no heartbeats are published.
+    pub due: Option<MonotonicTime>,
 }
 
 impl CmapRequests {
@@ -33,46 +34,32 @@ impl CmapRequests {
         CmapRequests { interval, requested: None, published: None, due: None }
     }
 
-    /// Returns the time at which the next heartbeat is to be published. `None` while no heartbeats are published.
-    pub fn due(&self) -> Option<MonotonicTime> {
-        self.due
-    }
-
     /// Returns `true` if cmap shows the state that the supervisor requested last.
     pub fn is_done(&self) -> bool {
         self.published.is_some() && self.published == self.requested.map(|requested| requested.state)
     }
 
-    /// Returns the record to request now, or `None` if cmap needs no update. `last_heartbeat` is the time of the last
+    /// Returns the record to request now, or `None` if cmap needs no update. `current` has the time of the last
     /// sign of life, which cmap shows as that of the last heartbeat. An earlier time than before has no effect.
-    pub fn publish(
-        &mut self,
-        now: MonotonicTime,
-        state: CmapState,
-        last_heartbeat: Option<MonotonicTime>,
-    ) -> Option<CmapRecord> {
+    pub fn publish(&mut self, now: MonotonicTime, current: CmapRecord) -> Option<CmapRecord> {
+        let state = current.state;
         // In all other cases the watchdog is not to look at the age of the heartbeat.
         let has_age = state == CmapState::Failed || state == CmapState::Running && self.interval.is_some();
         let same = self.requested.filter(|requested| requested.state == state);
-        let changed = same.is_none();
+
         let before = same.and_then(|requested| requested.last_updated);
-        let last_updated =
-            last_heartbeat.filter(|_| has_age).map(|at| before.map_or(at, |before| at.max(before)));
+        let last_updated = current.last_updated.filter(|_| has_age).and_then(|at| before.max(Some(at)));
         let record = CmapRecord { state, last_updated };
-        if !changed && self.due.is_none_or(|due| now < due) {
+        if same.is_some() && self.due.is_none_or(|due| now < due) {
             return None;
         }
         let interval = self.interval.filter(|_| state == CmapState::Running);
         self.due = interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
-        if self.requested == Some(record) {
-            return None;
-        }
-        if changed {
+        if same.is_none() {
             // The cluster helper reports the new state when cmap shows it.
             self.published = None;
         }
-        self.requested = Some(record);
-        Some(record)
+        (self.requested.replace(record) != Some(record)).then_some(record)
     }
 }
 
@@ -86,6 +73,10 @@ mod tests {
 
     fn at(ms: u64) -> MonotonicTime {
         MonotonicTime::from_ns(ms * 1_000_000)
+    }
+
+    fn showing(state: CmapState, last_updated: Option<MonotonicTime>) -> CmapRecord {
+        CmapRecord { state, last_updated }
     }
 
     #[test]
@@ -102,7 +93,7 @@ mod tests {
             (CmapState::Failed, 1000, true),
         ] {
             let interval = (interval != 0).then_some(ms(interval));
-            let record = CmapRequests::new(interval).publish(at(5000), state, Some(at(4900)));
+            let record = CmapRequests::new(interval).publish(at(5000), showing(state, Some(at(4900))));
             let last_updated = aged.then_some(at(4900));
             assert_eq!(record, Some(CmapRecord { state, last_updated }), "{state:?}, {interval:?}");
         }
@@ -112,21 +103,23 @@ mod tests {
     fn state_is_published_at_once_and_once_and_heartbeats_four_times_per_interval() {
         for (interval, pause) in [(1000, 250), (10_000, 2500), (100, 125)] {
             let mut requests = CmapRequests::new(Some(ms(interval)));
-            assert!(requests.publish(at(1), CmapState::Stopped, None).is_some());
-            assert!(requests.publish(at(2), CmapState::Stopped, Some(at(2))).is_none());
+            assert!(requests.publish(at(1), showing(CmapState::Stopped, None)).is_some());
+            assert!(requests.publish(at(2), showing(CmapState::Stopped, Some(at(2)))).is_none());
             let mut published = vec![];
             for now in (1000..1000 + 4 * pause).step_by(5) {
-                let record = requests.publish(at(now), CmapState::Running, Some(at(now - 1)));
+                let record = requests.publish(at(now), showing(CmapState::Running, Some(at(now - 1))));
                 published.extend(record.and_then(|record| record.last_updated));
             }
             assert_eq!(published, [0, 1, 2, 3].map(|beat| at(1000 + beat * pause - 1)));
             let due = 1000 + 4 * pause;
-            assert_eq!(requests.due(), Some(at(due)));
+            assert_eq!(requests.due, Some(at(due)));
             // A heartbeat that is not new is not published, and is asked for again.
-            assert!(requests.publish(at(due), CmapState::Running, published.last().copied()).is_none());
-            assert_eq!(requests.due(), Some(at(due + pause)));
-            assert!(requests.publish(at(due + 1), CmapState::Stopped, Some(at(due))).is_some());
-            assert_eq!(requests.due(), None);
+            assert!(
+                requests.publish(at(due), showing(CmapState::Running, published.last().copied())).is_none()
+            );
+            assert_eq!(requests.due, Some(at(due + pause)));
+            assert!(requests.publish(at(due + 1), showing(CmapState::Stopped, Some(at(due)))).is_some());
+            assert_eq!(requests.due, None);
         }
     }
 
@@ -135,7 +128,7 @@ mod tests {
         let mut requests = CmapRequests::new(None);
         assert!(!requests.is_done());
         for state in [CmapState::Stopped, CmapState::Running, CmapState::Stopped] {
-            requests.publish(at(1), state, Some(at(1)));
+            requests.publish(at(1), showing(state, Some(at(1))));
             assert!(!requests.is_done());
             requests.published = Some(state);
             assert!(requests.is_done());

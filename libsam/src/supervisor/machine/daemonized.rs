@@ -2,18 +2,14 @@
 
 use std::time::Duration;
 
-use super::health::{Health, QUORUM_GRACE, WatchedInstance, past};
+use super::health::{Health, QUORUM_GRACE, past};
 use super::signals::NEW_INSTANCE_AGE;
-use super::{Context, Effect, Machine, State};
+use super::{Backoff, Context, Effect, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
-use crate::shared::control_page::{Phase, View};
+use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid};
-use crate::supervisor::backoff::Backoff;
 use crate::supervisor::log_event::{LogKind, SignalDelivery};
 use crate::time::MonotonicTime;
-
-/// The pauses between two looks for the process that continues after daemon(3). That call may take some 10 ms.
-const SEARCH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// The shortest wait before the supervisor adopts a process that has not called the library. Until then the process may
 /// still execute another program, as the children of a shell do.
@@ -82,36 +78,29 @@ impl ExitedInstance {
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
     /// instance was warned before or had stopped health checking.
-    pub(super) fn begin_search(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
-        let phase = watch.phase(cx.view);
-        self.catch_up_quietly(&mut watch, cx);
+    pub(super) fn begin_search(&mut self, cx: &mut Context<'_>) {
+        let phase = self.watch.phase(cx.view);
+        self.catch_up_quietly(cx);
         let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
-        if has_finished || watch.reason.is_some() || watch.health != Health::Healthy {
-            return self.died(watch, ExitStatus::Exited(0), cx);
+        if has_finished || self.watch.reason.is_some() || self.watch.health != Health::Healthy {
+            return self.died(ExitStatus::Exited(0), cx);
         }
-        self.state = State::Searching { watch, since: cx.now, backoff: SEARCH_BACKOFF };
-        self.wake = None;
-        cx.ask_for(Effect::FindDaemonizedChild);
+        self.retry = Backoff::default();
+        self.enter(State::Searching(cx.now), None);
+        cx.effects.push(Effect::FindDaemonizedChild);
     }
 
     /// Handles the result of a look for the daemonized child, the process that continues in the place of the instance.
     ///
     /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
     /// still call it, because nobody else would pass signals on to that process.
-    pub(super) fn searched(
-        &mut self,
-        mut watch: WatchedInstance,
-        since: MonotonicTime,
-        mut backoff: Backoff,
-        daemon: DaemonizedChild,
-        cx: &mut Context<'_>,
-    ) {
-        watch.note_activity(watch.last_activity_in(cx.now, cx.view));
+    pub(super) fn searched(&mut self, since: MonotonicTime, daemon: DaemonizedChild, cx: &mut Context<'_>) {
+        self.watch.note_activity(self.watch.last_activity_in(cx));
         let due_interval = self.rules.interval.filter(|_| cx.view.phase == Phase::Started);
         let limit = match (daemon, due_interval) {
-            (DaemonizedChild::Caller(pid), _) => return self.adopt(watch, pid, cx),
+            (DaemonizedChild::Caller(pid), _) => return self.adopt(pid, cx),
             (DaemonizedChild::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
-                return self.adopt(watch, pid, cx);
+                return self.adopt(pid, cx);
             }
             (DaemonizedChild::None, _) => Some(Duration::ZERO),
             (_, Some(interval)) => Some(interval),
@@ -120,46 +109,41 @@ impl Machine {
         };
         let limit = limit.into_iter().chain(self.termination.map(|_| SEARCH_LIMIT)).min();
         let until = limit.map(|limit| since + limit);
+        let may_live_on = due_interval.is_none() || past(cx.now, cx.view.heartbeat) > Some(since);
         if until.is_none_or(|until| cx.now < until) {
             if self.wake.is_none() {
-                self.log(Some(watch.pid), LogKind::Left { limit }, cx);
+                self.log(LogKind::Left { limit }, cx);
             }
-            self.wake = until.into_iter().chain([cx.now + backoff.advance()]).min();
-            self.state = State::Searching { watch, since, backoff };
-        } else if daemon == DaemonizedChild::OutOfReach && lives_on(due_interval, since, cx.now, cx.view) {
+            self.wake = until.into_iter().chain([cx.now + self.retry.advance(RETRY_PAUSES)]).min();
+        } else if daemon == DaemonizedChild::OutOfReach && may_live_on {
             // A restart would run the program twice.
-            self.log(None, LogKind::OutOfReach, cx);
-            cx.ask_for(Effect::CleanUp(self.id));
+            self.watch.pid = None;
+            self.log(LogKind::OutOfReach, cx);
+            cx.effects.push(Effect::CleanUp(self.id));
             self.close(ExitStatus::Exited(0), CmapState::Gone, cx);
         } else {
-            self.died(watch, ExitStatus::Exited(0), cx);
+            self.died(ExitStatus::Exited(0), cx);
         }
     }
 
-    fn adopt(&mut self, mut watch: WatchedInstance, pid: Pid, cx: &mut Context<'_>) {
-        cx.ask_for(Effect::Adopt(pid));
-        self.log(Some(pid), LogKind::Adopted { before: watch.pid }, cx);
+    fn adopt(&mut self, pid: Pid, cx: &mut Context<'_>) {
+        cx.effects.push(Effect::Adopt(pid));
+        let before = self.watch.pid.replace(pid);
+        self.log(LogKind::Adopted { before }, cx);
         let now = cx.now;
         // A termination signal may have come too late for the process that exited.
-        let told = self
-            .termination
-            .filter(|&told| self.delivery(told, now, watch.born) == SignalDelivery::Forwarded);
+        let told = self.termination.filter(|&told| self.delivery(told, now) == SignalDelivery::Forwarded);
         if let Some(received) = told {
-            cx.ask_for(Effect::Forward(received));
+            cx.effects.push(Effect::Forward(received));
             let (signal, sender, delivery) = (received.signal, received.sender, SignalDelivery::Forwarded);
-            self.log(Some(pid), LogKind::ToldToEnd { signal, sender, delivery }, cx);
+            self.log(LogKind::ToldToEnd { signal, sender, delivery }, cx);
         }
-        if watch.traced {
-            watch.note_activity(now);
+        if std::mem::take(&mut self.watch.traced) {
+            self.watch.note_activity(now);
         }
-        let ready_at = now + NEW_INSTANCE_AGE;
-        self.evaluate(WatchedInstance { pid, ready_at, traced: false, ..watch }, cx);
+        (self.state, self.watch.ready_at) = (State::Watching, now + NEW_INSTANCE_AGE);
+        self.evaluate(cx);
     }
-}
-
-/// Returns `true` if the program may continue in a process that the supervisor cannot see.
-fn lives_on(due_interval: Option<Duration>, since: MonotonicTime, now: MonotonicTime, view: &View) -> bool {
-    due_interval.is_none() || past(now, view.heartbeat) > Some(since)
 }
 
 #[cfg(test)]

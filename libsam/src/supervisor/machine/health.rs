@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Context, Effect, Machine, State};
+use super::{Context, Effect, Machine};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
-
-use super::signals::NEW_INSTANCE_AGE;
 
 /// The time between a loss of quorum and SIGKILL for an instance that has no interval. Otherwise it is the interval.
 pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
@@ -34,9 +32,10 @@ const KILL_RETRY: Duration = Duration::from_secs(1);
 /// /proc would delay the warning. After the warning, the instance may be dying of that.
 const INSPECTION_LEAD: Duration = Duration::from_millis(1);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Health {
     /// The instance sends its heartbeats in time, or does not have to send any.
+    #[default]
     Healthy,
     /// The instance was warned at `at`, because it was silent or failed its own health check. A sign of life after
     /// `last_activity` cancels the kill.
@@ -54,9 +53,10 @@ pub(super) enum Health {
 }
 
 /// The state of a living instance in the view of the supervisor: its health, and the signs of life that it has given.
-#[derive(Debug, Clone, Copy, Hash)]
+#[derive(Debug, Clone, Copy, Hash, Default)]
 pub(super) struct WatchedInstance {
-    pub(super) pid: Pid,
+    /// `None` between two instances.
+    pub(super) pid: Option<Pid>,
     pub(super) born: MonotonicTime,
     /// The time from which the instance gets all signals, even if it has not called `sam_start` yet.
     pub(super) ready_at: MonotonicTime,
@@ -85,29 +85,9 @@ pub(super) struct WatchedInstance {
 }
 
 impl WatchedInstance {
-    pub(super) fn new(pid: Pid, born: MonotonicTime, is_restarted: bool) -> WatchedInstance {
-        WatchedInstance {
-            pid,
-            born,
-            // The first instance is as a program without a supervisor would be.
-            ready_at: if is_restarted { born + NEW_INSTANCE_AGE } else { born },
-            traced: false,
-            dying: None,
-            is_inspected: false,
-            health: Health::Healthy,
-            last_activity: born,
-            last_unhealthy: None,
-            not_before: None,
-            extension_used: false,
-            reason: None,
-            end_decided_at: None,
-            is_refusing: false,
-        }
-    }
-
     /// Returns the time of the last sign of life, which may be a new heartbeat or phase on the control page.
-    pub(super) fn last_activity_in(&self, now: MonotonicTime, view: &View) -> MonotonicTime {
-        let signs = past(now, Some(view.since)).max(past(now, view.heartbeat));
+    pub(super) fn last_activity_in(&self, cx: &Context<'_>) -> MonotonicTime {
+        let signs = past(cx.now, Some(cx.view.since)).max(past(cx.now, cx.view.heartbeat));
         signs.map_or(self.last_activity, |sign| sign.max(self.last_activity))
     }
 
@@ -123,11 +103,8 @@ impl WatchedInstance {
         if self.end_decided_at.is_none_or(|at| view.since <= at) { view.phase } else { Phase::Started }
     }
 
-    pub(super) fn warned_at(&self) -> Option<MonotonicTime> {
-        match self.health {
-            Health::Warned { at, .. } | Health::QuorumLost { at } => Some(at),
-            _ => None,
-        }
+    fn warn(&mut self, health: Health, reason: WarnReason) {
+        (self.health, self.reason) = (health, Some(reason));
     }
 
     fn recover(&mut self) {
@@ -160,9 +137,9 @@ impl Machine {
 
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
-    pub(super) fn must_inspect(&self, watch: &WatchedInstance, cx: &Context<'_>) -> bool {
+    pub(super) fn must_inspect(&self, cx: &Context<'_>) -> bool {
         let is_on_time = self.wake.is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
-        self.looks_for_debuggers() || self.is_overdue(watch, cx) && !(watch.is_inspected && is_on_time)
+        self.looks_for_debuggers() || self.is_overdue(cx) && !(self.watch.is_inspected && is_on_time)
     }
 
     /// Returns the time of the look at an instance that stays silent after `last_activity`.
@@ -171,22 +148,24 @@ impl Machine {
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
-    fn is_overdue(&self, watch: &WatchedInstance, cx: &Context<'_>) -> bool {
-        let acts_at = match watch.health {
+    fn is_overdue(&self, cx: &Context<'_>) -> bool {
+        let acts_at = match self.watch.health {
             Health::Healthy if cx.view.phase != Phase::Started => None,
-            Health::Healthy => self.inspection_after(watch.last_activity_in(cx.now, cx.view)),
-            Health::Warned { .. } | Health::HangSignalSent { .. } => self.deadline(watch, None),
+            Health::Healthy => self.inspection_after(self.watch.last_activity_in(cx)),
+            Health::Warned { .. } | Health::HangSignalSent { .. } => self.deadline(None),
             _ => None,
         };
         acts_at.is_some_and(|at| cx.now >= at)
     }
 
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
-    pub(super) fn activity_of(&self, watch: &WatchedInstance) -> (Activity, Option<MonotonicTime>) {
-        let until = self.deadline(watch, None);
-        match watch.health {
-            Health::Healthy | Health::Warned { .. } if watch.traced => (Activity::Held, None),
-            Health::HangSignalSent { .. } if watch.traced && !self.lacks_quorum() => (Activity::Held, None),
+    pub(super) fn activity_while_watching(&self) -> (Activity, Option<MonotonicTime>) {
+        let until = self.deadline(None);
+        match self.watch.health {
+            Health::Healthy | Health::Warned { .. } if self.watch.traced => (Activity::Held, None),
+            Health::HangSignalSent { .. } if self.watch.traced && !self.lacks_quorum() => {
+                (Activity::Held, None)
+            }
             Health::Healthy => (Activity::Watched, None),
             Health::Warned { .. } | Health::QuorumLost { .. } => (Activity::Warned, until),
             Health::HangSignalSent { .. } | Health::Aborted { .. } => (Activity::Ending, until),
@@ -197,10 +176,10 @@ impl Machine {
 
     /// Returns the time at which the supervisor acts if the instance does nothing until then. `if_healthy` is this time
     /// for a healthy instance.
-    fn deadline(&self, watch: &WatchedInstance, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
-        match watch.health {
-            Health::Healthy => if_healthy.max(watch.not_before),
-            Health::Warned { at, .. } => self.next_tick(at).max(watch.not_before),
+    fn deadline(&self, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
+        match self.watch.health {
+            Health::Healthy => if_healthy.max(self.watch.not_before),
+            Health::Warned { at, .. } => self.next_tick(at).max(self.watch.not_before),
             Health::QuorumLost { at } => Some(at + self.quorum_grace()),
             Health::HangSignalSent { until } | Health::Dying { until } | Health::Aborted { until } => {
                 Some(until)
@@ -210,209 +189,186 @@ impl Machine {
     }
 
     /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with `evaluate`.
-    pub(super) fn inspected(
-        &mut self,
-        mut watch: WatchedInstance,
-        traced: bool,
-        dying: Option<ExitStatus>,
-        cx: &mut Context<'_>,
-    ) {
+    pub(super) fn inspected(&mut self, traced: bool, dying: Option<ExitStatus>, cx: &mut Context<'_>) {
         let traced = traced && self.rules.settings.debug_hold;
-        if traced != watch.traced {
-            self.log(Some(watch.pid), LogKind::Traced { traced }, cx);
+        if traced != self.watch.traced {
+            self.log(LogKind::Traced { traced }, cx);
         }
-        (watch.traced, watch.is_inspected) = (traced, true);
+        (self.watch.traced, self.watch.is_inspected) = (traced, true);
         if traced {
             // The silence begins when the debugger detaches.
-            watch.note_activity(cx.now);
+            self.watch.note_activity(cx.now);
         }
-        self.catch_up(&mut watch, cx);
-        if let Some(end) = dying.filter(|_| self.is_overdue(&watch, cx)) {
+        self.catch_up(cx);
+        if let Some(end) = dying.filter(|_| self.is_overdue(cx)) {
             let grace = self.rules.settings.core_grace.unwrap_or(CORE_GRACE);
-            self.log(Some(watch.pid), LogKind::Dying { end, grace }, cx);
-            (watch.dying, watch.health) = (dying, Health::Dying { until: cx.now + grace });
+            self.log(LogKind::Dying { end, grace }, cx);
+            (self.watch.dying, self.watch.health) = (dying, Health::Dying { until: cx.now + grace });
         }
-        self.evaluate(watch, cx);
+        self.evaluate(cx);
     }
 
     /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
-    pub(super) fn refused(
-        &mut self,
-        mut watch: WatchedInstance,
-        signal: Signal,
-        errno: i32,
-        cx: &mut Context<'_>,
-    ) {
-        if !std::mem::replace(&mut watch.is_refusing, true) {
-            self.log(Some(watch.pid), LogKind::SignalRefused { signal, errno }, cx);
+    pub(super) fn refused(&mut self, signal: Signal, errno: i32, cx: &mut Context<'_>) {
+        if !std::mem::replace(&mut self.watch.is_refusing, true) {
+            self.log(LogKind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {
             let retry_at = Some(cx.now + KILL_RETRY);
-            (watch.health, self.wake) = (Health::Killed { retry_at }, retry_at);
+            (self.watch.health, self.wake) = (Health::Killed { retry_at }, retry_at);
         }
-        self.state = State::Watching(watch);
     }
 
     /// Ends the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
     /// be healthy, and SIGABRT would make it dump core.
-    pub(super) fn aborted(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
-        let received = super::Received::by_supervisor(Signal::TERM);
-        self.termination = Some(received);
+    pub(super) fn aborted(&mut self, cx: &mut Context<'_>) {
+        self.termination = Some(super::Received::by_supervisor(Signal::TERM));
         self.release_listeners(cx);
-        if !matches!(watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
-            self.log(Some(watch.pid), LogKind::Aborted, cx);
-            cx.ask_for(Effect::Send(Signal::TERM));
-            let until = cx.now + ABORT_GRACE;
-            (watch.health, watch.reason) = (Health::Aborted { until }, Some(WarnReason::Aborted));
-            self.wake = self.deadline(&watch, None);
+        if !matches!(self.watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
+            self.log(LogKind::Aborted, cx);
+            cx.effects.push(Effect::Send(Signal::TERM));
+            self.watch.warn(Health::Aborted { until: cx.now + ABORT_GRACE }, WarnReason::Aborted);
+            self.wake = self.deadline(None);
         }
-        self.state = State::Watching(watch);
     }
 
     /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
-    pub(super) fn evaluate(&mut self, mut watch: WatchedInstance, cx: &mut Context<'_>) {
+    pub(super) fn evaluate(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let lateness = self.wake.map_or(Duration::ZERO, |wake| now.saturating_since(wake));
-        self.catch_up(&mut watch, cx);
-        match watch.health {
+        self.catch_up(cx);
+        match self.watch.health {
             Health::Healthy | Health::Warned { .. } if cx.view.phase != Phase::Started => {}
-            Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => {
-                self.warn_for_quorum(&mut watch, cx)
-            }
-            Health::Healthy | Health::Warned { .. } => self.check_silence(&mut watch, lateness, cx),
-            _ => self.press_end(&mut watch, cx),
+            Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => self.warn_for_quorum(cx),
+            Health::Healthy | Health::Warned { .. } => self.check_silence(lateness, cx),
+            _ => self.press_end(cx),
         }
         // The control page is read every interval also while health checking is not started.
-        let begin = if cx.view.phase == Phase::Started { watch.last_activity } else { now };
+        let begin = if cx.view.phase == Phase::Started { self.watch.last_activity } else { now };
         let inspection = self.inspection_after(begin).filter(|&at| at > now);
-        self.wake = self.deadline(&watch, inspection.or(self.next_tick(begin)));
-        watch.is_inspected &= watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
+        self.wake = self.deadline(inspection.or(self.next_tick(begin)));
+        self.watch.is_inspected &=
+            self.watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
         if self.looks_for_debuggers() {
             let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
             let poll = now + pause.clamp(DEBUGGER_POLL.0, DEBUGGER_POLL.1);
             self.wake = self.wake.map(|wake| wake.min(poll));
         }
-        self.state = State::Watching(watch);
     }
 
-    /// Updates `watch` with what the instance has done since the last check, such as a heartbeat or a new phase.
-    pub(super) fn catch_up(&self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
-        let (now, view, pid) = (cx.now, cx.view, Some(watch.pid));
-        let has_to_end =
-            matches!(watch.health, Health::Dying { .. } | Health::Aborted { .. } | Health::Killed { .. });
-        if watch.end_decided_at.is_some() || has_to_end {
+    /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
+    pub(super) fn catch_up(&mut self, cx: &mut Context<'_>) {
+        let (now, view) = (cx.now, cx.view);
+        if !matches!(self.watch.health, Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }) {
             // Nothing that the instance does now saves it.
             return;
         }
-        let last_activity = watch.last_activity_in(now, view);
-        watch.note_activity(last_activity);
+        let last_activity = self.watch.last_activity_in(cx);
+        self.watch.note_activity(last_activity);
         if view.phase != Phase::Started {
-            return watch.recover();
+            return self.watch.recover();
         }
-        match watch.health {
+        match self.watch.health {
             Health::QuorumLost { .. } => return,
-            Health::Warned { .. } if watch.traced => watch.recover(),
+            Health::Warned { .. } if self.watch.traced => self.watch.recover(),
             Health::Warned { at, last_activity: before } if last_activity > before => {
                 let silent = last_activity.saturating_since(before);
-                self.log(pid, LogKind::Recovered { silent, at }, cx);
-                watch.recover();
+                self.log(LogKind::Recovered { silent, at }, cx);
+                self.watch.recover();
             }
             _ => {}
         }
         let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else { return };
-        if at < last_activity && Some(at) > watch.last_unhealthy {
-            self.log(pid, LogKind::BrieflyUnhealthy, cx);
-        } else if at >= last_activity && watch.health == Health::Healthy && !self.end_is_final() {
+        if at < last_activity && Some(at) > self.watch.last_unhealthy {
+            self.log(LogKind::BrieflyUnhealthy, cx);
+        } else if at >= last_activity && self.watch.health == Health::Healthy && !self.end_is_final() {
             // The instance has warned itself, at that time.
-            (watch.health, watch.reason) =
-                (Health::Warned { at, last_activity }, Some(WarnReason::Unhealthy));
+            self.watch.warn(Health::Warned { at, last_activity }, WarnReason::Unhealthy);
             let until = self.next_tick(at).unwrap_or(now);
             let (after, then) = (until.saturating_since(now), self.kill_signal());
-            self.log(pid, LogKind::Unhealthy { after, then }, cx);
+            self.log(LogKind::Unhealthy { after, then }, cx);
         }
-        watch.last_unhealthy = watch.last_unhealthy.max(Some(at));
+        self.watch.last_unhealthy = self.watch.last_unhealthy.max(Some(at));
     }
 
-    fn warn_for_quorum(&mut self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
+    fn warn_for_quorum(&mut self, cx: &mut Context<'_>) {
         self.update_warn_signal(cx.view);
-        (watch.health, watch.reason) = (Health::QuorumLost { at: cx.now }, Some(WarnReason::NoQuorum));
+        self.watch.warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
         let (signal, after) = (self.warn_signal, self.quorum_grace());
-        self.log(Some(watch.pid), LogKind::QuorumWarning { signal, after }, cx);
+        self.log(LogKind::QuorumWarning { signal, after }, cx);
         cx.effects.extend(signal.map(Effect::Send));
     }
 
     /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
-    fn check_silence(&mut self, watch: &mut WatchedInstance, lateness: Duration, cx: &mut Context<'_>) {
-        let (now, pid) = (cx.now, Some(watch.pid));
-        let Some(interval) = self.rules.interval.filter(|_| !watch.traced) else { return };
-        let last_activity = watch.last_activity;
-        if self.deadline(watch, Some(last_activity + interval)).is_none_or(|deadline| now < deadline) {
+    fn check_silence(&mut self, lateness: Duration, cx: &mut Context<'_>) {
+        let now = cx.now;
+        let Some(interval) = self.rules.interval.filter(|_| !self.watch.traced) else { return };
+        let last_activity = self.watch.last_activity;
+        if self.deadline(Some(last_activity + interval)).is_none_or(|deadline| now < deadline) {
             return;
         }
-        if !watch.extension_used && lateness > interval / HEARTBEATS_PER_INTERVAL {
+        if !self.watch.extension_used && lateness > interval / HEARTBEATS_PER_INTERVAL {
             // Whatever delayed the supervisor may have delayed the instance as well, and the supervisor could not
             // see its heartbeats. So the deadline is put off by that time, once per sign of life and health.
-            watch.extension_used = true;
-            watch.not_before = Some(now + lateness.min(interval));
+            self.watch.extension_used = true;
+            self.watch.not_before = Some(now + lateness.min(interval));
             return;
         }
-        watch.extension_used = false;
+        self.watch.extension_used = false;
         let (silent, then) = (now.saturating_since(last_activity), self.kill_signal());
-        if watch.health == Health::Healthy {
+        if self.watch.health == Health::Healthy {
             self.update_warn_signal(cx.view);
-            (watch.health, watch.reason) =
-                (Health::Warned { at: now, last_activity }, Some(WarnReason::Silent));
+            self.watch.warn(Health::Warned { at: now, last_activity }, WarnReason::Silent);
             let signal = self.warn_signal;
-            self.log(pid, LogKind::Warned { silent, limit: interval, signal, then }, cx);
+            self.log(LogKind::Warned { silent, limit: interval, signal, then }, cx);
             cx.effects.extend(signal.map(Effect::Send));
         } else {
-            watch.end_decided_at = Some(now);
+            self.watch.end_decided_at = Some(now);
             let grace = self.rules.settings.hang_signal.map(|hang| hang.timeout);
-            self.log(pid, LogKind::Killed { silent, signal: then, grace }, cx);
-            cx.ask_for(Effect::Send(then));
+            self.log(LogKind::Killed { silent, signal: then, grace }, cx);
+            cx.effects.push(Effect::Send(then));
             if then != Signal::KILL {
                 // A stopped instance would not notice it.
-                cx.ask_for(Effect::Send(Signal::CONT));
+                cx.effects.push(Effect::Send(Signal::CONT));
             }
-            watch.health = grace.map_or(Health::Killed { retry_at: None }, |_| self.hang_signal_sent(now));
+            self.watch.health =
+                grace.map_or(Health::Killed { retry_at: None }, |_| self.hang_signal_sent(now));
         }
     }
 
     /// Sends SIGKILL to an instance that has to end, once the time that it has for this is over.
-    fn press_end(&mut self, watch: &mut WatchedInstance, cx: &mut Context<'_>) {
+    fn press_end(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         // Only a loss of quorum gives the instance less time, and only a debugger more.
-        match &mut watch.health {
-            Health::HangSignalSent { until } | Health::Dying { until } if self.lacks_quorum() => {
-                *until = (*until).min(now + self.quorum_grace());
+        let latest = self.lacks_quorum().then(|| now + self.quorum_grace());
+        match (&mut self.watch.health, latest) {
+            (Health::HangSignalSent { until } | Health::Dying { until }, Some(latest)) => {
+                *until = latest.min(*until);
             }
-            Health::HangSignalSent { .. } if watch.traced => watch.health = self.hang_signal_sent(now),
+            (Health::HangSignalSent { .. }, None) if self.watch.traced => {
+                self.watch.health = self.hang_signal_sent(now)
+            }
             _ => {}
         }
-        if self.deadline(watch, None).is_none_or(|deadline| now < deadline) {
+        if self.deadline(None).is_none_or(|deadline| now < deadline) {
             return;
         }
-        let kind = match watch.health {
+        match self.watch.health {
             Health::QuorumLost { at } => {
-                watch.end_decided_at = Some(now);
-                Some(LogKind::KilledForQuorum {
-                    warned_by: self.warn_signal,
-                    after: now.saturating_since(at),
-                })
+                self.watch.end_decided_at = Some(now);
+                let after = now.saturating_since(at);
+                self.log(LogKind::KilledForQuorum { warned_by: self.warn_signal, after }, cx);
             }
-            Health::HangSignalSent { .. } => Some(LogKind::KilledAfterHangSignal {
-                hang_signal: self.kill_signal(),
-                after: now.saturating_since(watch.end_decided_at.unwrap_or(now)),
-            }),
-            Health::Dying { .. } => Some(LogKind::KilledWhileDying),
-            Health::Aborted { .. } => Some(LogKind::KilledAfterAbort { grace: ABORT_GRACE }),
-            _ => None,
-        };
-        if let Some(kind) = kind {
-            self.log(Some(watch.pid), kind, cx);
+            Health::HangSignalSent { .. } => {
+                let after = now.saturating_since(self.watch.end_decided_at.unwrap_or(now));
+                self.log(LogKind::KilledAfterHangSignal { hang_signal: self.kill_signal(), after }, cx);
+            }
+            Health::Dying { .. } => self.log(LogKind::KilledWhileDying, cx),
+            Health::Aborted { .. } => self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx),
+            _ => {}
         }
-        cx.ask_for(Effect::Send(Signal::KILL));
-        watch.health = Health::Killed { retry_at: None };
+        cx.effects.push(Effect::Send(Signal::KILL));
+        self.watch.health = Health::Killed { retry_at: None };
     }
 }
 

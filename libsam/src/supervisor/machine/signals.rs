@@ -25,8 +25,10 @@ impl Machine {
     /// program do not wait for this time. `None` if there is no instance.
     pub fn takes_signals_from(&self, view: &View) -> Option<MonotonicTime> {
         match self.state {
-            State::Watching(watch) if view.phase == Phase::Registered => Some(watch.ready_at),
-            State::Watching(watch) => Some(watch.born),
+            State::Watching if view.phase == Phase::Registered => {
+                Some(self.watch.ready_at.max(self.watch.born))
+            }
+            State::Watching => Some(self.watch.born),
             _ => None,
         }
     }
@@ -50,41 +52,32 @@ impl Machine {
             self.stop_received = None;
         }
         match self.state {
-            State::Watching(mut watch) => {
-                if signal == Signal::CONT && watch.end_decided_at.is_none() {
+            State::Watching => {
+                if signal == Signal::CONT && self.watch.end_decided_at.is_none() {
                     // The supervisor may have been stopped, and the instance with it. It may as well be a lie, because
                     // every process of the session may send this signal, the instance too.
-                    watch.note_activity(watch.last_activity_in(now, cx.view));
-                    if !std::mem::replace(&mut watch.extension_used, true) {
-                        watch.not_before = self.next_tick(now);
+                    self.watch.note_activity(self.watch.last_activity_in(cx));
+                    if !std::mem::replace(&mut self.watch.extension_used, true) {
+                        self.watch.not_before = self.next_tick(now);
                     }
                 }
-                self.state = State::Watching(watch);
-                let delivery = if shared {
-                    SignalDelivery::ByTerminal
-                } else {
-                    self.delivery(received, now, watch.born)
-                };
+                let delivery = if shared { SignalDelivery::ByTerminal } else { self.delivery(received, now) };
                 if delivery == SignalDelivery::Forwarded {
-                    cx.ask_for(Effect::Forward(received));
+                    cx.effects.push(Effect::Forward(received));
                     if signal == Signal::ABRT {
                         // It usually ends the instance, and nothing else tells who wanted that.
-                        self.log(Some(watch.pid), LogKind::PassedOn { signal, sender }, cx);
+                        self.log(LogKind::PassedOn { signal, sender }, cx);
                     }
                 }
                 if is_first_end_signal {
-                    self.log(Some(watch.pid), LogKind::ToldToEnd { signal, sender, delivery }, cx);
+                    self.log(LogKind::ToldToEnd { signal, sender, delivery }, cx);
                 }
             }
             State::Pausing if received.ends_program => {
-                self.log(
-                    None,
-                    LogKind::ToldToEnd { signal, sender, delivery: SignalDelivery::NoInstance },
-                    cx,
-                );
+                self.log(LogKind::ToldToEnd { signal, sender, delivery: SignalDelivery::NoInstance }, cx);
                 self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, cx);
             }
-            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.ask_for(Effect::Suspend),
+            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.effects.push(Effect::Suspend),
             // The search for a daemonized child passes the signal on, or ends the program.
             _ => {}
         }
@@ -92,14 +85,9 @@ impl Machine {
 
     /// Decides whether to pass a signal on. With SAM_FORWARD_SIGNALS=0, senders signal the instance themselves, so only
     /// signals of the kernel are passed on, and termination signals that a new instance may have missed.
-    pub(super) fn delivery(
-        &self,
-        received: Received,
-        now: MonotonicTime,
-        born: MonotonicTime,
-    ) -> SignalDelivery {
+    pub(super) fn delivery(&self, received: Received, now: MonotonicTime) -> SignalDelivery {
         let withheld = self.rules.settings.withhold_signals && !received.by_kernel;
-        let missed = received.ends_program && now < born + NEW_INSTANCE_AGE;
+        let missed = received.ends_program && now < self.watch.born + NEW_INSTANCE_AGE;
         if withheld && !missed { SignalDelivery::Withheld } else { SignalDelivery::Forwarded }
     }
 

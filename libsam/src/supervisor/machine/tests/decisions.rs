@@ -784,7 +784,7 @@ fn termination_signal_reaches_the_daemonized_child_or_ends_the_search_after_a_se
             deeds(machine.clone().step(2050, Event::Searched(DaemonizedChild::Silent(None)), &page));
         assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(0))]);
         let effects = machine.step(1054, Event::Searched(DaemonizedChild::Caller(DAEMON)), &page);
-        let adopted = log(1, Some(DAEMON), LogKind::Adopted { before: PID });
+        let adopted = log(1, Some(DAEMON), LogKind::Adopted { before: Some(PID) });
         let passed_on = Effect::Forward(Received::by_supervisor(Signal::TERM));
         assert_eq!(effects, [Effect::Adopt(DAEMON), adopted, passed_on, log(1, Some(DAEMON), told)]);
     }
