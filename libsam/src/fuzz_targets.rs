@@ -15,7 +15,7 @@ use crate::shared::data_store::{DataStore, Slots};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::tests::world::{Act, World};
 use crate::supervisor::machine::{DaemonizedChild, Event};
-use crate::sys::large_file::{self, Attributes};
+use crate::sys::large_file;
 use crate::sys::memory_file::MemoryFile;
 
 const LAST_SIGNAL: i32 = 64;
@@ -139,18 +139,24 @@ fn any_act(input: &mut Input<'_>, now: u64) -> Act {
 pub fn store(bytes: &[u8]) {
     const ROOM: usize = 20_000;
     let mut input = Input(bytes);
-    let mut store = DataStore::of(Slots::shared().expect("memory"));
+    let store = DataStore::default();
+    let slots = || store.lock().expect("no supervisor");
+    slots().adopt(&mut Slots::shared().expect("memory"));
+    let open = |memory: &MemoryFile| memory.file().ok()??.0.try_clone_to_owned().ok();
+    let files = slots().files.each_ref().map(|memory| open(memory).expect("a file"));
+    let bytes = |file| large_file::stat(file).expect("a file").st_blocks as usize * 512;
+    let allocated = || bytes(&files[0]).max(bytes(&files[1]));
     // Data that can be damaged.
     store.store([7; 5000][..].into()).expect("room for a little");
     // The largest size that a mapping may have seen.
-    let mut most = crate::shared::data_store::SMALL.max(allocated(&mut store));
+    let mut most = crate::shared::data_store::SMALL.max(allocated());
     while !input.is_empty() {
-        let (header, files) = store.exposed();
-        let file = files[usize::from(input.byte()) % files.len()].exposed();
+        let file = &files[input.pick(2)];
         match input.byte() % 8 {
             0 | 1 => {
                 let place = if input.byte() % 8 == 0 { 1 } else { 0 };
-                header.words()[place].store(input.word(10_000), Ordering::Relaxed);
+                let word = input.word(10_000);
+                slots().header.as_ref().expect("a page").words()[place].store(word, Ordering::Relaxed);
             }
             2 => {
                 let _ = large_file::set_length(&file, input.word(ROOM as u64));
@@ -171,7 +177,7 @@ pub fn store(bytes: &[u8]) {
             }
             _ => {}
         }
-        most = most.max(allocated(&mut store));
+        most = most.max(allocated());
         let size = store.size().expect("a size, whatever is there");
         assert!(size <= most, "{size} bytes said to be stored");
         let untouched = [0xee; ROOM + 1];
@@ -181,14 +187,6 @@ pub fn store(bytes: &[u8]) {
             Err(error) => assert!(size > ROOM && room == untouched, "{size} bytes: {error}"),
         }
     }
-}
-
-/// Returns the number of bytes of memory that the kernel has allocated for the larger of the two memory files of a data
-/// store.
-fn allocated(store: &mut DataStore) -> usize {
-    let attributes = |file: &MemoryFile| Attributes::of(&file.exposed()).expect("the file");
-    let allocated = store.exposed().1.iter().map(|file| attributes(file).allocated);
-    allocated.max().unwrap_or(0).try_into().expect("as many bytes as memory has")
 }
 
 /// Fuzz target: reads the settings from environment variables with any values. Panics if an accepted setting is out of

@@ -115,9 +115,9 @@ pub mod engine {
         ChildChange, ProcessHandle, die_of, exit_now, has_children, is_alive, next_change, pidfd,
     };
     pub use crate::sys::program::{script, variable};
-    pub use crate::sys::set_errno;
     pub use crate::sys::signals::is_ignored;
     pub use crate::sys::thread::Uncancelled;
     pub use crate::sys::{clock::poll_until, listeners::null};
     pub use crate::time::MonotonicTime;
+    pub use nix::errno::Errno;
 }

@@ -30,13 +30,12 @@ pub mod thread;
 pub mod wake;
 
 #[cfg(loom)]
-mod models;
+mod tests;
 #[cfg(loom)]
-pub use models::{futex, memory_file, shared_page};
+pub use tests::doubles::{futex, memory_file, shared_page};
 
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
-use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 
 /// Initialises the library. Runs when the library is loaded, which is before `main` for a program that links it.
@@ -58,8 +57,4 @@ fn above_standard(fd: OwnedFd) -> nix::Result<OwnedFd> {
     let number = fcntl(&fd, FcntlArg::F_DUPFD_CLOEXEC(libc::STDERR_FILENO + 1))?;
     // SAFETY: F_DUPFD_CLOEXEC returned a new descriptor, which nothing else owns.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
-}
-
-pub fn set_errno(errno: i32) {
-    Errno::from_raw(errno).set();
 }

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use libsam::engine::{Error, Result, Uncancelled, set_errno};
+use libsam::engine::{Errno, Error, Result, Uncancelled};
 
 use super::corotypes::cs_error_t;
 
@@ -33,7 +33,7 @@ pub(super) fn guarded_store(body: impl FnOnce() -> Result<()>) -> cs_error_t {
         Ok(()) => cs_error_t::CS_OK,
         Err(error) => {
             if let Error::System(errno) = error {
-                set_errno(errno);
+                Errno::set_raw(errno);
             }
             error.into()
         }

@@ -47,7 +47,7 @@ enum CallState {
 }
 
 /// The state of the library in one process. A forked process begins with a copy.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Session {
     rules: Rules,
     /// `true` also with a negative interval, with which a callback is never called.
@@ -102,18 +102,8 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     if rules.policy.quorum {
         cluster_helper::probe()?;
     }
-    let session = Session {
-        rules,
-        accepts_callbacks,
-        call_state: AtomicU8::new(Initialized as u8),
-        control_page: OnceBox::new(),
-        doorbell: OnceBox::new(),
-        warn_signal: AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM)),
-        changes: AtomicU32::new(0),
-        thread_generation: AtomicU32::new(0),
-        data: DataStore::empty(),
-        lock: Lock::new(CallbackSlot::default()),
-    };
+    let warn_signal = AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM));
+    let session = Session { rules, accepts_callbacks, warn_signal, ..Session::default() };
     fork::become_instance();
     // Another thread may have been faster.
     SESSION.set(Box::new(session)).map_err(|_| Error::WrongState)?;
@@ -411,7 +401,7 @@ impl Session {
             return Err(Error::InvalidArgument);
         }
         self.ensure_callback_thread()?;
-        let mask = locked.mask_before();
+        let mask = locked.blocked.before;
         let callback = health_check.map(|health_check| Callback { health_check, mask });
         *locked = CallbackSlot { callback, was_ever_set: true };
         Ok(())

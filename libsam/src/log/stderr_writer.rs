@@ -39,7 +39,7 @@ impl StderrWriter {
     pub fn send(&mut self, line: &[u8]) -> nix::Result<()> {
         let (stream, lines) = match &mut self.socket {
             Some(socket) => socket,
-            none if stderr::is_open() => none.insert(Stream::pair()?),
+            none if stderr::identity().is_some() => none.insert(Stream::pair()?),
             _ => return Err(Errno::EBADF),
         };
         let sent = stream.send(line);

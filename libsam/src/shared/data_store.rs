@@ -27,18 +27,10 @@ const PART: usize = 256 * 1024;
 /// small needs no descriptor. Many daemons close all that they do not know.
 pub const SMALL: usize = 64 * 1024;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct DataStore(Lock<Slots>);
 
 impl DataStore {
-    pub fn empty() -> DataStore {
-        DataStore::of(Slots::private())
-    }
-
-    pub fn of(slots: Slots) -> DataStore {
-        DataStore(Lock::new(slots))
-    }
-
     /// Takes the lock of the store, and blocks all signals. `sam_register` keeps the lock while it makes the memory
     /// shared, so that no store is lost.
     ///
@@ -48,21 +40,13 @@ impl DataStore {
         self.0.lock().ok_or(Error::WrongState)
     }
 
-    /// Returns the shared memory of the store, for tests that damage it as a hostile instance can.
-    #[cfg(any(test, fuzzing))]
-    pub(crate) fn exposed(&mut self) -> (&SharedPage, &[MemoryFile]) {
-        let slots = self.0.get_mut();
-        let Header::Shared(page) = &slots.header else { panic!("the slots are not shared") };
-        (page, &slots.files)
-    }
-
     /// Returns the number of stored bytes, or 0 if a hostile instance has written a size that the memory does not
     /// have.
     ///
     /// # Errors
     /// `WrongState` in a supervisor, and the errors of [`MemoryFile::reach`] except `Internal`.
     pub fn size(&self) -> Result<usize> {
-        Ok(self.lock()?.readable()?.size)
+        Ok(self.lock()?.readable()?.1)
     }
 
     /// Stores a copy of `data` in place of the earlier data. Empty `data` removes the earlier data.
@@ -81,7 +65,7 @@ impl DataStore {
         data.touch();
         let mut slots = self.lock()?;
         let (slot, _) = slots.begin(data.len())?;
-        if !data.is_empty() {
+        if data.len() > 0 {
             slots.files[slot].write(0, data)?;
         }
         slots.commit(slot, data.len());
@@ -120,28 +104,32 @@ impl DataStore {
             room.part(0..size).touch();
         }
         let slots = self.lock()?;
-        let Committed { slot, size } = slots.readable()?;
+        let (file, size) = slots.readable()?;
         if size > room.len() {
             return Err(Error::InvalidArgument);
         }
-        slots.files[slot].read(0, room.part(0..size))
+        file.read(0, room.part(0..size))
     }
 
     pub fn to_vec(&self) -> Result<Vec<u8>> {
         let slots = self.lock()?;
-        let Committed { slot, size } = slots.readable()?;
+        let (file, size) = slots.readable()?;
         let mut data = Vec::new();
         data.try_reserve_exact(size).map_err(|_| Error::NoMemory)?;
         data.resize(size, 0);
-        slots.files[slot].read(0, data.as_mut_slice().into())?;
+        file.read(0, data.as_mut_slice().into())?;
         Ok(data)
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Slots {
-    header: Header,
-    files: [MemoryFile; 2],
+    /// The memory of the word that has the size of the data, and its slot in the lowest bit. So a store is complete with one
+    /// write, and every word is valid. `None` until `sam_register`.
+    pub header: Option<SharedPage>,
+    /// That word until `sam_register`. A forked process gets a copy.
+    private_word: AtomicU64,
+    pub files: [MemoryFile; 2],
     /// `true` if another instance may have changed the memory since this process was forked. The next store then asks
     /// the kernel how much memory there is.
     may_have_changed: bool,
@@ -149,68 +137,23 @@ pub struct Slots {
     begun: u64,
 }
 
-/// The memory of the word that says which slot holds the data, see [`Committed`].
-#[derive(Debug)]
-enum Header {
-    Shared(SharedPage),
-    /// Private memory of this process, until `sam_register`. A forked process gets a copy of the word.
-    Private(AtomicU64),
-}
-
-/// The slot that holds the data, and the size of the data. Both are in one word, the slot in its lowest bit, so a
-/// store is complete with one write. Every word is valid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Committed {
-    slot: usize,
-    size: usize,
-}
-
-impl Committed {
-    fn from_word(word: u64) -> Committed {
-        // No slot has usize::MAX bytes.
-        Committed { slot: (word & 1) as usize, size: usize::try_from(word >> 1).unwrap_or(usize::MAX) }
-    }
-
-    fn to_word(self) -> u64 {
-        ((self.size as u64) << 1) | self.slot as u64
-    }
-}
-
 impl Slots {
     pub fn shared() -> Result<Slots> {
         let files = [MemoryFile::create(c"sam-data-0")?, MemoryFile::create(c"sam-data-1")?];
         // Where memory is short, the first store tries again.
         let _ = files.iter().try_for_each(|file| file.map_sparse(SMALL));
-        Ok(Slots { header: Header::Shared(SharedPage::new()?), files, may_have_changed: false, begun: 0 })
-    }
-
-    fn private() -> Slots {
-        let files = [MemoryFile::private(), MemoryFile::private()];
-        Slots { header: Header::Private(AtomicU64::new(0)), files, may_have_changed: false, begun: 0 }
+        Ok(Slots { header: Some(SharedPage::new()?), files, ..Slots::default() })
     }
 
     /// Makes shared memory with a copy of the data, for the instances. `self` does not change.
     pub fn share(&self) -> Result<Slots> {
         let copy = Slots::shared()?;
-        let Committed { slot, size } = self.readable()?;
+        let (file, size) = self.readable()?;
         if size > 0 {
-            self.files[slot].copy_to(&copy.files[0], size)?;
+            file.copy_to(&copy.files[0], size)?;
             copy.commit(0, size);
         }
         Ok(copy)
-    }
-
-    /// Returns the shared memory as a forked process has it. For the models of loom, where threads stand for
-    /// processes.
-    #[cfg(loom)]
-    pub fn inherited(&self) -> Slots {
-        let Header::Shared(page) = &self.header else { panic!("the slots are not shared") };
-        Slots {
-            header: Header::Shared(page.clone()),
-            files: self.files.clone(),
-            may_have_changed: false,
-            begun: 0,
-        }
     }
 
     /// Replaces the memory of this process by the shared memory `slots`. Called in a new instance: earlier instances
@@ -231,24 +174,23 @@ impl Slots {
     }
 
     fn word(&self) -> &AtomicU64 {
-        match &self.header {
-            Header::Shared(page) => &page.words()[0],
-            Header::Private(word) => word,
-        }
+        self.header.as_ref().map_or(&self.private_word, |page| &page.words()[0])
     }
 
-    fn committed(&self) -> Committed {
-        Committed::from_word(self.word().load(Ordering::Acquire))
+    /// Returns the slot that holds the data, and the size of the data.
+    fn committed(&self) -> (usize, usize) {
+        let word = self.word().load(Ordering::Acquire);
+        // No slot has usize::MAX bytes.
+        ((word & 1) as usize, usize::try_from(word >> 1).unwrap_or(usize::MAX))
     }
 
-    /// Returns the slot and the size of the data, and makes the data readable. The size is 0 if a hostile instance has
-    /// written a size that the memory does not have.
-    fn readable(&self) -> Result<Committed> {
-        let committed = self.committed();
-        match self.files[committed.slot].reach(committed.size) {
-            Ok(()) => Ok(committed),
-            Err(Error::Internal) => Ok(Committed { size: 0, ..committed }),
-            Err(error) => Err(error),
+    /// Returns the memory that holds the data, and the size of the data, which this call makes readable. The size is 0 if a
+    /// hostile instance has written a size that the memory does not have.
+    fn readable(&self) -> Result<(&MemoryFile, usize)> {
+        let (slot, size) = self.committed();
+        match self.files[slot].reach(size) {
+            Err(Error::Internal) => Ok((&self.files[slot], 0)),
+            reached => reached.map(|()| (&self.files[slot], size)),
         }
     }
 
@@ -258,7 +200,7 @@ impl Slots {
         if mem::take(&mut self.may_have_changed) {
             self.files.iter().for_each(MemoryFile::survey);
         }
-        let slot = 1 - self.committed().slot;
+        let slot = 1 - self.committed().0;
         self.begun += 1;
         self.files[slot].reserve(size)?;
         Ok((slot, self.begun))
@@ -267,7 +209,7 @@ impl Slots {
     /// Completes a store: one write makes `slot`, with `size` bytes, the slot that holds the data. Then gives back
     /// memory that is not needed any more.
     fn commit(&self, slot: usize, size: usize) {
-        self.word().store(Committed { slot, size }.to_word(), Ordering::Release);
+        self.word().store(((size as u64) << 1) | slot as u64, Ordering::Release);
         for (number, file) in self.files.iter().enumerate() {
             if file.is_wasteful(size) {
                 file.give_back(if number == slot { size.max(SMALL) } else { SMALL });
@@ -280,9 +222,12 @@ impl Slots {
 #[cfg(not(loom))]
 mod tests {
     use super::*;
+    use crate::sys::large_file::set_length;
 
     fn shared() -> DataStore {
-        DataStore::of(Slots::shared().unwrap())
+        let store = DataStore::default();
+        store.lock().unwrap().adopt(&mut Slots::shared().unwrap());
+        store
     }
 
     fn store(store: &DataStore, data: &[u8]) -> Result<()> {
@@ -301,7 +246,7 @@ mod tests {
 
     #[test]
     fn the_last_store_is_what_is_restored() {
-        for kept in [shared(), DataStore::empty()] {
+        for kept in [shared(), DataStore::default()] {
             assert_eq!(kept.size(), Ok(0));
             assert_eq!(restore(&kept, 3).unwrap(), [0xee; 3], "nothing stored, nothing written");
             for data in [&b"one"[..], b"a longer second", b"3", &[9; 100_000], &[5; 3 * PART + 1], b"four"] {
@@ -346,8 +291,8 @@ mod tests {
 
     #[test]
     fn a_file_that_is_longer_than_its_memory_is_an_empty_store() {
-        let mut kept = shared();
-        crate::sys::large_file::set_length(&kept.exposed().1[0].exposed(), 1 << 40).unwrap();
+        let kept = shared();
+        set_length(&kept.lock().unwrap().files[0].file().unwrap().unwrap().0, 1 << 40).unwrap();
         for size in [100_000, 1 << 30, 1 << 40] {
             set_word(&kept, size << 1);
             assert_eq!(kept.size(), Ok(0), "{size} bytes");
@@ -372,7 +317,7 @@ mod tests {
     #[test]
     fn data_before_sam_register_is_in_the_shared_store_and_as_before_if_that_is_dropped() {
         for size in [0, 5, 100_000] {
-            let data = DataStore::empty();
+            let data = DataStore::default();
             store(&data, b"earlier").unwrap();
             store(&data, &vec![7; size]).unwrap();
             for _ in 0..2 {
@@ -391,7 +336,7 @@ mod tests {
 
     #[test]
     fn supervisor_has_no_data_and_refuses_stores() {
-        let data = DataStore::empty();
+        let data = DataStore::default();
         store(&data, b"earlier").unwrap();
         let slots = data.lock().unwrap();
         slots.clear();
@@ -409,7 +354,7 @@ mod tests {
             let kept = shared();
             store(&kept, &large).unwrap();
             let (slot, begun) = kept.lock().unwrap().begin(large.len()).unwrap();
-            assert_ne!(slot, kept.lock().unwrap().committed().slot);
+            assert_ne!(slot, kept.lock().unwrap().committed().0);
             if registers {
                 let mut slots = kept.lock().unwrap();
                 let mut shared = slots.share().unwrap();

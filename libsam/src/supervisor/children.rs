@@ -6,7 +6,7 @@ use nix::errno::Errno;
 
 use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
-use crate::shared::control_page::{self, ControlPage, InstanceSide, SupervisorSide, View};
+use crate::shared::control_page::{self, InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::shared_page::SharedPage;
@@ -43,7 +43,7 @@ pub struct Children {
     /// The children that the program had before `sam_register`, and those that could not be killed.
     left_alone: Vec<Pid>,
     /// The control page for the next instance, made in advance because memory may be short later.
-    next_control_page: Option<ControlPage>,
+    next_control_page: Option<SupervisorSide>,
     /// The duration of the last fork, until the state machine has it.
     pub fork_time: Option<Duration>,
     /// The processor time of the supervisor up to the last fork.
@@ -87,9 +87,9 @@ impl Children {
     }
 
     /// Returns an unused page: a memory file that sam-status can read, or anonymous memory if the kernel refuses a file.
-    fn take_control_page(&mut self) -> nix::Result<ControlPage> {
+    fn take_control_page(&mut self) -> nix::Result<SupervisorSide> {
         let make = || SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new());
-        self.next_control_page.take().map_or_else(|| make().map(ControlPage::on), Ok)
+        self.next_control_page.take().map_or_else(|| make().map(SupervisorSide::on), Ok)
     }
 
     /// Starts the instance `id`: releases the spare if there is one, and forks otherwise.
@@ -98,8 +98,8 @@ impl Children {
         self.namespace_has_ended |= self.instance.iter().any(|last| last.control_page.is_of_process_1());
         if let Some(spare) = self.spare.as_mut().filter(|spare| process::is_alive(spare.process.pid)) {
             spare.born = clock::since_boot();
-            spare.control_page.hold_robust_futex();
-            spare.control_page.release(id, warn_number);
+            spare.control_page.prepare(warn_number);
+            spare.control_page.release(id);
             if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
                 let pid = spare.process.pid;
                 self.instance = self.spare.take();
@@ -108,9 +108,9 @@ impl Children {
         }
         self.kill_spare();
         let control_page = self.take_control_page()?;
-        control_page.set_warn_signal(warn_number);
+
         // Before the fork, so that the instance notices a supervisor that is killed right after it.
-        control_page.hold_robust_futex();
+        control_page.prepare(warn_number);
         self.fork(control_page, false)
     }
 
@@ -118,7 +118,7 @@ impl Children {
         self.take_control_page().and_then(|control_page| self.fork(control_page, true))
     }
 
-    fn fork(&mut self, control_page: ControlPage, is_spare: bool) -> nix::Result<ForkResult> {
+    fn fork(&mut self, mut control_page: SupervisorSide, is_spare: bool) -> nix::Result<ForkResult> {
         let (began, born) = (clock::now(), clock::since_boot());
         self.oom_score.restore();
         // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
@@ -137,7 +137,8 @@ impl Children {
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
         let place = if is_spare { &mut self.spare } else { &mut self.instance };
-        let control_page = control_page.into_supervisor_side();
+        // So that no later instance can write to it. Where the kernel refuses, they have a page that they never read.
+        let _ = control_page.0.keep_to_this_process();
         *place = Some(Child { process: ProcessHandle::open(pid), control_page, born, exited: None });
         Ok(ForkResult::Parent(pid))
     }

@@ -348,14 +348,14 @@ impl Supervisor {
     /// Adds events for the signals that have arrived, for the end of the instance, and for the cluster helper's report.
     /// Termination signals come first: the state machine has to know of them before it learns of the end.
     fn collect(&mut self, events: &mut VecDeque<Event>) {
-        for received in self.signals.urgent().take(BATCH) {
+        for received in self.signals.read(&self.signals.urgent).take(BATCH) {
             let is_abort = self.reporter.is_abort(received);
             events.push_back(if is_abort { Event::Aborted } else { self.signal(received) });
         }
         self.collect_children(events);
         // The kernel keeps these signals for an instance that takes them.
         if self.takes_signals_from().is_some_and(|from| from <= clock::now()) {
-            events.extend(self.signals.others().take(BATCH).map(|received| self.signal(received)));
+            events.extend(self.signals.read(&self.signals.others).take(BATCH).map(|it| self.signal(it)));
         }
         if let Some(helper) = &mut self.helper {
             if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {

@@ -14,7 +14,7 @@ mod spare;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
-pub use self::daemonized::{DaemonizedChild, ExitedInstance, Orphan};
+pub use self::daemonized::{DaemonizedChild, ExitedInstance};
 use self::health::{Health, WatchedInstance};
 use super::backoff::Backoff;
 use super::log_event::{LogEvent, LogKind, WarnReason};

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use super::machine::Orphan;
 use crate::shared::control_page::SupervisorSide;
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
@@ -18,18 +17,17 @@ use crate::sys::{clock, heap, process, signals};
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the children of the supervisor but `others`, with `None` for each one that has just ended. Returns `None` if
-/// /proc does not list them. `control_page` and `born` are those of the last instance.
-pub fn list(control_page: &SupervisorSide, born: Duration, others: &[Pid]) -> Option<Vec<Option<Orphan>>> {
+/// /proc does not list them. `page` and `born` are those of the last instance: only its descendants count as forked.
+pub fn list(page: &SupervisorSide, born: Duration, others: &[Pid]) -> Option<Vec<Option<ChildInfo>>> {
     let children = proc::children();
     if children.is_empty() && process::has_children() {
         return None;
     }
     Some(heap::gather(children.into_iter().filter(|pid| !others.contains(pid)).map(|pid| {
-        let ChildInfo { is_as_forked, leads_session, started, users, .. } = ChildInfo::of(pid)?;
+        let info = ChildInfo::of(pid)?;
         // In a container the supervisor may not see the memory of a process that has dropped its privileges.
-        let is_descendant =
-            is_as_forked && started + proc::tick() > born && control_page.is_shared_with(pid).unwrap_or(true);
-        Some(Orphan { pid, is_descendant, leads_session, started, users })
+        let descends = || info.started + proc::tick() > born && page.0.is_shared_with(pid).unwrap_or(true);
+        Some(ChildInfo { is_as_forked: info.is_as_forked && descends(), ..info })
     })))
 }
 

@@ -119,7 +119,7 @@ impl Reporter {
         if self.shown.replace(facts) == Some(facts) {
             return;
         }
-        let (control_page_fd, control_page_inode) = instance.and_then(|it| it.control_page.file()).unzip();
+        let (control_page_fd, control_page_inode) = instance.and_then(|it| it.control_page.0.file()).unzip();
         let (last, last_at) = self.history.last.unzip();
         let (end, end_at) = self.history.last_end.unzip();
         let reason = end.and_then(|end| end.reason());

@@ -25,19 +25,8 @@ impl InBuf<'_> {
         InBuf { start, length, _lent: PhantomData }
     }
 
-    /// Describes `length` bytes that do not exist, for a test of a function that has to refuse so many.
-    #[cfg(test)]
-    pub fn pretended(length: usize) -> Self {
-        // SAFETY: the call is refused, so nothing is promised.
-        unsafe { InBuf::new(b"x".as_ptr(), length) }
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.length
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.length == 0
     }
 
     /// Returns the bytes whose indexes are in `range`. Indexes beyond the last byte are left out.
@@ -142,5 +131,18 @@ impl HealthCheck {
     pub fn is_healthy(self) -> bool {
         // SAFETY: new() was promised that it can be called.
         unsafe { (self.0)() == 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::InBuf;
+
+    impl InBuf<'_> {
+        /// Describes `length` bytes that do not exist, for a test of a function that has to refuse so many.
+        pub fn pretended(length: usize) -> Self {
+            // SAFETY: the call is refused, so nothing is promised.
+            unsafe { InBuf::new(b"x".as_ptr(), length) }
+        }
     }
 }

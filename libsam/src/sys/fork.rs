@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicUsize, Ordering:
 
 use nix::errno::Errno;
 
-use super::{priority, signals};
+use super::priority;
 use crate::error::{Error, Result};
 use crate::signal::Pid;
 
@@ -77,7 +77,7 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
         return Ok(None);
     }
     // A handler of the application may have changed the signal mask.
-    signals::block_all();
+    let _ = nix::sys::signal::SigSet::all().thread_set_mask();
     child.map(|child| Some(Pid::from_raw(child)))
 }
 

@@ -1,46 +1,48 @@
 //! System calls on files that take 64 bits for sizes and inode numbers on every architecture. On a 32-bit architecture
 //! the types of nix have 32 bits, so its calls fail for larger numbers (`EOVERFLOW` in fstat(2)).
 
+use std::ffi::{CStr, c_void};
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::ptr::NonNull;
 
 use nix::errno::Errno;
-use nix::fcntl::FallocateFlags;
+use nix::fcntl::{FallocateFlags, FcntlArg, SealFlag, fcntl};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::mman::{MapFlags, ProtFlags, mmap, mmap_anonymous};
 
-/// Some attributes of a file, see stat(3type).
-#[derive(Debug, Clone, Copy)]
-pub struct Attributes {
-    pub device: u64,
-    pub inode: u64,
-    pub length: u64,
-    /// The memory or disk space that the file takes, in bytes. Holes take none.
-    pub allocated: u64,
+pub fn stat(file: &impl AsFd) -> nix::Result<libc::stat64> {
+    // SAFETY: all zeros is a valid value of this plain structure, and the kernel writes to it during the call.
+    unsafe {
+        let mut stat = std::mem::zeroed();
+        Errno::result(libc::fstat64(file.as_fd().as_raw_fd(), &mut stat)).map(|_| stat)
+    }
 }
 
-impl Attributes {
-    pub fn of(file: &impl AsFd) -> nix::Result<Attributes> {
-        /// The unit of `st_blocks`.
-        const BLOCK: u64 = 512;
-        let number = |number: i64| u64::try_from(number).unwrap_or(0);
-        // SAFETY: all zeros is a valid value of this plain structure, and the kernel writes to it during the call.
-        let stat = unsafe {
-            let mut stat = std::mem::zeroed::<libc::stat64>();
-            Errno::result(libc::fstat64(file.as_fd().as_raw_fd(), &mut stat))?;
-            stat
-        };
-        Ok(Attributes {
-            device: stat.st_dev,
-            inode: stat.st_ino,
-            length: number(stat.st_size),
-            allocated: number(stat.st_blocks).saturating_mul(BLOCK),
-        })
+/// Creates a memory file with these `seals`, which /proc shows with `name`. No process can shorten it under the mapping of
+/// a reader, or add a seal.
+pub fn in_memory(name: &CStr, length: u64, seals: SealFlag) -> nix::Result<OwnedFd> {
+    let fd = super::above_standard(memfd_create(name, MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?)?;
+    set_length(&fd, length)?;
+    fcntl(&fd, FcntlArg::F_ADD_SEALS(seals | SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_SEAL))?;
+    Ok(fd)
+}
+
+/// Maps the beginning of a file, or anonymous memory, for reading and writing.
+pub fn map(file: Option<BorrowedFd<'_>>, length: usize, flags: MapFlags) -> nix::Result<NonNull<c_void>> {
+    let length = length.try_into().map_err(|_| Errno::EINVAL)?;
+    let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, flags - MapFlags::MAP_FIXED);
+    match file {
+        // SAFETY: without MAP_FIXED the kernel chooses an unused address, so no existing memory changes.
+        Some(file) => unsafe { mmap(None, length, access, flags, file, 0) },
+        // SAFETY: as above.
+        None => unsafe { mmap_anonymous(None, length, access, flags) },
     }
 }
 
 pub fn set_length(file: &impl AsFd, length: u64) -> nix::Result<()> {
-    let length = offset(length)?;
     // SAFETY: the call takes numbers.
-    resized(unsafe { libc::ftruncate64(file.as_fd().as_raw_fd(), length) })
+    resized(unsafe { libc::ftruncate64(file.as_fd().as_raw_fd(), offset(length)?) })
 }
 
 /// Reserves the memory for a range of bytes of a file, or gives it back, as the flags `how` say (fallocate(2)).
@@ -52,12 +54,7 @@ pub fn allocate(file: &impl AsFd, how: FallocateFlags, range: Range<u64>) -> nix
 }
 
 fn resized(result: libc::c_int) -> nix::Result<()> {
-    let result = Errno::result(result).map(drop);
-    if result == Err(Errno::EFBIG) {
-        // The kernel has sent SIGXFSZ as well, which is not for the application.
-        super::signals::forget_pending(crate::signal::Signal::XFSZ);
-    }
-    result
+    Errno::result(result).map(drop).map_err(super::signals::forget_signal_of)
 }
 
 fn offset(bytes: u64) -> nix::Result<libc::off64_t> {
@@ -73,23 +70,21 @@ mod tests {
     #[test]
     fn file_of_more_than_4_gib_has_its_length_and_memory() {
         const LENGTH: u64 = 5 << 30;
-        let file =
-            nix::sys::memfd::memfd_create(c"sam-test", nix::sys::memfd::MFdFlags::MFD_CLOEXEC).unwrap();
+        let file = in_memory(c"sam-test", 0, SealFlag::empty()).unwrap();
         set_length(&file, LENGTH).unwrap();
         allocate(&file, FallocateFlags::empty(), LENGTH - 1..LENGTH).unwrap();
-        let found = Attributes::of(&file).unwrap();
+        let found = stat(&file).unwrap();
         let expected = std::fs::File::from(file).metadata().unwrap();
-        assert_eq!((found.device, found.inode), (expected.dev(), expected.ino()));
-        assert_eq!((found.length, found.allocated), (LENGTH, expected.blocks() * 512));
-        assert!((1..1 << 24).contains(&found.allocated), "{} bytes", found.allocated);
+        assert_eq!((found.st_dev, found.st_ino), (expected.dev(), expected.ino()));
+        assert_eq!((found.st_size as u64, found.st_blocks as u64), (LENGTH, expected.blocks()));
+        assert!((1..1 << 15).contains(&found.st_blocks), "{} blocks", found.st_blocks);
     }
 
     #[test]
     fn length_that_the_kernel_cannot_express_is_refused() {
-        let file =
-            nix::sys::memfd::memfd_create(c"sam-test", nix::sys::memfd::MFdFlags::MFD_CLOEXEC).unwrap();
+        let file = in_memory(c"sam-test", 0, SealFlag::empty()).unwrap();
         assert_eq!(set_length(&file, u64::MAX), Err(Errno::EFBIG));
         assert_eq!(allocate(&file, FallocateFlags::empty(), 0..1 << 63), Err(Errno::EFBIG));
-        assert_eq!(Attributes::of(&file).unwrap().length, 0);
+        assert_eq!(stat(&file).unwrap().st_size, 0);
     }
 }

@@ -2,13 +2,12 @@
 //! the lock, and no forked process finds the lock taken for ever.
 
 use std::cell::UnsafeCell;
-use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use super::fork;
-use super::signals::{Blocked, Mask};
+use super::signals::Blocked;
 
 /// A value that one thread at a time can use. All signals are blocked in that thread, so no signal handler finds the
 /// lock taken by the thread that it has interrupted.
@@ -16,6 +15,7 @@ use super::signals::{Blocked, Mask};
 /// fork(2) copies a taken lock to a process that does not have the thread which took it. So a lock that another process
 /// has taken counts as free, and the value is as that thread left it in the middle of its work. A thread that forks
 /// while it has the lock must free it in the new process before it takes it again.
+#[derive(Debug, Default)]
 pub struct Lock<T> {
     /// 0 for a free lock. Otherwise the [`fork::generation`] of the process in which a thread has taken the lock, with
     /// the bit [`CLOSED`] if the thread has closed it.
@@ -34,14 +34,10 @@ unsafe impl<T: Send> Sync for Lock<T> {}
 pub struct Locked<'a, T> {
     lock: &'a Lock<T>,
     /// Keeps all signals blocked until `drop` has freed the lock.
-    blocked: Blocked,
+    pub blocked: Blocked,
 }
 
 impl<T> Lock<T> {
-    pub const fn new(value: T) -> Lock<T> {
-        Lock { state: AtomicU32::new(FREE), value: UnsafeCell::new(value) }
-    }
-
     /// Takes the lock, and waits while another thread has it. Returns `None` if the lock is closed, as in a supervisor.
     /// A thread that already has the lock would wait for ever.
     pub fn lock(&self) -> Option<Locked<'_, T>> {
@@ -66,17 +62,6 @@ impl<T> Lock<T> {
     pub fn is_closed(&self) -> bool {
         self.state.load(Ordering::Relaxed) == fork::generation() | CLOSED
     }
-
-    #[cfg(any(test, fuzzing))]
-    pub fn get_mut(&mut self) -> &mut T {
-        self.value.get_mut()
-    }
-}
-
-impl<T> fmt::Debug for Lock<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lock").field("state", &self.state).finish_non_exhaustive()
-    }
 }
 
 impl<T> Locked<'_, T> {
@@ -84,10 +69,6 @@ impl<T> Locked<'_, T> {
     /// before it forks, because the handlers of pthread_atfork(3) may call the library, or wait for a thread that does.
     pub fn close(&self) {
         self.lock.state.store(fork::generation() | CLOSED, Ordering::Release);
-    }
-
-    pub fn mask_before(&self) -> Mask {
-        self.blocked.mask_before()
     }
 }
 
@@ -120,7 +101,7 @@ mod tests {
     #[test]
     fn one_thread_at_a_time() {
         const TIMES: u64 = 20_000;
-        let lock = Lock::new(0);
+        let lock = Lock::<u64>::default();
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| (0..TIMES).for_each(|_| *lock.lock().unwrap() += 1));
@@ -131,7 +112,7 @@ mod tests {
 
     #[test]
     fn thread_that_waits_for_a_lock_that_is_closed_is_turned_away() {
-        let lock = Lock::new(());
+        let lock = Lock::<()>::default();
         let locked = lock.lock().unwrap();
         std::thread::scope(|scope| {
             let waiting = scope.spawn(|| lock.lock().is_none());
@@ -144,7 +125,7 @@ mod tests {
 
     #[test]
     fn lock_that_another_process_has_taken_is_free() {
-        let lock = Lock::new(7);
+        let lock = Lock { state: FREE.into(), value: 7.into() };
         let other = fork::generation() + 1;
         for state in [other, other | CLOSED] {
             lock.state.store(state, Ordering::Relaxed);
@@ -157,7 +138,7 @@ mod tests {
     fn signals_are_blocked_during_a_turn() {
         use nix::sys::signal::{SigSet, Signal};
         let is_blocked = || SigSet::thread_get_mask().unwrap().contains(Signal::SIGTERM);
-        let lock = Lock::new(());
+        let lock = Lock::<()>::default();
         assert!(!is_blocked());
         let locked = lock.lock().unwrap();
         assert!(is_blocked());

@@ -1,20 +1,18 @@
 //! Memory that outlives the process that wrote it: a file in memory (memfd_create(2)), which each instance maps.
 
-use std::ffi::CStr;
-use std::num::NonZeroUsize;
+use std::ffi::{CStr, c_void};
 use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, FcntlArg, OFlag, SealFlag, fcntl, open};
-use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap, mmap_anonymous, munmap};
+use nix::fcntl::{FallocateFlags, OFlag, SealFlag, open};
+use nix::sys::mman::{MapFlags, MmapAdvise, madvise};
 use nix::sys::stat::Mode;
 use nix::unistd::read;
 
 use super::ffi_buf::{InBuf, OutBuf};
-use super::large_file::{self, Attributes};
+use super::large_file;
 use crate::error::{Error, Result};
 
 /// A memory file that all instances share, or memory of this process alone. It holds the data of `sam_data_store`.
@@ -22,10 +20,10 @@ use crate::error::{Error, Result};
 /// The descriptor is close-on-exec and kept open for the life of the process. The application may close it all the
 /// same, so it is checked before each use. One thread at a time uses the memory, with all signals blocked. Another
 /// thread may fork at any moment, so the fields always describe memory that exists.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct MemoryFile {
-    /// The descriptor of the file. `None` for memory of this process alone.
-    file: Option<Identified>,
+    /// The descriptor, with the device and the inode number of its file. `None` for memory of this process alone.
+    file: Option<(RawFd, [u64; 2])>,
     mapping: AtomicPtr<u8>,
     /// The number of bytes that this process has mapped.
     mapped: AtomicUsize,
@@ -34,22 +32,11 @@ pub struct MemoryFile {
     reserved: AtomicUsize,
 }
 
-/// A descriptor, and the file to which it has to refer. The application may close the descriptor, and its number may
-/// then belong to another file.
-#[derive(Debug, Clone, Copy)]
-struct Identified {
-    fd: RawFd,
-    device: u64,
-    inode: u64,
-}
-
 /// The size, in bytes, up to which a memory file gives no unused memory back to the kernel. Most data is smaller.
 const KEPT: usize = 256 * 1024;
 
 /// The unit, in bytes, in which memory is given back to the kernel: a multiple of the usual page sizes.
 const UNIT: usize = 65536;
-
-const PROTECTION: ProtFlags = ProtFlags::PROT_READ.union(ProtFlags::PROT_WRITE);
 
 impl MemoryFile {
     /// Creates an empty memory file, which /proc shows with `name`.
@@ -57,31 +44,25 @@ impl MemoryFile {
     /// # Errors
     /// The error of memfd_create(2), fcntl(2) or fstat(2).
     pub fn create(name: &CStr) -> nix::Result<MemoryFile> {
-        let fd = memfd_create(name, MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?;
-        let fd = super::above_standard(fd)?;
-        // No process can shorten the file under a reader's mapping.
-        fcntl(&fd, FcntlArg::F_ADD_SEALS(SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_SEAL))?;
-        let Attributes { device, inode, .. } = Attributes::of(&fd)?;
-        Ok(MemoryFile::on(Some(Identified { fd: fd.into_raw_fd(), device, inode })))
+        let fd = large_file::in_memory(name, 0, SealFlag::empty())?;
+        let stat = large_file::stat(&fd)?;
+        let mut memory = MemoryFile::default();
+        memory.file = Some((fd.into_raw_fd(), [stat.st_dev, stat.st_ino]));
+        Ok(memory)
     }
 
-    pub fn private() -> MemoryFile {
-        MemoryFile::on(None)
-    }
-
-    fn on(file: Option<Identified>) -> MemoryFile {
-        MemoryFile {
-            file,
-            mapping: AtomicPtr::new(NonNull::dangling().as_ptr()),
-            mapped: AtomicUsize::new(0),
-            reserved: AtomicUsize::new(0),
-        }
-    }
-
-    /// Returns the descriptor, so that a test can damage the file as a hostile instance can.
-    #[cfg(any(test, fuzzing))]
-    pub(crate) fn exposed(&self) -> BorrowedFd<'static> {
-        borrowed(self.file.expect("a file").fd)
+    /// Returns the descriptor, if there is a file, and the number of bytes for which memory is reserved. A hostile instance
+    /// may have made the file longer than that.
+    ///
+    /// # Errors
+    /// `DescriptorLost` if the application has closed the descriptor, whose number may belong to another file by now.
+    pub fn file(&self) -> Result<Option<(BorrowedFd<'_>, usize)>> {
+        let Some((fd, identity)) = self.file else { return Ok(None) };
+        // SAFETY: the number is not -1. Where it is no open descriptor, the next call says EBADF.
+        let file = unsafe { BorrowedFd::borrow_raw(fd) };
+        let stat = large_file::stat(&file).ok().filter(|stat| [stat.st_dev, stat.st_ino] == identity);
+        let size = stat.map(|stat| stat.st_size.min(stat.st_blocks.saturating_mul(512)));
+        Ok(Some((file, size.ok_or(Error::DescriptorLost)?.try_into().unwrap_or(usize::MAX))))
     }
 
     /// Copies `data` to the memory, from the byte `start` on.
@@ -120,6 +101,7 @@ impl MemoryFile {
 
     fn place(&self, start: usize, length: usize) -> Result<*mut u8> {
         match start.checked_add(length) {
+            Some(0) => Ok(std::ptr::dangling_mut()),
             Some(end) if self.reaches(end) => Ok(self.mapping.load(Ordering::Relaxed).wrapping_add(start)),
             _ => Err(Error::Internal),
         }
@@ -135,15 +117,10 @@ impl MemoryFile {
     /// `Internal` if the file has less memory. `DescriptorLost` if the application has closed the descriptor. The error
     /// of mmap(2).
     pub fn reach(&self, length: usize) -> Result<()> {
-        if self.reaches(length) {
-            return Ok(());
+        if !self.reaches(length) {
+            let (file, _) = self.file()?.filter(|&(_, size)| size >= length).ok_or(Error::Internal)?;
+            self.replace_mapping(map(Some(file), length)?, length);
         }
-        let (file, size) = self.file.ok_or(Error::Internal)?.checked()?;
-        if size < length {
-            return Err(Error::Internal);
-        }
-        let mapping = map(Some(&file), length)?;
-        self.replace_mapping(mapping, length);
         Ok(())
     }
 
@@ -156,7 +133,7 @@ impl MemoryFile {
         if self.reaches(length) {
             return Ok(());
         }
-        let file = self.file.map(Identified::checked).transpose()?;
+        let file = self.file()?.map(|(file, _)| file);
         let memory = available_memory();
         if length > memory {
             return Err(Error::NoMemory);
@@ -166,18 +143,15 @@ impl MemoryFile {
         let room = length.saturating_add(length / 8).min(memory).checked_next_multiple_of(PAGE);
         let room = room.ok_or(Error::NoMemory)?;
         // The mapping first: where the address space has no room for it, no memory is taken.
-        let mapping = map(file.as_ref().map(|(file, _)| file), room)?;
-        if let Some((file, _)) = &file {
+        let mapping = map(file, room)?;
+        if let Some(file) = &file {
             large_file::allocate(file, FallocateFlags::empty(), 0..room as u64).map_err(|errno| {
-                unmap(mapping, room);
-                match errno {
-                    Errno::ENOMEM | Errno::ENOSPC | Errno::EFBIG => Error::NoMemory,
-                    errno => errno.into(),
-                }
+                unmap(mapping.as_ptr(), room);
+                if matches!(errno, Errno::ENOSPC | Errno::EFBIG) { Error::NoMemory } else { errno.into() }
             })?;
             // SAFETY: the mapping is new and as long as that. The kernel makes its pages accessible, and changes
             // nothing in them. Before Linux 5.14 this fails, and each page becomes accessible when it is used.
-            let _ = unsafe { madvise(mapping.cast(), room, MmapAdvise::MADV_POPULATE_WRITE) };
+            let _ = unsafe { madvise(mapping, room, MmapAdvise::MADV_POPULATE_WRITE) };
         }
         self.reserved.fetch_max(room, Ordering::Relaxed);
         self.replace_mapping(mapping, room);
@@ -190,17 +164,17 @@ impl MemoryFile {
         if super::proc::memory_is_accounted_strictly() {
             return self.reserve(length);
         }
-        let (file, _) = self.file.ok_or(Error::Internal)?.checked()?;
+        let (file, _) = self.file()?.ok_or(Error::Internal)?;
         large_file::set_length(&file, length as u64)?;
         // Only if some address space remains (RLIMIT_AS): supervision needs it more.
-        self.replace_mapping(map(Some(&file), length + KEPT)?, length + KEPT);
+        self.replace_mapping(map(Some(file), length + KEPT)?, length + KEPT);
         self.unmap_from(length);
         Ok(())
     }
 
-    fn replace_mapping(&self, mapping: NonNull<u8>, length: usize) {
+    fn replace_mapping(&self, mapping: NonNull<c_void>, length: usize) {
         self.unmap_from(0);
-        self.mapping.store(mapping.as_ptr(), Ordering::Relaxed);
+        self.mapping.store(mapping.as_ptr().cast(), Ordering::Relaxed);
         // After the mapping, also for a process that another thread forks now.
         self.mapped.store(length, Ordering::Release);
     }
@@ -210,15 +184,13 @@ impl MemoryFile {
         if let Some(length) = mapped.checked_sub(start).filter(|&length| length > 0) {
             // Before the memory is gone, also for a process that another thread forks now.
             self.mapped.store(start, Ordering::SeqCst);
-            if let Some(unused) = NonNull::new(self.mapping.load(Ordering::Relaxed).wrapping_add(start)) {
-                unmap(unused, length);
-            }
+            unmap(self.mapping.load(Ordering::Relaxed).wrapping_add(start).cast(), length);
         }
     }
 
     /// Asks the kernel how much memory the file has, because another instance may have stored data.
     pub fn survey(&self) {
-        if let Some(Ok((_, size))) = self.file.map(Identified::checked) {
+        if let Ok(Some((_, size))) = self.file() {
             self.reserved.store(size, Ordering::Relaxed);
         }
     }
@@ -232,8 +204,8 @@ impl MemoryFile {
     pub fn give_back(&self, length: usize) {
         let room = length.div_ceil(UNIT).saturating_mul(UNIT);
         self.unmap_from(room);
-        if let Some(Ok((file, _))) = self.file.map(Identified::checked) {
-            let end = Attributes::of(&file).map_or(0, |attributes| attributes.length);
+        if let Ok(Some((file, _))) = self.file() {
+            let end = large_file::stat(&file).map_or(0, |stat| stat.st_size as u64);
             let how = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
             // Where that is refused the memory stays.
             let _ = large_file::allocate(&file, how, room as u64..end);
@@ -246,72 +218,33 @@ impl MemoryFile {
 impl Drop for MemoryFile {
     fn drop(&mut self) {
         self.unmap_from(0);
-        if let Some(file) = self.file.filter(|file| file.checked().is_ok()) {
-            let _ = nix::unistd::close(file.fd);
+        if let Some((fd, _)) = self.file.filter(|_| self.file().is_ok()) {
+            let _ = nix::unistd::close(fd);
         }
     }
 }
 
-impl Identified {
-    /// Returns the descriptor, and the number of bytes for which memory is reserved. A hostile instance may have made
-    /// the file longer than that.
-    ///
-    /// # Errors
-    /// `DescriptorLost` if the application has closed the descriptor.
-    fn checked(self) -> Result<(BorrowedFd<'static>, usize)> {
-        let file = borrowed(self.fd);
-        match Attributes::of(&file) {
-            Ok(found) if (found.device, found.inode) == (self.device, self.inode) => {
-                Ok((file, found.length.min(found.allocated).try_into().unwrap_or(usize::MAX)))
-            }
-            _ => Err(Error::DescriptorLost),
-        }
-    }
+fn map(file: Option<BorrowedFd<'_>>, length: usize) -> Result<NonNull<c_void>> {
+    let private = MapFlags::MAP_PRIVATE | MapFlags::MAP_POPULATE;
+    Ok(large_file::map(file, length, if file.is_some() { MapFlags::MAP_SHARED } else { private })?)
 }
 
-fn map(file: Option<&BorrowedFd<'_>>, length: usize) -> Result<NonNull<u8>> {
-    let length = NonZeroUsize::new(length).ok_or(Error::Internal)?;
-    // SAFETY: a new mapping at an address of the kernel's choice touches nothing that exists.
-    let mapping = unsafe {
-        match file {
-            Some(file) => mmap(None, length, PROTECTION, MapFlags::MAP_SHARED, file, 0)?,
-            None => mmap_anonymous(None, length, PROTECTION, MapFlags::MAP_PRIVATE | MapFlags::MAP_POPULATE)?,
-        }
-    };
-    Ok(mapping.cast())
-}
-
-fn unmap(mapping: NonNull<u8>, length: usize) {
+fn unmap(mapping: *mut c_void, length: usize) {
     // SAFETY: mapped by map(), and no reference into it is ever kept.
-    let _ = unsafe { munmap(mapping.cast(), length) };
-}
-
-/// Borrows a descriptor by its number, for one system call. The call fails if the application has closed the descriptor.
-fn borrowed(fd: RawFd) -> BorrowedFd<'static> {
-    // SAFETY: the number is not -1. Where it is no open descriptor, the call says EBADF.
-    unsafe { BorrowedFd::borrow_raw(fd) }
+    unsafe { libc::munmap(mapping, length) };
 }
 
 /// Returns the number of bytes that a process can still take before the machine runs out of memory.
 ///
 /// May be called in a signal handler that has interrupted malloc(3), and with little stack.
 fn available_memory() -> usize {
-    // SAFETY: sysinfo fills in plain data and cannot fail for a valid pointer.
-    let info = unsafe {
-        let mut info = std::mem::zeroed::<libc::sysinfo>();
-        libc::sysinfo(&mut info);
-        info
-    };
-    #[allow(clippy::unnecessary_cast)] // it has 32 bits on some architectures
-    let bytes = |units: libc::c_ulong| (units as u64).saturating_mul(info.mem_unit.into());
+    let Ok(info) = nix::sys::sysinfo::sysinfo() else { return 0 };
     // It has the memory that the kernel can take from its caches, in the third line.
     let file = open(c"/proc/meminfo", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
     let mut text = [0; 256];
     let length = file.and_then(|file| read(&file, &mut text)).unwrap_or(0);
-    let memory =
-        available_in(&text[..length]).map(|available| available.saturating_add(bytes(info.freeswap)));
-    let memory = memory.unwrap_or_else(|| bytes(info.totalram).saturating_add(bytes(info.totalswap)));
-    memory.try_into().unwrap_or(usize::MAX)
+    let memory = available_in(&text[..length]).map(|available| available.saturating_add(info.swap_free()));
+    memory.unwrap_or(info.ram_total() + info.swap_total()).try_into().unwrap_or(usize::MAX)
 }
 
 fn available_in(text: &[u8]) -> Option<u64> {
@@ -338,7 +271,7 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_after_growing() {
-        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::private()] {
+        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::default()] {
             for data in [&b"small"[..], &[7; 300_000], b"", b"again small"] {
                 let mut back = vec![0; data.len()];
                 write(&file, data).unwrap();
@@ -351,17 +284,17 @@ mod tests {
     #[test]
     fn a_number_that_means_another_file_by_now_is_left_alone() {
         let mut file = MemoryFile::create(c"sam-test").unwrap();
-        let identified = file.file.unwrap();
-        file.file = Some(Identified { inode: identified.inode + 1, ..identified });
+        let (fd, [device, inode]) = file.file.unwrap();
+        file.file = Some((fd, [device, inode + 1]));
         assert_eq!(write(&file, &[1; 10_000]), Err(Error::DescriptorLost));
-        file.file = Some(identified);
-        assert_eq!(identified.checked().unwrap().1, 0);
+        file.file = Some((fd, [device, inode]));
+        assert_eq!(file.file().unwrap().unwrap().1, 0);
     }
 
     #[test]
     fn memory_given_back_is_gone_and_the_rest_stays() {
         const LARGE: usize = 10 * KEPT;
-        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::private()] {
+        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::default()] {
             for kept in [0, 5, UNIT, 3 * KEPT] {
                 write(&file, &vec![7; LARGE]).unwrap();
                 assert!(file.is_wasteful(0) && file.is_wasteful(LARGE / 4) && !file.is_wasteful(LARGE));
@@ -380,12 +313,13 @@ mod tests {
     #[test]
     fn memory_that_another_process_reserved_is_found() {
         let file = MemoryFile::create(c"sam-test").unwrap();
-        large_file::allocate(&file.exposed(), FallocateFlags::empty(), 0..10 * KEPT as u64).unwrap();
+        large_file::allocate(&file.file().unwrap().unwrap().0, FallocateFlags::empty(), 0..10 * KEPT as u64)
+            .unwrap();
         assert!(!file.is_wasteful(0));
         file.survey();
         assert!(file.is_wasteful(0));
         file.give_back(0);
-        assert_eq!(file.file.unwrap().checked().unwrap().1, 0);
+        assert_eq!(file.file().unwrap().unwrap().1, 0);
     }
 
     #[test]
@@ -404,7 +338,7 @@ mod tests {
 
     #[test]
     fn private_memory_reaches_what_was_written() {
-        let memory = MemoryFile::private();
+        let memory = MemoryFile::default();
         assert_eq!(memory.reach(1), Err(Error::Internal));
         write(&memory, b"data").unwrap();
         let copy = MemoryFile::create(c"sam-test").unwrap();

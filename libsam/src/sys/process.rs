@@ -181,7 +181,7 @@ impl Drop for ChildSignal {
         if has_had_children {
             // One of the library's own children may have caused it, which is not the application's business. Another thread
             // could handle it once the disposition is back.
-            signals::forget_pending(Signal::CHLD);
+            signals::discard(&SIGCHLD.into());
         }
         // SAFETY: it was in force before, for the same process image.
         let _ = unsafe { sigaction(SIGCHLD, &self.before) };

@@ -7,17 +7,14 @@
 //! with mremap(2) or remap_file_pages(2). So an instance cannot reach the page of another one.
 
 use std::ffi::CStr;
-use std::num::NonZeroUsize;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
-use super::fork;
-use super::large_file::{self, Attributes};
+use super::{fork, large_file};
 use crate::signal::Pid;
-use nix::fcntl::{FcntlArg, SealFlag, fcntl};
-use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap, mmap_anonymous, munmap};
+use nix::fcntl::SealFlag;
+use nix::sys::mman::{MapFlags, MmapAdvise, madvise, munmap};
 
 /// The content of a page: only atomic words, because another process may write any value at any time.
 #[repr(C)]
@@ -46,53 +43,32 @@ impl SharedPage {
     pub const WORDS: usize = 128;
     pub const FUTEXES: usize = 64;
 
-    #[allow(clippy::unwrap_used)] // evaluated at compile time, which clippy 1.85 does not consider
-    const MAPPED_BYTES: NonZeroUsize = NonZeroUsize::new(size_of::<Layout>()).unwrap();
     /// The length of the memory file, also on machines whose memory pages are larger. No machine has smaller ones.
     const FILE_BYTES: u64 = 4096;
-    const PROTECTION: ProtFlags = ProtFlags::PROT_READ.union(ProtFlags::PROT_WRITE);
-    /// The flags for mmap(2). MAP_POPULATE avoids a page fault at the first write.
-    const FLAGS: MapFlags = MapFlags::MAP_SHARED.union(MapFlags::MAP_POPULATE);
 
     /// Maps a page without a file, which only this process and those that it forks can reach.
     pub fn new() -> nix::Result<SharedPage> {
-        // SAFETY: without MAP_FIXED the kernel chooses an unused address, so no existing memory changes.
-        let address = unsafe { mmap_anonymous(None, Self::MAPPED_BYTES, Self::PROTECTION, Self::FLAGS)? };
-        Ok(SharedPage { layout: address.cast(), file: None, sole_owner: None })
+        SharedPage::map(None)
     }
 
     /// Maps a page that is a memory file, so that sam-status can open it in /proc, where it has this `name`. No process
     /// can change the length of the file: a page beyond its end would raise SIGBUS.
     pub fn in_file(name: &CStr) -> nix::Result<SharedPage> {
-        let fd = memfd_create(name, MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?;
-        let fd = super::above_standard(fd)?;
-        large_file::set_length(&fd, Self::FILE_BYTES)?;
-        let seals = SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_GROW | SealFlag::F_SEAL_SEAL;
-        fcntl(&fd, FcntlArg::F_ADD_SEALS(seals))?;
-        let inode = Attributes::of(&fd)?.inode;
-        // SAFETY: without MAP_FIXED the kernel chooses an unused address, so no existing memory changes.
-        let address = unsafe { mmap(None, Self::MAPPED_BYTES, Self::PROTECTION, Self::FLAGS, &fd, 0)? };
-        Ok(SharedPage { layout: address.cast(), file: Some((fd, inode)), sole_owner: None })
+        let fd = large_file::in_memory(name, Self::FILE_BYTES, SealFlag::F_SEAL_GROW)?;
+        let inode = large_file::stat(&fd)?.st_ino;
+        SharedPage::map(Some((fd, inode)))
+    }
+
+    fn map(file: Option<(OwnedFd, u64)>) -> nix::Result<SharedPage> {
+        // MAP_POPULATE avoids a page fault at the first write.
+        let flags = MapFlags::MAP_SHARED | MapFlags::MAP_POPULATE;
+        let address = large_file::map(file.as_ref().map(|(fd, _)| fd.as_fd()), size_of::<Layout>(), flags)?;
+        Ok(SharedPage { layout: address.cast(), file, sole_owner: None })
     }
 
     /// Returns the descriptor and the inode number of the memory file, if it is open.
     pub fn file(&self) -> Option<(RawFd, u64)> {
-        let (fd, inode) = self.file.as_ref()?;
-        Some((fd.as_raw_fd(), *inode))
-    }
-
-    /// Maps one page twice, so that a test can act for two processes.
-    #[cfg(test)]
-    pub fn mapped_twice() -> (SharedPage, SharedPage) {
-        let page = SharedPage::in_file(c"sam-test").expect("a memory file");
-        let (fd, inode) = page.file.as_ref().expect("the page has a file");
-        // SAFETY: without MAP_FIXED the kernel chooses an unused address, so no existing memory changes.
-        let address =
-            unsafe { mmap(None, Self::MAPPED_BYTES, Self::PROTECTION, MapFlags::MAP_SHARED, fd, 0) };
-        let fd = fd.try_clone().expect("a descriptor");
-        let layout = address.expect("memory").cast();
-        let again = SharedPage { layout, file: Some((fd, *inode)), sole_owner: None };
-        (page, again)
+        self.file.as_ref().map(|(fd, inode)| (fd.as_raw_fd(), *inode))
     }
 
     /// Returns `true` if `process` has this page, at the same address as this process. `None` if /proc does not tell.
@@ -156,7 +132,18 @@ mod tests {
     use std::os::unix::fs::{FileExt, MetadataExt};
     use std::sync::atomic::Ordering;
 
+    use nix::fcntl::{FcntlArg, fcntl};
+
     use super::*;
+
+    impl SharedPage {
+        /// Maps one page twice, so that a test can act for two processes.
+        pub fn mapped_twice() -> (SharedPage, SharedPage) {
+            let page = SharedPage::in_file(c"sam-test").unwrap();
+            let file = page.file.as_ref().map(|(fd, inode)| (fd.try_clone().unwrap(), *inode));
+            (page, SharedPage::map(file).unwrap())
+        }
+    }
 
     #[test]
     fn page_in_file_is_readable_through_its_descriptor() {

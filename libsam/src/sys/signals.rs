@@ -1,78 +1,62 @@
 //! Signals: blocking them in the library, and receiving and sending them in the supervisor.
 
 use std::marker::PhantomData;
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::{iter, ptr};
 
 use nix::errno::Errno;
-use nix::sys::signal::{self, SigSet, SigmaskHow, pthread_sigmask};
-use nix::sys::signalfd::{self, SfdFlags};
+use nix::sys::signal::{SigSet, SigmaskHow, Signal::*};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::signal::{Pid, Received, Signal};
 
-/// A signal mask: the signals that a thread blocks.
-#[derive(Debug, Clone, Copy)]
-pub struct Mask(SigSet);
-
-impl Mask {
-    /// Makes this the signal mask of the calling thread. Returns the former mask.
-    pub fn set(self) -> Mask {
-        let mut before = SigSet::empty();
-        // Fails for a wrong first argument only.
-        let _ = pthread_sigmask(SigmaskHow::SIG_SETMASK, Some(&self.0), Some(&mut before));
-        Mask(before)
-    }
+/// Sets the signals that the calling thread blocks, and returns the former ones.
+pub fn set_mask(mask: &SigSet) -> SigSet {
+    // Fails for a wrong first argument only.
+    mask.thread_swap_mask(SigmaskHow::SIG_SETMASK).unwrap_or(*mask)
 }
 
 /// Blocks all signals in the calling thread until it is dropped.
 #[derive(Debug)]
 pub struct Blocked {
-    before: Mask,
+    pub before: SigSet,
     /// The mask is that of one thread, so this type is neither `Send` nor `Sync`.
     _thread: PhantomData<*const ()>,
 }
 
 impl Blocked {
     pub fn all() -> Blocked {
-        Blocked { before: Mask(SigSet::all()).set(), _thread: PhantomData }
-    }
-
-    pub fn mask_before(&self) -> Mask {
-        self.before
+        Blocked { before: set_mask(&SigSet::all()), _thread: PhantomData }
     }
 }
 
 impl Drop for Blocked {
     fn drop(&mut self) {
-        self.before.set();
+        let _ = self.before.thread_set_mask();
     }
-}
-
-pub(super) fn block_all() {
-    Mask(SigSet::all()).set();
 }
 
 /// Unblocks the signals of hardware faults, such as SIGSEGV, in the calling thread, so that their handlers run. A fault
 /// whose signal is blocked kills the process.
 pub fn unblock_faults() {
-    use signal::Signal::{SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
-    let faults: SigSet = [SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP].into_iter().collect();
-    let _ = pthread_sigmask(SigmaskHow::SIG_UNBLOCK, Some(&faults), None);
+    let _ = (SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS | SIGTRAP).thread_unblock();
 }
 
 pub fn discard_pending() {
     discard(&SigSet::all());
 }
 
-/// Discards a signal that this library has caused itself, such as SIGPIPE by a write. The caller blocks the signal, so
-/// no handler of the application has seen it.
-pub(super) fn forget_pending(signal: Signal) {
-    if let Ok(signal) = signal::Signal::try_from(signal.number()) {
-        discard(&iter::once(signal).collect());
+/// Discards the signal that the kernel has sent with this error of the library's own call (signal(7)). The caller blocks the
+/// signal, so no handler of the application has seen it.
+pub(super) fn forget_signal_of(errno: Errno) -> Errno {
+    match errno {
+        Errno::EPIPE => discard(&SIGPIPE.into()),
+        Errno::EFBIG => discard(&SIGXFSZ.into()),
+        _ => {}
     }
+    errno
 }
 
-fn discard(signals: &SigSet) {
+pub(super) fn discard(signals: &SigSet) {
     /// The most signals that one call discards. Other processes may send signals without end.
     const MOST: usize = 1 << 20;
     let at_once = libc::timespec { tv_sec: 0, tv_nsec: 0 };
@@ -88,19 +72,15 @@ pub fn disarm_timers() {
     }
 }
 
-/// The signals that the supervisor reads at once: those that end, stop or continue the program, those of children, and
-/// SIGABRT, which the watchdog of the service manager sends.
-const URGENT: [signal::Signal; 9] = {
-    use signal::Signal::*;
-    [SIGTERM, SIGINT, SIGQUIT, SIGABRT, SIGCHLD, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU]
-};
-
 /// The signals for the supervisor. The supervisor blocks all signals, and the kernel keeps them until they are read
 /// here, see signalfd(2).
 #[derive(Debug)]
 pub struct SignalQueue {
-    pub urgent: OwnedFd,
-    pub others: OwnedFd,
+    /// The signals that end, stop or continue the program, those of children, and SIGABRT, which the watchdog of the
+    /// service manager sends.
+    pub urgent: SignalFd,
+    /// The kernel keeps these until an instance can take them.
+    pub others: SignalFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
 }
@@ -109,29 +89,20 @@ impl SignalQueue {
     pub fn open() -> nix::Result<SignalQueue> {
         let open = |signals: &SigSet| {
             let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-            super::above_standard(signalfd::SignalFd::with_flags(signals, flags)?.into())
+            let fd = super::above_standard(SignalFd::with_flags(signals, flags)?.into());
+            // SAFETY: it is the descriptor of a SignalFd, or a duplicate.
+            fd.map(|fd| unsafe { SignalFd::from_owned_fd(fd) })
         };
+        let urgent = SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let mut others = SigSet::all();
-        URGENT.iter().for_each(|signal| others.remove(*signal));
-        Ok(SignalQueue {
-            urgent: open(&URGENT.into_iter().collect())?,
-            others: open(&others)?,
-            ignored: Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal)),
-        })
+        urgent.iter().for_each(|signal| others.remove(signal));
+        let ignored = Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal));
+        Ok(SignalQueue { urgent: open(&urgent)?, others: open(&others)?, ignored })
     }
 
-    /// Reads the urgent signals that have arrived, but leaves out SIGCHLD, which only wakes the supervisor.
-    pub fn urgent(&self) -> impl Iterator<Item = Received> {
-        self.read(&self.urgent).filter(|received| received.signal != Signal::CHLD)
-    }
-
-    /// Reads the other signals that have arrived. The kernel keeps them until an instance can take them.
-    pub fn others(&self) -> impl Iterator<Item = Received> {
-        self.read(&self.others)
-    }
-
-    fn read(&self, fd: &OwnedFd) -> impl Iterator<Item = Received> {
-        iter::from_fn(|| next(fd)).filter_map(|info| {
+    /// Reads the signals for the program that have arrived at one of the two descriptors.
+    pub fn read(&self, fd: &SignalFd) -> impl Iterator<Item = Received> {
+        iter::from_fn(|| fd.read_signal().ok()?).filter_map(|info| {
             let signal = Signal::from_number(info.ssi_signo as i32)?;
             (!concerns_receiver_alone(signal, info.ssi_code)).then(|| Received {
                 signal,
@@ -153,25 +124,16 @@ pub fn is_ignored(signal: Signal) -> bool {
     }
 }
 
-fn next(fd: &OwnedFd) -> Option<signalfd::siginfo> {
-    // SAFETY: the structure consists of numbers, and the kernel fills in a whole one.
-    unsafe {
-        let mut info = std::mem::zeroed::<signalfd::siginfo>();
-        let read = libc::read(fd.as_raw_fd(), (&raw mut info).cast(), size_of_val(&info));
-        (read == size_of_val(&info) as isize).then_some(info)
-    }
-}
-
 /// Returns the pid of the process that sent a signal, if its `si_code` says that a process did (sigaction(2)).
 fn sender(code: i32, pid: u32) -> Option<Pid> {
     let names_sender = [libc::SI_USER, libc::SI_QUEUE, libc::SI_TKILL].contains(&code);
     i32::try_from(pid).ok().filter(|&pid| names_sender && pid > 0).map(Pid::from_raw)
 }
 
-/// Returns `true` if the signal comes from a timer or a resource limit of the supervisor itself.
+/// Returns `true` if the signal comes from a child, a timer or a resource limit of the supervisor itself.
 fn concerns_receiver_alone(signal: Signal, code: i32) -> bool {
     let own = [Signal::ALRM, Signal::VTALRM, Signal::PROF, Signal::XCPU, Signal::XFSZ];
-    code == libc::SI_TIMER || own.contains(&signal) && code == libc::SI_KERNEL
+    signal == Signal::CHLD || code == libc::SI_TIMER || own.contains(&signal) && code == libc::SI_KERNEL
 }
 
 /// Sends a signal to the process with this pid. A `ProcessHandle` is safer: another process may

@@ -9,8 +9,7 @@ use std::sync::OnceLock;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::large_file::Attributes;
-use super::{process, signals};
+use super::{large_file, process, signals};
 use crate::signal::{Pid, Signal};
 
 /// The device and the inode number of the file that was standard error when the library was loaded.
@@ -20,13 +19,9 @@ pub(super) fn remember() {
     AT_START.get_or_init(identity);
 }
 
-fn identity() -> Option<(u64, u64)> {
-    let Attributes { device, inode, .. } = Attributes::of(&std::io::stderr()).ok()?;
-    Some((device, inode))
-}
-
-pub fn is_open() -> bool {
-    identity().is_some()
+/// Returns the device and the inode number of standard error. `None` if it is closed.
+pub fn identity() -> Option<(u64, u64)> {
+    large_file::stat(&std::io::stderr()).ok().map(|stat| (stat.st_dev, stat.st_ino))
 }
 
 pub fn is(file: Option<(u64, u64)>) -> bool {
@@ -87,16 +82,7 @@ pub fn write(mut line: &[u8], patience: PollTimeout) -> nix::Result<()> {
             Ok(written) => line = &line[written..],
             // The application has set O_NONBLOCK, and another process was faster.
             Err(Errno::EAGAIN) => {}
-            Err(errno) => {
-                // The kernel sends a signal together with these errors (signal(7)). It is not for the application, which
-                // wrote nothing.
-                match errno {
-                    Errno::EPIPE => signals::forget_pending(Signal::PIPE),
-                    Errno::EFBIG => signals::forget_pending(Signal::XFSZ),
-                    _ => {}
-                }
-                return Err(errno);
-            }
+            Err(errno) => return Err(signals::forget_signal_of(errno)),
         }
     }
     Ok(())

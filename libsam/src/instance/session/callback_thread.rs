@@ -17,7 +17,6 @@ use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::InstanceSide;
 use crate::signal::Signal;
 use crate::sys::ffi_buf::HealthCheck;
-use crate::sys::signals::Mask;
 use crate::sys::wake::EventCount;
 use crate::sys::{clock, fork, process, signals, thread};
 
@@ -25,7 +24,7 @@ use crate::sys::{clock, fork, process, signals, thread};
 pub struct Callback {
     pub health_check: HealthCheck,
     /// The signal mask of the thread that registered the callback.
-    pub mask: Mask,
+    pub mask: nix::sys::signal::SigSet,
 }
 
 pub fn run() {
@@ -66,9 +65,9 @@ impl Session {
             }
             death_signal.rearm(self);
             if heartbeat % HEARTBEATS_PER_INTERVAL == 0 {
-                let own_mask = callback.mask.set();
+                let own_mask = signals::set_mask(&callback.mask);
                 let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());
-                own_mask.set();
+                signals::set_mask(&own_mask);
                 if !is_healthy {
                     return false;
                 }

@@ -9,6 +9,7 @@ use crate::cluster::record::CmapState;
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{LogKind, SignalDelivery};
+use crate::sys::proc::ChildInfo;
 use crate::time::MonotonicTime;
 
 /// The shortest wait before the supervisor adopts a process that has not called the library. Until then the process may
@@ -35,18 +36,6 @@ pub enum DaemonizedChild {
     OutOfReach,
 }
 
-/// A living process that has lost its parent, and has become a child of the supervisor. Times are since boot.
-#[derive(Debug, Clone, Copy)]
-pub struct Orphan {
-    pub pid: Pid,
-    /// `true` if the process descends from the instance, and has executed no other program since.
-    pub is_descendant: bool,
-    pub leads_session: bool,
-    pub started: Duration,
-    /// The users who may signal the process, besides root.
-    pub users: [u32; 2],
-}
-
 /// An instance that exited with 0.
 #[derive(Debug, Clone, Copy)]
 pub struct ExitedInstance {
@@ -59,8 +48,8 @@ pub struct ExitedInstance {
 impl ExitedInstance {
     /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
     /// stands for an orphan that has just ended.
-    pub fn choose(&self, orphans: &[Option<Orphan>]) -> DaemonizedChild {
-        let descendants = orphans.iter().flatten().filter(|orphan| orphan.is_descendant);
+    pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
+        let descendants = orphans.iter().flatten().filter(|orphan| orphan.is_as_forked);
         let candidates = descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
         if let Some(caller) = candidates.clone().find(|orphan| Some(orphan.pid) == self.claimant) {
             return DaemonizedChild::Caller(caller.pid);
@@ -154,11 +143,11 @@ mod tests {
     fn caller_or_only_daemon_is_chosen_among_descendants_that_the_instance_could_signal() {
         let (pid, at) = (Pid::from_raw(71), Duration::from_secs);
         let fresh =
-            Orphan { pid, is_descendant: true, leads_session: false, started: at(199), users: [1, 7] };
+            ChildInfo { pid, is_as_forked: true, leads_session: false, started: at(199), users: [1, 7] };
         let (worker, foreign) =
-            (Orphan { started: at(150), ..fresh }, Orphan { is_descendant: false, ..fresh });
+            (ChildInfo { started: at(150), ..fresh }, ChildInfo { is_as_forked: false, ..fresh });
         let (leader, other) =
-            (Orphan { leads_session: true, ..worker }, Orphan { pid: Pid::from_raw(70), ..fresh });
+            (ChildInfo { leads_session: true, ..worker }, ChildInfo { pid: Pid::from_raw(70), ..fresh });
         for (user, claimant, orphans, expected) in [
             (0, Some(pid), &[Some(other), Some(worker)][..], DaemonizedChild::Caller(pid)),
             (7, Some(pid), &[Some(fresh)], DaemonizedChild::Caller(pid)),

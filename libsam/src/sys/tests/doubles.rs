@@ -4,9 +4,6 @@
 //! Each byte of data is an atomic word without any order of its own, so the models check the order that the control
 //! page and the data store make.
 
-#[cfg(test)]
-mod tests;
-
 pub mod futex {
     use std::time::Duration;
 
@@ -22,7 +19,6 @@ pub mod futex {
 
 pub mod shared_page {
     use std::array;
-    use std::os::fd::RawFd;
     use std::sync::Arc;
 
     use loom::sync::atomic::{AtomicU32, AtomicU64};
@@ -53,20 +49,7 @@ pub mod shared_page {
             })))
         }
 
-        pub fn mapped_twice() -> (SharedPage, SharedPage) {
-            let page = SharedPage::new().expect("a page");
-            (page.clone(), page)
-        }
-
-        pub fn file(&self) -> Option<(RawFd, u64)> {
-            None
-        }
-
         pub fn close_file(&mut self) {}
-
-        pub fn keep_to_this_process(&mut self) -> nix::Result<()> {
-            Ok(())
-        }
 
         pub fn words(&self) -> &[AtomicU64; SharedPage::WORDS] {
             &self.0.words
@@ -83,7 +66,6 @@ pub mod shared_page {
 }
 
 pub mod memory_file {
-    use std::array;
     use std::ffi::CStr;
     use std::sync::Arc;
 
@@ -95,16 +77,12 @@ pub mod memory_file {
     const LENGTH: usize = 2;
 
     /// A memory file of [`LENGTH`] bytes. A clone shares them, as a forked process does.
-    #[derive(Debug, Clone)]
+    #[derive(Debug, Clone, Default)]
     pub struct MemoryFile(Arc<[AtomicU8; LENGTH]>);
 
     impl MemoryFile {
         pub fn create(_name: &CStr) -> nix::Result<MemoryFile> {
-            Ok(MemoryFile::private())
-        }
-
-        pub fn private() -> MemoryFile {
-            MemoryFile(Arc::new(array::from_fn(|_| AtomicU8::new(0))))
+            Ok(MemoryFile::default())
         }
 
         pub fn write(&self, start: usize, data: InBuf<'_>) -> Result<()> {

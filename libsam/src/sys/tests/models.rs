@@ -3,11 +3,26 @@
 
 use std::sync::Arc;
 
-use crate::shared::control_page::{ControlPage, Phase};
+use crate::shared::control_page::{InstanceSide, Phase, SupervisorSide};
 use crate::shared::data_store::{DataStore, Slots};
+use crate::sys::shared_page::SharedPage;
 use crate::time::MonotonicTime;
 use loom::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use loom::thread;
+
+/// Returns the store of a forked process.
+fn inherited(shared: &Slots) -> DataStore {
+    let store = DataStore::default();
+    let mut slots = store.lock().expect("no supervisor");
+    (slots.header, slots.files) = (shared.header.clone(), shared.files.clone());
+    drop(slots);
+    store
+}
+
+fn both_sides() -> (InstanceSide, SupervisorSide) {
+    let page = SharedPage::new().expect("a page");
+    (SupervisorSide::on(page.clone()).into_instance_side(), SupervisorSide::on(page))
+}
 
 /// Returns the data that the next instance finds.
 fn restored(store: &DataStore) -> Vec<u8> {
@@ -23,7 +38,7 @@ fn one_store_at_a_time(before: &'static [&'static [u8]], during: &'static [u8]) 
     for store_in_new_thread in [false, true] {
         loom::model(move || {
             let slots = Slots::shared().expect("memory");
-            let (instance, next) = (DataStore::of(slots.inherited()), DataStore::of(slots));
+            let [instance, next] = [(); 2].map(|()| inherited(&slots));
             for &data in before {
                 instance.store(data.into()).expect("room");
             }
@@ -82,7 +97,7 @@ fn at(ns: u64) -> MonotonicTime {
 #[test]
 fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
     loom::model(|| {
-        let (page, supervisor) = ControlPage::both_ends();
+        let (page, supervisor) = both_sides();
         let clock = Arc::new(AtomicU64::new(0));
         let instance = {
             let clock = Arc::clone(&clock);
@@ -112,7 +127,7 @@ fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
 #[test]
 fn unhealthy_report_is_seen_after_last_heartbeat() {
     loom::model(|| {
-        let (page, supervisor) = ControlPage::both_ends();
+        let (page, supervisor) = both_sides();
         let instance = {
             thread::spawn(move || {
                 page.heartbeat(at(1));
@@ -133,7 +148,7 @@ fn unhealthy_report_is_seen_after_last_heartbeat() {
 #[test]
 fn released_spare_takes_over_with_given_id_and_warning_signal() {
     loom::model(|| {
-        let (page, supervisor) = ControlPage::both_ends();
+        let (page, supervisor) = both_sides();
         let spare = {
             thread::spawn(move || {
                 let id = page.wait_for_release();
@@ -141,7 +156,8 @@ fn released_spare_takes_over_with_given_id_and_warning_signal() {
                 (id, page.warn_signal())
             })
         };
-        supervisor.release(7, 10);
+        supervisor.prepare(10);
+        supervisor.release(7);
         assert_eq!(spare.join().expect("a spare"), (7, 10));
         assert!(supervisor.wait_for_takeover(std::time::Duration::ZERO));
     });
