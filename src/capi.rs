@@ -10,7 +10,7 @@ mod log;
 
 use core::ffi::{c_int, c_uint, c_void};
 
-use self::corotypes::cs_error_t;
+use self::corotypes::cs_error_t::{self, *};
 use self::guard::{guarded, guarded_store};
 use libsam::engine::{Error, HealthCheck, InBuf, Log, OutBuf, Policy, log_panics, session};
 
@@ -96,10 +96,8 @@ pub extern "C-unwind" fn sam_initialize(
             return Err(Error::WrongState);
         }
         let settings = log::settings()?;
-        let opened = session::initialize(time_interval, policy, settings);
-        opened
-            .map(drop)
-            .inspect_err(|error| log::explain(Log::of_program(settings.log), "sam_initialize", *error))
+        let explain = |error: &_| log::explain(Log::of_program(settings.log), "sam_initialize", *error);
+        session::initialize(time_interval, policy, settings).map(drop).inspect_err(explain)
     })
 }
 
@@ -271,7 +269,7 @@ pub unsafe extern "C-unwind" fn sam_data_getsize(size: *mut usize) -> cs_error_t
     guarded(|| {
         // SAFETY: the caller promises NULL or room for one size_t.
         let size = unsafe { size.as_mut() }.ok_or(Error::InvalidArgument)?;
-        *size = session::get()?.stored_size()?;
+        *size = session::get()?.data()?.size()?;
         Ok(())
     })
 }
@@ -302,7 +300,7 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
             return Err(Error::InvalidArgument);
         }
         // SAFETY: the caller promises size writable bytes.
-        session::get()?.restore(unsafe { OutBuf::new(data.cast(), size) })
+        session::get()?.data()?.restore(unsafe { OutBuf::new(data.cast(), size) })
     })
 }
 
@@ -358,15 +356,14 @@ pub extern "C-unwind" fn sam_mark_failed() -> cs_error_t {
 impl From<Error> for cs_error_t {
     fn from(error: Error) -> Self {
         match error {
-            Error::WrongState => cs_error_t::CS_ERR_BAD_HANDLE,
-            Error::InvalidArgument => cs_error_t::CS_ERR_INVALID_PARAM,
-            Error::TooBig => cs_error_t::CS_ERR_TOO_BIG,
-            Error::NoMemory => cs_error_t::CS_ERR_NO_MEMORY,
-            Error::NotInstalled(_) | Error::NewNamespace(_) => cs_error_t::CS_ERR_NOT_SUPPORTED,
-            Error::Unreachable => cs_error_t::CS_ERR_BAD_HANDLE,
+            Error::WrongState | Error::Unreachable => CS_ERR_BAD_HANDLE,
+            Error::InvalidArgument => CS_ERR_INVALID_PARAM,
+            Error::TooBig => CS_ERR_TOO_BIG,
+            Error::NoMemory => CS_ERR_NO_MEMORY,
+            Error::NotInstalled(_) | Error::NewNamespace(_) => CS_ERR_NOT_SUPPORTED,
             Error::Corosync(code) => of_corosync(code),
             Error::SupervisorLost | Error::DescriptorLost | Error::System(_) | Error::Internal => {
-                cs_error_t::CS_ERR_LIBRARY
+                CS_ERR_LIBRARY
             }
         }
     }
@@ -375,7 +372,6 @@ impl From<Error> for cs_error_t {
 /// Converts an error code that corosync's client library returned to a `cs_error_t` for the program. The twelve
 /// codes that tell why corosync cannot be used stay as they are. Every other one becomes `CS_ERR_LIBRARY`.
 fn of_corosync(code: i32) -> cs_error_t {
-    use cs_error_t::*;
     let known = [
         CS_ERR_LIBRARY,
         CS_ERR_VERSION,

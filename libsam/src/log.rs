@@ -8,17 +8,13 @@ mod id;
 mod stderr_writer;
 
 use std::any::Any;
-use std::ffi::{CStr, OsStr};
 use std::fmt::{Display, Write as _};
 use std::io::{self, IsTerminal};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixDatagram;
-use std::path::Path;
 use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::PollTimeout;
-use nix::unistd::Pid;
 
 pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
@@ -26,7 +22,7 @@ use crate::settings::{LogTarget, values};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{application, clock, process, program, stderr};
 
-const SYSLOG: &CStr = c"/dev/log";
+const SYSLOG: &str = "/dev/log";
 const JOURNAL: &str = "/run/systemd/journal/socket";
 
 /// The facility of each line for syslog: LOG_DAEMON of syslog(3).
@@ -57,7 +53,7 @@ pub struct Entry {
 }
 
 /// The log of one process: a supervisor, or the program itself.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Log {
     target: LogTarget,
     /// `true` if the journal reads standard error, and SAM_LOG allows lines for the journal.
@@ -66,14 +62,15 @@ pub struct Log {
     shows_time: Option<bool>,
     program: String,
     /// The process that lines are said to be of.
-    pub pid: Pid,
+    pub pid: i32,
     /// The socket for the journal and for syslog. It stays open, because the process may have no free descriptor
     /// later. If it is `None`, the next line that needs a socket opens one.
     socket: Option<UnixDatagram>,
     /// The connection to a syslog daemon whose socket is a stream and takes no datagrams.
     stream: Option<Stream>,
-    /// The process that writes to standard error for the supervisor. `None` in the program, which writes there itself.
-    stderr_writer: Option<StderrWriter>,
+    /// `false` in the program, which writes to standard error itself.
+    uses_writer: bool,
+    pub writer: StderrWriter,
     /// The number of lost lines that no line of the log has reported yet.
     lost: u64,
 }
@@ -81,49 +78,24 @@ pub struct Log {
 impl Log {
     /// Opens the log of a supervisor. Another process writes to standard error, so that the supervisor never waits.
     pub fn open(target: LogTarget) -> Log {
-        Log { stderr_writer: Some(StderrWriter::default()), ..Log::of_program(target) }
+        Log { uses_writer: true, ..Log::of_program(target) }
     }
 
     /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
     pub fn of_program(target: LogTarget) -> Log {
-        let socket = match target {
-            LogTarget::Auto | LogTarget::Syslog | LogTarget::Journal => datagram_socket().ok(),
-            LogTarget::Stderr | LogTarget::Off => None,
-        };
+        let needs_socket = !matches!(target, LogTarget::Stderr | LogTarget::Off);
+        let socket = needs_socket.then(datagram_socket).and_then(Result::ok);
         let stderr_is_journal = matches!(target, LogTarget::Auto | LogTarget::Journal)
-            && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(parse_stream(&stream)));
-        Log {
-            target,
-            stderr_is_journal,
-            shows_time: application::setting("SAM_LOG_TIME")
-                .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok()),
-            program: program::name(),
-            pid: process::own_pid(),
-            socket,
-            stream: None,
-            stderr_writer: None,
-            lost: 0,
-        }
-    }
-
-    /// Returns the pid of the process that writes to standard error, if there is one.
-    pub fn writer(&self) -> Option<Pid> {
-        self.stderr_writer.as_ref().and_then(StderrWriter::pid)
-    }
-
-    /// Ends the process that writes to standard error. That makes room for a new instance if a limit of processes is
-    /// reached. The next line starts another writer.
-    pub fn make_room(&mut self) {
-        if let Some(writer) = &mut self.stderr_writer {
-            writer.make_room();
-        }
+            && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(&stream));
+        let shows_time = application::setting("SAM_LOG_TIME")
+            .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok());
+        let (program, pid) = (program::name(), process::own_pid().as_raw());
+        Log { target, stderr_is_journal, shows_time, program, pid, socket, ..Log::default() }
     }
 
     /// Waits at the end of the supervisor until all lines are taken, for two seconds at most.
     pub fn finish(&mut self) {
-        if let Some(writer) = &mut self.stderr_writer {
-            writer.finish();
-        }
+        self.writer.finish();
         let Some(socket) = &self.socket else { return };
         clock::poll_until(END_TIMEOUT, || !has_unread(socket));
         // The journal looks for the unit of a sender right after it has read a line, and finds none if the sender has ended.
@@ -197,8 +169,7 @@ impl Log {
     }
 
     fn write_to_journal(&mut self, entry: &Entry) -> io::Result<()> {
-        let datagram = journal_entry(&self.program, entry);
-        self.send_to(JOURNAL, datagram.as_bytes())
+        self.send_to(JOURNAL, journal_entry(&self.program, entry).as_bytes())
     }
 
     fn write_to_syslog(&mut self, entry: &Entry) -> io::Result<()> {
@@ -213,28 +184,18 @@ impl Log {
 
     /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a datagram.
     fn send_to_syslog(&mut self, record: &[u8]) -> io::Result<()> {
-        /// The number of attempts for one record. After a restart of the syslog daemon the old connection fails, and
-        /// the new socket may be of the other type.
-        const ATTEMPTS: usize = 2;
-        let mut failed = io::Error::from(Errno::EPIPE);
-        for _ in 0..ATTEMPTS {
-            if self.stream.is_none() {
-                let path = OsStr::from_bytes(SYSLOG.to_bytes());
-                match self.send_to(path, &record[..record.len() - 1]) {
-                    Ok(()) => return Ok(()),
-                    // EPROTOTYPE: the socket is not for datagrams (connect(2)).
-                    Err(error) if error.raw_os_error() != Some(libc::EPROTOTYPE) => return Err(error),
-                    Err(_) => self.stream = Some(Stream::connect(SYSLOG)?),
-                }
-            }
-            let Some(stream) = &self.stream else { continue };
-            match stream.send(record) {
-                Ok(()) => return Ok(()),
-                Err(Errno::EAGAIN) => return Err(Errno::EAGAIN.into()),
-                Err(errno) => (self.stream, failed) = (None, errno.into()),
-            }
+        match self.stream.as_ref().map(|stream| stream.send(record)) {
+            Some(sent @ (Ok(()) | Err(Errno::EAGAIN))) => return Ok(sent?),
+            // After a restart of the syslog daemon the old connection fails, and the new socket may be of the other type.
+            _ => self.stream = None,
         }
-        Err(failed)
+        let sent = self.send_to(SYSLOG, &record[..record.len() - 1]);
+        // EPROTOTYPE: the socket is not for datagrams (connect(2)).
+        if !sent.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EPROTOTYPE)) {
+            return sent;
+        }
+        let stream = Stream::connect(SYSLOG)?;
+        Ok(stream.send(record).map(|()| self.stream = Some(stream))?)
     }
 
     fn write_to_stderr(&mut self, text: &str) -> io::Result<()> {
@@ -250,19 +211,13 @@ impl Log {
     }
 
     fn write_line(&mut self, line: &str) -> io::Result<()> {
-        let written = match &mut self.stderr_writer {
-            None => stderr::write(line.as_bytes(), PollTimeout::ZERO),
-            Some(writer) => writer.send(line.as_bytes()),
-        };
-        Ok(written?)
+        let line = line.as_bytes();
+        Ok(if self.uses_writer { self.writer.send(line) } else { stderr::write(line, PollTimeout::ZERO) }?)
     }
 
-    fn send_to(&mut self, address: impl AsRef<Path>, datagram: &[u8]) -> io::Result<()> {
-        if self.socket.is_none() {
-            self.socket = datagram_socket().ok();
-        }
-        let socket = self.socket.as_ref().ok_or(io::ErrorKind::NotConnected)?;
-        socket.send_to(datagram, address).map(drop)
+    fn send_to(&mut self, address: &str, datagram: &[u8]) -> io::Result<()> {
+        let socket = self.socket.take().map_or_else(datagram_socket, Ok)?;
+        self.socket.insert(socket).send_to(datagram, address).map(drop)
     }
 }
 
@@ -288,22 +243,14 @@ pub fn datagram_socket() -> io::Result<UnixDatagram> {
     Ok(socket)
 }
 
-/// Returns the device and the inode number in `JOURNAL_STREAM` (systemd.exec(5)).
-fn parse_stream(stream: &[u8]) -> Option<(u64, u64)> {
-    let (device, inode) = std::str::from_utf8(stream).ok()?.split_once(':')?;
-    Some((device.parse().ok()?, inode.parse().ok()?))
-}
-
 /// Returns a log entry as a datagram in the native protocol of systemd-journald(8). No value has a line break, which
 /// would need another form.
 fn journal_entry(program: &str, entry: &Entry) -> String {
-    let (priority, id) = (entry.priority as u8, entry.id);
+    let (message, priority) = (&entry.text, entry.priority as u8);
+    let (id, step) = (entry.id.message_id(), entry.id.name());
     let mut text = format!(
-        "MESSAGE=sam: {}\nPRIORITY={priority}\nSYSLOG_FACILITY={DAEMON}\nSYSLOG_IDENTIFIER={program}\n\
-         MESSAGE_ID={}\nSAM_STEP={}\n",
-        entry.text,
-        id.message_id(),
-        id.name()
+        "MESSAGE=sam: {message}\nPRIORITY={priority}\nSYSLOG_FACILITY={DAEMON}\nSYSLOG_IDENTIFIER={program}\n\
+         MESSAGE_ID={id}\nSAM_STEP={step}\n"
     );
     for (name, value) in &entry.fields {
         let _ = writeln!(text, "SAM_{name}={value}");
@@ -332,14 +279,6 @@ mod tests {
     }
 
     #[test]
-    fn journal_stream_is_a_device_and_an_inode_number() {
-        assert_eq!(parse_stream(b"9:8675309"), Some((9, 8_675_309)));
-        for other in [&b""[..], b"9", b":", b"9:", b"9:x", b"9:1:2", b"-1:2", b"\xff:1"] {
-            assert_eq!(parse_stream(other), None, "{other:?}");
-        }
-    }
-
-    #[test]
     fn documentation_lists_every_step_with_its_message_id() {
         let text = include_str!("../../docs/log.md");
         for id in LogId::ALL {
@@ -350,19 +289,20 @@ mod tests {
 
     #[test]
     fn steps_have_distinct_names_and_message_ids() {
-        for (number, id) in LogId::ALL.iter().enumerate() {
-            let message_id = id.message_id();
-            assert!(
-                message_id.len() == 32
-                    && message_id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')),
-                "{message_id}"
-            );
-            for other in &LogId::ALL[..number] {
-                assert!(
-                    id.name() != other.name() && message_id != other.message_id(),
-                    "{id:?} and {other:?}"
-                );
-            }
+        let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        for id in LogId::ALL {
+            assert!(id.message_id().len() == 32 && id.message_id().bytes().all(is_hex), "{id:?}");
+            let alike = |other: &&LogId| id.name() == other.name() || id.message_id() == other.message_id();
+            assert_eq!(LogId::ALL.iter().filter(alike).count(), 1, "{id:?}");
+        }
+    }
+
+    #[test]
+    fn journal_stream_is_a_device_and_an_inode_number() {
+        let (device, inode) = stderr::identity().unwrap();
+        assert!(stderr::is(format!("{device}:{inode}").as_bytes()));
+        for other in [String::new(), format!("{device}:"), format!("{device}:{inode}:2")] {
+            assert!(!stderr::is(other.as_bytes()), "{other:?}");
         }
     }
 }

@@ -142,8 +142,7 @@ pub struct Malformed {
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Malformed { variable, value, expected, .. } = self;
-        write!(f, "{variable} is {value:?}, {expected}")
+        write!(f, "{} is {:?}, {}", self.variable, self.value, self.expected)
     }
 }
 
@@ -197,34 +196,14 @@ pub fn variables() -> impl Iterator<Item = &'static str> {
     TABLE.iter().map(|variable| variable.0)
 }
 
-/// An environment variable that begins with SAM_ but is unknown to this library. A log line names it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unknown {
-    pub name: String,
-    /// The variable of this library with the most similar name.
-    pub nearest: &'static str,
-    /// `true` if the name looks like a misspelt `nearest`, and not like a variable of another program.
-    pub is_near: bool,
-}
-
-impl Unknown {
-    pub fn of(name: &str) -> Option<Unknown> {
-        if !name.starts_with("SAM_") || variables().any(|known| known == name) {
-            return None;
-        }
-        let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;
-        // A third of the letters: SAM_HOME and the like belong to other programs.
-        let is_near = 3 * distance <= name.len() - "SAM_".len();
-        Some(Unknown { name: name.to_owned(), nearest, is_near })
-    }
-}
-
-impl fmt::Display for Unknown {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Unknown { name, nearest, is_near } = self;
-        write!(f, "{name} is no variable of libsam-rs and has no effect")?;
-        if *is_near { write!(f, ", {nearest} may be meant") } else { Ok(()) }
-    }
+/// Returns the log line about an unknown variable that begins with SAM_, after `true` if it looks like a misspelt one.
+pub fn remark_on(name: &str) -> Option<(bool, String)> {
+    let letters = name.strip_prefix("SAM_")?.len();
+    let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;
+    // A third of the letters: SAM_HOME and the like belong to other programs.
+    let is_near = 3 * distance <= letters;
+    let hint = if is_near { format!(", {nearest} may be meant") } else { String::new() };
+    (distance > 0).then(|| (is_near, format!("{name} is no variable of libsam-rs and has no effect{hint}")))
 }
 
 impl Settings {
@@ -331,13 +310,13 @@ mod tests {
             ("SAM_WARNSIGNAL", "SAM_WARN_SIGNAL"),
             ("SAM_LOGS", "SAM_LOG"),
         ] {
-            let unknown = Unknown::of(name).unwrap();
-            assert_eq!((unknown.nearest, unknown.is_near), (nearest, true));
+            let (is_near, text) = remark_on(name).unwrap();
+            assert!(is_near && text.ends_with(&format!(", {nearest} may be meant")), "{text}");
         }
         for of_others in ["SAM_CLI_TELEMETRY", "SAM_HOME", "SAM_DIR", "SAM_PORT", "SAM_MODE"] {
-            assert!(!Unknown::of(of_others).unwrap().is_near, "{of_others}");
+            assert!(!remark_on(of_others).unwrap().0, "{of_others}");
         }
-        assert_eq!([Unknown::of("SAM_LOG"), Unknown::of("SAMBA"), Unknown::of("LOG")], [None, None, None]);
+        assert_eq!([remark_on("SAM_LOG"), remark_on("SAMBA"), remark_on("LOG")], [None, None, None]);
     }
 
     #[test]

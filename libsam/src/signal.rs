@@ -66,8 +66,7 @@ impl Signal {
             "POLL" => "IO",
             name => name,
         };
-        let mut signals = signal::Signal::iterator();
-        let signal = signals.find(|signal| signal.as_str().strip_prefix("SIG") == Some(name));
+        let signal = format!("SIG{name}").parse::<signal::Signal>().ok();
         signal.map(|signal| Signal(signal as i32)).or_else(|| Signal::from_real_time_name(name))
     }
 

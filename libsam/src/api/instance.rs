@@ -80,7 +80,7 @@ impl Instance<Stopped> {
     /// # Ok(()) }
     /// ```
     pub fn start_with(self, is_healthy: impl FnMut() -> bool + Send + 'static) -> Result<Instance<Started>> {
-        if self.session.rules().interval.is_none() {
+        if self.session.rules.interval.is_none() {
             return Err(Error::InvalidArgument(
                 "a health check needs an interval, see Supervisor::new".into(),
             ));
@@ -335,7 +335,7 @@ impl<State> Instance<State> {
     /// # Ok(()) }
     /// ```
     pub fn mark_failed(&self) -> Result<Infallible> {
-        if !self.session.rules().policy.cmap {
+        if !self.session.rules.policy.cmap {
             return Err(Error::InvalidArgument("mark_failed needs Supervisor::cmap".into()));
         }
         self.session.mark_failed().map_err(Error::during("mark the program as failed"))?;
@@ -356,7 +356,7 @@ impl Heartbeat for Instance<Started> {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.session.rules().interval
+        self.session.rules.interval
     }
 }
 

@@ -354,7 +354,7 @@ impl Supervisor {
         let failed = Error::during("start the supervisor");
         let session = match session::current() {
             None => session::open(rules, rules.interval.is_some()).map_err(&failed)?,
-            Some(session) if !session.is_registered() && *session.rules() == rules => session,
+            Some(session) if !session.is_registered() && session.rules == rules => session,
             Some(_) => return Err(Error::AlreadyRegistered),
         };
         Ok(Instance::new(session, session.register().map_err(failed)?))

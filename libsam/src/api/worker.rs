@@ -50,7 +50,7 @@ impl Worker {
     pub(super) fn new(session: &'static Session, name: &str) -> Worker {
         let record =
             Arc::new(Record { name: WorkerName::new(name), heartbeat_ns: clock::now().as_ns().into() });
-        let resolution_ns = session.rules().interval.map_or(1_000_000, |interval| time::ns(interval) / 1000);
+        let resolution_ns = session.rules.interval.map_or(1_000_000, |interval| time::ns(interval) / 1000);
         let worker = Worker { session, record: Arc::clone(&record), resolution_ns };
         worker.publish(|workers| workers.push(record));
         worker
@@ -196,7 +196,7 @@ impl Heartbeat for Worker {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.session.rules().interval
+        self.session.rules.interval
     }
 }
 

@@ -10,19 +10,18 @@ use std::time::Duration;
 
 use once_cell::race::OnceBox;
 
-use crate::cluster::Doorbell;
 use crate::cluster::record::ACK_TIMEOUT;
 use crate::error::{Error, Result};
 use crate::instance::take_over::take_over;
 use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
-use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, Unknown};
+use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, remark_on};
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
-use crate::supervisor::event_loop::{self, RegisterOutcome};
+use crate::supervisor::event_loop::{self, ForkedInstance, RegisterOutcome};
 use crate::supervisor::{cluster_helper, log_event};
-use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
+use crate::sys::ffi_buf::{HealthCheck, InBuf};
 pub use crate::sys::fork::is_forked;
 use crate::sys::lock::{Lock, Locked};
 use crate::sys::wake::EventCount;
@@ -49,13 +48,12 @@ enum CallState {
 /// The state of the library in one process. A forked process begins with a copy.
 #[derive(Debug, Default)]
 pub struct Session {
-    rules: Rules,
+    pub(crate) rules: Rules,
     /// `true` also with a negative interval, with which a callback is never called.
     accepts_callbacks: bool,
     call_state: AtomicU8,
-    control_page: OnceBox<InstanceSide>,
-    /// Wakes the cluster helper, if the policy needs one.
-    doorbell: OnceBox<Doorbell>,
+    /// Empty before `sam_register`.
+    instance: OnceBox<ForkedInstance>,
     /// The number of the warning signal for the first instance, 0 for none. An instance uses the number on its control
     /// page instead.
     warn_signal: AtomicI32,
@@ -92,12 +90,9 @@ pub fn initialize(interval_ms: i32, policy: Policy, settings: Settings) -> Resul
 
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
-    if SESSION.get().is_some() {
-        return Err(Error::WrongState);
-    }
-    for unknown in program::variables().filter_map(|name| Unknown::of(&name)) {
-        let priority = if unknown.is_near { Priority::Warning } else { Priority::Notice };
-        Log::of_program(rules.settings.log).say(priority, LogId::Setting, &unknown);
+    for (is_near, text) in program::variables().filter_map(|name| remark_on(&name)) {
+        let priority = if is_near { Priority::Warning } else { Priority::Notice };
+        Log::of_program(rules.settings.log).say(priority, LogId::Setting, &text);
     }
     if rules.policy.quorum {
         cluster_helper::probe()?;
@@ -117,10 +112,6 @@ pub fn open_log() -> Log {
 }
 
 impl Session {
-    pub(crate) fn rules(&self) -> &Rules {
-        &self.rules
-    }
-
     pub(crate) fn is_registered(&self) -> bool {
         self.call_state() != Initialized
     }
@@ -150,13 +141,17 @@ impl Session {
         self.call_state.store(call_state as u8, Ordering::Release);
     }
 
+    /// Returns the control page in every state after `sam_register`.
+    #[inline]
+    pub fn page(&self) -> Option<&InstanceSide> {
+        self.instance.get().map(|instance| &instance.control_page)
+    }
+
     /// Returns the control page, for a call that is legal only in the states `call_state`.
     #[inline]
     fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceSide> {
-        if !call_state.contains(&self.call_state()) {
-            return Err(Error::WrongState);
-        }
-        let control_page = self.control_page.get().ok_or(Error::WrongState)?;
+        let is_legal = call_state.contains(&self.call_state());
+        let control_page = self.page().filter(|_| is_legal).ok_or(Error::WrongState)?;
         if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
     }
 
@@ -194,10 +189,7 @@ impl Session {
             RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
-                self.control_page.set(Box::new(forked.control_page)).map_err(|_| Error::Internal)?;
-                if let Some(doorbell) = forked.doorbell {
-                    self.doorbell.set(Box::new(doorbell)).map_err(|_| Error::Internal)?;
-                }
+                self.instance.set(Box::new(forked)).map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
                 self.set_call_state(Registered);
                 Ok(id)
@@ -227,7 +219,7 @@ impl Session {
         self.enter(control_page, Phase::Started, now);
         self.set_call_state(Started);
         drop(locked);
-        self.wait_until_published(now);
+        self.wait_until_published(control_page, now);
         Ok(())
     }
 
@@ -289,10 +281,9 @@ impl Session {
     /// Waits until the cluster partition is quorate. The calling thread holds no lock and blocks no signal meanwhile.
     fn wait_for_quorum(&self) -> Result<()> {
         let since = clock::now();
-        {
-            let _locked = self.lock()?;
-            self.enter(self.prepare_start()?, Phase::Waiting, since);
-        }
+        let locked = self.lock()?;
+        self.enter(self.prepare_start()?, Phase::Waiting, since);
+        drop(locked);
         /// The time after which a waiting `sam_start` checks again whether the supervisor lives. The end of the
         /// supervisor wakes nobody.
         const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
@@ -303,31 +294,26 @@ impl Session {
     /// Stores a new phase on the control page, and wakes the cluster helper and the callback thread.
     fn enter(&self, control_page: &InstanceSide, phase: Phase, now: MonotonicTime) {
         control_page.enter(phase, now);
-        if let Some(doorbell) = self.doorbell.get() {
+        if let Some(doorbell) = self.instance.get().and_then(|instance| instance.doorbell.as_ref()) {
             doorbell.rings().notify();
         }
-        self.notify_thread();
+        if self.has_thread() {
+            EventCount(&self.changes).notify();
+        }
     }
 
     /// Waits until cmap shows the phase that the instance entered at `since`, for a second at most. Sends heartbeats
     /// meanwhile, because the application cannot. Does nothing if the policy is without CMAP, except after `sam_finalize`.
-    fn wait_until_published(&self, since: MonotonicTime) {
-        let is_answered = self.rules.policy.cmap || self.is_over();
-        let Some(control_page) = self.control_page.get().filter(|_| is_answered) else { return };
+    fn wait_until_published(&self, control_page: &InstanceSide, since: MonotonicTime) {
         let beat = self.rules.interval.map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
-        let deadline = clock::now() + ACK_TIMEOUT;
-        loop {
-            let left = deadline.saturating_since(clock::now());
-            if control_page.wait_until_published(since, left.min(beat))
-                || left.is_zero()
-                || control_page.supervisor_is_gone()
-            {
-                break;
-            }
+
+        let mut is_done = !self.rules.policy.cmap && !self.is_over();
+        while !is_done && !control_page.supervisor_is_gone() {
+            let left = (since + ACK_TIMEOUT).saturating_since(clock::now());
+            is_done = control_page.wait_until_published(since, left.min(beat)) || left.is_zero();
+            // The application's own silence begins after the last one. Refused unless health checking is started.
             let _ = self.heartbeat();
         }
-        // The application's own silence begins now. Refused unless health checking is started.
-        let _ = self.heartbeat();
     }
 
     pub fn stop(&self) -> Result<()> {
@@ -340,7 +326,7 @@ impl Session {
         self.set_call_state(Stopped);
         self.enter(control_page, Phase::Stopped, now);
         drop(locked);
-        self.wait_until_published(now);
+        self.wait_until_published(control_page, now);
         Ok(())
     }
 
@@ -350,42 +336,22 @@ impl Session {
         let locked = self.lock()?;
         self.set_call_state(Finalized);
         let now = clock::now();
-        match self.control_page.get() {
-            Some(control_page) => self.enter(control_page, Phase::Finalized, now),
-            None => self.notify_thread(),
-        }
+        // Before sam_register, there is nobody to tell.
+        let Some(control_page) = self.page() else { return Ok(()) };
+        self.enter(control_page, Phase::Finalized, now);
         drop(locked);
-        if self.rules.policy.cmap || self.wake_supervisor() {
-            self.wait_until_published(now);
+        let supervisor = process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
+        // SIGCHLD wakes the supervisor, and has no other effect on it.
+        if self.rules.policy.cmap || supervisor.is_some_and(|pid| signals::kill(pid, Signal::CHLD).is_ok()) {
+            self.wait_until_published(control_page, now);
         }
         Ok(())
-    }
-
-    /// Wakes the supervisor by SIGCHLD, which has no other effect on it. Returns `false` if that is not possible.
-    fn wake_supervisor(&self) -> bool {
-        let is_watched =
-            self.control_page.get().is_some_and(|control_page| !control_page.supervisor_is_gone());
-        let supervisor = process::parent().filter(|_| is_watched && !fork::is_forked());
-        supervisor.is_some_and(|supervisor| signals::kill(supervisor, Signal::CHLD).is_ok())
     }
 
     #[inline]
     pub fn heartbeat(&self) -> Result<()> {
         self.control_page_in(&[Started])?.heartbeat(clock::now());
         Ok(())
-    }
-
-    /// Has sam-status show this instance as starting, until the program has shown that it works.
-    pub fn set_starting(&self, starting: bool) {
-        if let Some(control_page) = self.control_page.get() {
-            control_page.set_starting(starting);
-        }
-    }
-
-    pub fn set_program(&self, pid: i32) {
-        if let Some(control_page) = self.control_page.get() {
-            control_page.set_program(pid);
-        }
     }
 
     /// Sends a heartbeat from a process that the instance has forked, which may be a daemonized child.
@@ -429,26 +395,13 @@ impl Session {
     /// Sets the warning signal, unless the administrator has set one by SAM_WARN_SIGNAL. `number` is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) -> Result<()> {
         let _locked = self.lock()?;
-        let control_page = self.control_page()?;
-        if number != 0 && Signal::from_number(number).is_none() {
-            return Err(Error::InvalidArgument);
-        }
-        if self.rules.settings.warn_signal.is_some() {
-            return Ok(());
-        }
-        self.warn_signal.store(number, Ordering::Relaxed);
-        if let Some(control_page) = control_page {
-            control_page.set_warn_signal(number);
+        match self.control_page()? {
+            _ if number != 0 && Signal::from_number(number).is_none() => return Err(Error::InvalidArgument),
+            _ if self.rules.settings.warn_signal.is_some() => {}
+            Some(control_page) => control_page.set_warn_signal(number),
+            None => self.warn_signal.store(number, Ordering::Relaxed),
         }
         Ok(())
-    }
-
-    pub fn stored_size(&self) -> Result<usize> {
-        self.data()?.size()
-    }
-
-    pub fn restore(&self, to: OutBuf<'_>) -> Result<()> {
-        self.data()?.restore(to)
     }
 
     pub fn store(&self, data: InBuf<'_>) -> Result<()> {
@@ -457,7 +410,7 @@ impl Session {
     }
 
     /// Returns the data store, which can be read also after the end of the supervisor.
-    pub(crate) fn data(&self) -> Result<&DataStore> {
+    pub fn data(&self) -> Result<&DataStore> {
         if self.is_over() { Err(Error::WrongState) } else { Ok(&self.data) }
     }
 
@@ -471,12 +424,6 @@ impl Session {
         control_page.mark_failed();
         signals::send_to_self(Signal::KILL);
         Ok(())
-    }
-
-    fn notify_thread(&self) {
-        if self.has_thread() {
-            EventCount(&self.changes).notify();
-        }
     }
 
     fn is_over(&self) -> bool {

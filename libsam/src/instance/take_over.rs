@@ -27,11 +27,7 @@ pub fn take_over(forked: &ForkedInstance) -> u32 {
     // The supervisor may have ended before the line above, and then there was no signal. In another PID namespace
     // the robust futex tells: at the end of a process the kernel marks it before it sends parent-death signals, so this
     // check or the signal notices the end.
-    let is_gone = match process::parent() {
-        Some(parent) => parent != *supervisor,
-        None => control_page.supervisor_is_gone(),
-    };
-    if is_gone {
+    if process::parent().map_or_else(|| control_page.supervisor_is_gone(), |parent| parent != *supervisor) {
         signals::send_to_self(Signal::TERM);
     }
     control_page.confirm_takeover(process::own_pid().as_raw());

@@ -26,7 +26,7 @@ pub struct StderrWriter {
     /// The socket for lines to the writer process, with both of its ends. The supervisor keeps the writer's end, too,
     /// so that lines wait there for a new writer if the old one has ended. `None` before the first line.
     socket: Option<(Stream, OwnedFd)>,
-    pid: Option<Pid>,
+    pub pid: Option<Pid>,
 }
 
 impl StderrWriter {
@@ -47,10 +47,6 @@ impl StderrWriter {
             self.pid = stderr::fork_writer(lines).ok();
         }
         sent
-    }
-
-    pub fn pid(&self) -> Option<Pid> {
-        self.pid
     }
 
     /// Kills the writer process, which makes room for a new instance if a limit of processes is reached. Lines that

@@ -41,12 +41,11 @@ pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
         "expected N/TIME, such as 5/60 or 5/1min, N from 1 to 100000 and TIME in whole seconds up to 8760h";
     parse(text, EXPECTED, |text| {
         let (restarts, window) = text.split_once('/')?;
-        let restarts =
-            usize::try_from(number(restarts)?).ok().filter(|restarts| (1..=100_000).contains(restarts));
+        let restarts = number(restarts).filter(|restarts| (1..=100_000).contains(restarts))?;
         let window =
             with_default_unit(window, SECOND_MS).or_else(|| unit_ms(window).map(Duration::from_millis))?;
         let is_valid = !window.is_zero() && window <= YEAR && window.subsec_nanos() == 0;
-        restarts.filter(|_| is_valid).map(|restarts| (restarts, window))
+        is_valid.then_some((restarts as usize, window))
     })
 }
 

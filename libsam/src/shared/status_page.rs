@@ -21,16 +21,11 @@ macro_rules! status {
         /// The facts about a supervisor and its instance. The page has no line for a fact that is `None`.
         ///
         /// `Text` is `String` in sam-status, and a reference in the supervisor, which must not need memory.
-        #[derive(Debug, Clone, PartialEq, Eq)]
+        #[derive(Debug, Clone, PartialEq, Eq, Default)]
         pub struct Status<Text> {
             $($(#[$documentation])* pub $key: Option<$type>,)*
         }
 
-        impl<Text> Default for Status<Text> {
-            fn default() -> Self {
-                Status { $($key: None,)* }
-            }
-        }
 
         impl<Text: Display> Display for Status<Text> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -169,8 +164,7 @@ const ACTIVITIES: &[(Activity, &str)] = &[
 
 impl Display for Activity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = ACTIVITIES.iter().find(|(activity, _)| activity == self).map_or("", |(_, name)| name);
-        f.write_str(name)
+        f.write_str(ACTIVITIES.iter().find(|(activity, _)| activity == self).map_or("", |(_, name)| name))
     }
 }
 

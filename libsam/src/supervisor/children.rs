@@ -182,10 +182,7 @@ impl Children {
 
     /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
     pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
-        let pid = self
-            .living()
-            .map(|instance| instance.process.pid)
-            .filter(|&pid| process::is_reaped_by_another(pid));
+        let pid = self.living().map(|it| it.process.pid).filter(|&pid| process::is_reaped_by_another(pid));
         let died = pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
         let spare = self.spare.take_if(|spare| process::is_reaped_by_another(spare.process.pid));
         died.into_iter().chain(spare.map(|_| Event::SpareLost))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 
-use super::children::{Children, ForkResult};
+use super::children::{Child, Children, ForkResult};
 use super::cluster_helper::ClusterHelper;
 use super::log_event::{self, LogEvent, LogKind};
 use super::machine::{self, Context, Effect, Event, Machine};
@@ -199,9 +199,9 @@ impl Supervisor {
             (Effect::DropSpare, _) => self.children.kill_spare(),
             (Effect::ReleaseListeners, _) => self.release_listeners(),
             (Effect::FindDaemonizedChild, _) => {
-                if self.reporter.log.writer().is_some() && proc::children().is_empty() {
+                if self.reporter.log.writer.pid.is_some() && proc::children().is_empty() {
                     // Without /proc the supervisor sees only that it has a child, which must not be the writer.
-                    self.reporter.log.make_room();
+                    self.reporter.log.writer.make_room();
                 }
                 events
                     .push_front(Event::Searched(self.children.find_daemonized_child(&self.other_children())));
@@ -251,8 +251,8 @@ impl Supervisor {
     /// standard error, and tries again.
     fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         match self.children.launch(id, warn_signal) {
-            Err(Errno::EAGAIN) if self.reporter.log.writer().is_some() => {
-                self.reporter.log.make_room();
+            Err(Errno::EAGAIN) if self.reporter.log.writer.pid.is_some() => {
+                self.reporter.log.writer.make_room();
                 self.children.launch(id, warn_signal)
             }
             launched => launched,
@@ -298,7 +298,7 @@ impl Supervisor {
     /// Returns the children that no instance has left behind, such as the spare and the cluster helper.
     fn other_children(&self) -> Vec<Pid> {
         let helper = self.helper.as_ref().and_then(|helper| helper.pid);
-        heap::gather(self.children.others().chain(helper).chain(self.reporter.log.writer()))
+        heap::gather(self.children.others().chain(helper).chain(self.reporter.log.writer.pid))
     }
 
     fn finish(&mut self) {
@@ -403,16 +403,11 @@ impl Supervisor {
         // When a terminal hangs up, these two go to the leader of its session alone (tty_io.c of Linux,
         // tty_signal_session_leader()).
         let is_for_leader = [Signal::HUP, Signal::CONT].contains(&signal) && process::leads_session();
-        let is_of_terminals = [Signal::CONT, Signal::HUP, Signal::INT, Signal::QUIT, Signal::WINCH]
-            .contains(&signal)
-            || Signal::JOB_CONTROL.contains(&signal);
-        let shared = received.by_kernel
-            && is_of_terminals
-            && !is_for_leader
-            && self
-                .children
-                .living()
-                .is_some_and(|instance| process::shares_group_with(instance.process.pid));
+        let of_terminals = [Signal::CONT, Signal::HUP, Signal::INT, Signal::QUIT, Signal::WINCH];
+        let is_of_terminals = of_terminals.contains(&signal) || Signal::JOB_CONTROL.contains(&signal);
+        let is_in_group = |instance: &Child| process::shares_group_with(instance.process.pid);
+        let is_for_group = received.by_kernel && is_of_terminals && !is_for_leader;
+        let shared = is_for_group && self.children.living().is_some_and(is_in_group);
         Event::Signal { received, shared }
     }
 }

@@ -242,18 +242,13 @@ impl LogEvent {
         fields.extend(self.pid.map(|pid| ("PID", pid.to_string())));
         fields.extend(reason.map(|reason| ("REASON", reason.to_owned())));
         fields.extend(signal.map(|signal| ("SIGNAL", signal.to_string())));
-        match self.kind {
-            LogKind::Lost { status: ExitStatus::Exited(code), .. } => {
-                fields.push(("EXIT_STATUS", code.to_string()))
-            }
-            LogKind::Lost { status: ExitStatus::Killed { core, .. }, .. } => {
-                fields.push(("CORE", u8::from(core).to_string()));
-            }
-            LogKind::ToldToEnd { sender: Some(sender), .. }
-            | LogKind::PassedOn { sender: Some(sender), .. } => {
-                fields.push(("SENDER_PID", sender.to_string()))
-            }
+        match self.exit_status() {
+            Some(ExitStatus::Exited(code)) => fields.push(("EXIT_STATUS", code.to_string())),
+            Some(ExitStatus::Killed { core, .. }) => fields.push(("CORE", u8::from(core).to_string())),
             _ => {}
+        }
+        if let LogKind::ToldToEnd { sender, .. } | LogKind::PassedOn { sender, .. } = self.kind {
+            fields.extend(sender.map(|sender| ("SENDER_PID", sender.to_string())));
         }
         Entry { priority, id, text, fields }
     }
@@ -353,10 +348,7 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
     let Rules { policy, interval, settings } = *rules;
     let pid = settings.wrapper.is_none().then_some(pid);
     let mut text = format!("supervising {}: policy {policy}, ", InstanceLabel(Some(1), pid));
-    text += &match interval {
-        Some(interval) => format!("interval {} ms", interval.as_millis()),
-        None => "no interval".to_owned(),
-    };
+    text += &interval.map_or("no interval".to_owned(), |interval| format!("interval {} ms", ms(interval)));
     let restarts = policy.recovery == Recovery::Restart;
     if let Some(limit) = settings.restart_limit.filter(|_| restarts) {
         text += &format!(", at most {}", limit_of(limit));

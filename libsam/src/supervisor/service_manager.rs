@@ -41,9 +41,10 @@ pub enum ProgramStage {
 }
 
 /// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Readiness {
     /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has ended.
+    #[default]
     NotReporting,
     /// The service manager waits for READY=1, which the supervisor sends after the first successful `sam_start`.
     StartsUp,
@@ -56,10 +57,13 @@ enum Readiness {
 }
 
 /// The content of the messages so far, so that the next message contains only what has changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct LastSent {
     status: String,
     state: Readiness,
+    /// The time between two signs of life for the watchdog of the service manager. It is half of WATCHDOG_USEC, as
+    /// sd_watchdog_enabled(3) recommends.
+    watchdog: Option<Duration>,
     /// The time of the last request for additional time. `None` unless the program waits for quorum.
     extended_at: Option<MonotonicTime>,
     /// The time of the last sign of life for the watchdog of the service manager.
@@ -67,75 +71,58 @@ struct LastSent {
 }
 
 impl LastSent {
-    fn nothing(notify: Notify) -> LastSent {
-        let state = if notify == Notify::Readiness { Readiness::StartsUp } else { Readiness::NotReporting };
-        LastSent { status: String::new(), state, extended_at: None, alive_at: None }
-    }
-
-    /// Returns the message that is due at `now`, and what the service manager knows after it. The message is empty if
-    /// there is nothing new. `watchdog` is the time between two signs of life.
-    fn next(
-        &self,
-        now: MonotonicTime,
-        current: &ServiceStatus,
-        watchdog: Option<Duration>,
-    ) -> (String, LastSent) {
+    /// Returns the message that is due at `now`, and takes it as sent. The message is empty if there is nothing new.
+    fn next(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
         let is_due = |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
-        let (mut message, mut last_sent) = (String::new(), self.clone());
+        let mut message = String::new();
         let waits = self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
-        last_sent.status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, current.status);
-        if last_sent.status != self.status {
-            message += &format!("STATUS={}\n", last_sent.status);
+        let status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, current.status);
+        if std::mem::replace(&mut self.status, status) != self.status {
+            message += &format!("STATUS={}\n", self.status);
         }
         if !waits {
-            last_sent.extended_at = None;
+            self.extended_at = None;
         } else if is_due(self.extended_at, EXTENSION_PERIOD) {
             message += &format!("EXTEND_TIMEOUT_USEC={}\n", EXTENSION.as_micros());
-            last_sent.extended_at = Some(now);
+            self.extended_at = Some(now);
         }
         match (self.state, current.stage) {
             (Readiness::StartsUp, ProgramStage::HasStarted) => {
                 message += "READY=1\n";
-                last_sent.state = Readiness::Runs;
+                self.state = Readiness::Runs;
             }
             (Readiness::IsToReload(at), ProgramStage::HasStarted) => {
                 message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
-                last_sent.state = Readiness::Reloads(at);
+                self.state = Readiness::Reloads(at);
             }
             (Readiness::Reloads(at), ProgramStage::HasStarted) if current.last_heartbeat > Some(at) => {
                 message += "READY=1\n";
-                last_sent.state = Readiness::Runs;
+                self.state = Readiness::Runs;
             }
             (Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_), ProgramStage::IsOver) => {
                 message += "STOPPING=1\n";
-                last_sent.state = Readiness::NotReporting;
+                self.state = Readiness::NotReporting;
             }
             _ => {}
         }
-        if watchdog.is_some_and(|period| is_due(self.alive_at, period)) {
+        if self.watchdog.is_some_and(|period| is_due(self.alive_at, period)) {
             message += "WATCHDOG=1\n";
-            last_sent.alive_at = Some(now);
+            self.alive_at = Some(now);
         }
-        (message, last_sent)
+        message
     }
 
     /// Returns the time at which the supervisor has to check again whether a message is due.
-    fn due(&self, now: MonotonicTime, watchdog: Option<Duration>) -> Option<MonotonicTime> {
-        let start = match (self.state, self.extended_at) {
-            // The cluster helper wakes the supervisor when the program goes on.
-            (_, Some(at)) => Some(at + EXTENSION_PERIOD),
-            (Readiness::StartsUp | Readiness::IsToReload(_) | Readiness::Reloads(_), None) => {
-                Some(now + START_POLL)
-            }
-            _ => None,
-        };
-        let alive = watchdog.map(|period| self.alive_at.map_or(now, |at| at + period));
+    fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
+        let polls = !matches!(self.state, Readiness::NotReporting | Readiness::Runs);
+        // After a wait for quorum, the cluster helper wakes the supervisor.
+        let start = self.extended_at.map(|at| at + EXTENSION_PERIOD).or(polls.then_some(now + START_POLL));
+        let alive = self.watchdog.map(|period| self.alive_at.map_or(now, |at| at + period));
         start.into_iter().chain(alive).min()
     }
 }
 
 /// The present state of the program, which the supervisor reports to the service manager.
-#[derive(Debug)]
 pub struct ServiceStatus {
     /// The line that `systemctl status` shows.
     pub status: String,
@@ -150,9 +137,6 @@ pub struct ServiceManager {
     address: SocketAddr,
     /// The socket for the messages. `None` if the process had no free descriptor. The next message tries again.
     socket: Option<UnixDatagram>,
-    /// The time between two signs of life for the watchdog of the service manager. It is half of WATCHDOG_USEC, as
-    /// sd_watchdog_enabled(3) recommends.
-    watchdog: Option<Duration>,
     last_sent: LastSent,
     /// The time at which the supervisor tries again to send a message that the service manager did not take.
     retry_at: Option<MonotonicTime>,
@@ -163,44 +147,30 @@ pub struct ServiceManager {
 impl ServiceManager {
     /// Opens the connection to the service manager. Returns `None` if NOTIFY_SOCKET names none, or if SAM_NOTIFY does
     /// not ask for messages. `variable` returns the value of an environment variable.
-    pub fn open(
-        notify: Notify,
-        variable: impl Fn(&str) -> Option<Vec<u8>>,
-        own_pid: Pid,
-    ) -> Option<ServiceManager> {
-        if notify == Notify::Nothing {
-            return None;
-        }
-        let address = notify_address(&variable("NOTIFY_SOCKET")?)?;
+    pub fn open(notify: Notify, variable: impl Fn(&str) -> Option<Vec<u8>>, own_pid: Pid) -> Option<Self> {
+        let address = notify_address(&variable("NOTIFY_SOCKET")?).filter(|_| notify != Notify::Nothing)?;
         let number = |name| String::from_utf8(variable(name)?).ok()?.parse::<u64>().ok();
         let is_ours = variable("WATCHDOG_PID").is_none()
             || number("WATCHDOG_PID") == u64::try_from(own_pid.as_raw()).ok();
         let limit = number("WATCHDOG_USEC").filter(|&limit| is_ours && limit >= SHORTEST_WATCHDOG);
-        Some(ServiceManager {
-            address,
-            socket: log::datagram_socket().ok(),
-            watchdog: limit.map(|limit| Duration::from_micros(limit) / 2),
-            last_sent: LastSent::nothing(notify),
-            retry_at: None,
-            is_out_of_reach: false,
-        })
+        let watchdog = limit.map(|limit| Duration::from_micros(limit) / 2);
+        let state = if notify == Notify::Readiness { Readiness::StartsUp } else { Readiness::NotReporting };
+        let last_sent = LastSent { state, watchdog, ..LastSent::default() };
+        let socket = log::datagram_socket().ok();
+        Some(ServiceManager { address, socket, last_sent, retry_at: None, is_out_of_reach: false })
     }
 
     /// Returns the time at which the supervisor has to call [`tell`](ServiceManager::tell), at the latest.
     pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.last_sent
-            .due(now, self.watchdog)
-            .map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
+        self.last_sent.due(now).map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
     }
 
     /// Returns `true` if `received` is the SIGABRT by which the service manager ends the program, usually because its
     /// watchdog found the supervisor late (WatchdogSignal= in systemd.service(5)). `parent` is the parent of the supervisor,
     /// which is the service manager.
     pub fn aborts_by(&self, received: Received, parent: Option<Pid>) -> bool {
-        self.watchdog.is_some()
-            && received.signal == Signal::ABRT
-            && !received.by_kernel
-            && received.sender == parent
+        let is_by_manager = !received.by_kernel && received.sender == parent;
+        is_by_manager && received.signal == Signal::ABRT && self.last_sent.watchdog.is_some()
     }
 
     /// Sends the message that is due, if there is one, and tries again later if it cannot be sent.
@@ -211,8 +181,8 @@ impl ServiceManager {
         if self.retry_at.is_some_and(|at| now < at) {
             return Ok(());
         }
-        let (message, last_sent) = self.last_sent.next(now, current, self.watchdog);
-        let Err(error) = self.send(&message) else {
+        let mut last_sent = self.last_sent.clone();
+        let Err(error) = self.send(&last_sent.next(now, current)) else {
             (self.last_sent, self.retry_at, self.is_out_of_reach) = (last_sent, None, false);
             return Ok(());
         };
@@ -221,6 +191,14 @@ impl ServiceManager {
         let is_new = error.kind() != io::ErrorKind::WouldBlock && !self.is_out_of_reach;
         self.is_out_of_reach |= is_new;
         if is_new { Err(error) } else { Ok(()) }
+    }
+
+    fn send(&mut self, message: &str) -> io::Result<()> {
+        if !message.is_empty() {
+            let socket = self.socket.take().map_or_else(log::datagram_socket, Ok)?;
+            self.socket.insert(socket).send_to_addr(message.as_bytes(), &self.address)?;
+        }
+        Ok(())
     }
 
     /// Notes a signal that the instance has got. If the service manager, which is the parent of the supervisor, has sent it, it
@@ -235,17 +213,6 @@ impl ServiceManager {
         if is_by_manager && !ends && matches!(self.last_sent.state, Readiness::Runs | Readiness::Reloads(_)) {
             self.last_sent.state = Readiness::IsToReload(now);
         }
-    }
-
-    fn send(&mut self, message: &str) -> io::Result<()> {
-        if message.is_empty() {
-            return Ok(());
-        }
-        let socket = match self.socket.take() {
-            Some(socket) => socket,
-            None => log::datagram_socket()?,
-        };
-        self.socket.insert(socket).send_to_addr(message.as_bytes(), &self.address).map(drop)
     }
 }
 
@@ -262,17 +229,16 @@ pub fn notify_address(text: &[u8]) -> Option<SocketAddr> {
 mod tests {
     use super::*;
 
-    fn open(variables: &[(&str, &str)]) -> Option<ServiceManager> {
-        open_for(Notify::State, variables)
+    use ProgramStage::{HasStarted, IsOver, Prepares, WaitsForQuorum};
+
+    /// Opens the connection in an environment such as `A=1 B=2`.
+    fn open(notify: Notify, environment: &str) -> Option<ServiceManager> {
+        let found = |name: &str| environment.split(' ').find_map(|it| it.strip_prefix(&format!("{name}=")));
+        ServiceManager::open(notify, |name| found(name).map(Vec::from), Pid::from_raw(4711))
     }
 
-    fn open_for(notify: Notify, variables: &[(&str, &str)]) -> Option<ServiceManager> {
-        let found = |name: &str| variables.iter().find(|(variable, _)| *variable == name);
-        ServiceManager::open(
-            notify,
-            |name| found(name).map(|(_, value)| value.as_bytes().to_vec()),
-            Pid::from_raw(4711),
-        )
+    fn manager(notify: Notify, environment: &str) -> ServiceManager {
+        open(notify, &format!("NOTIFY_SOCKET=@nobody/listens {environment}")).unwrap()
     }
 
     const fn ms(ms: u64) -> MonotonicTime {
@@ -283,101 +249,34 @@ mod tests {
         ServiceStatus { status: String::new(), stage, last_heartbeat }
     }
 
-    /// Returns the message that is sent at `now`.
-    fn sent(
-        last_sent: &mut LastSent,
-        now: MonotonicTime,
-        stage: ProgramStage,
-        watchdog: Option<Duration>,
-    ) -> String {
-        let (message, next) = last_sent.next(now, &current(stage, Some(now)), watchdog);
-        *last_sent = next;
-        message
-    }
-
-    /// Checks the message of each step: a time in ms, the progress of the program, and the expected message.
-    fn check(notify: Notify, steps: &[(u64, ProgramStage, &str)]) {
-        let mut last_sent = LastSent::nothing(notify);
-        for &(at, stage, expected) in steps {
-            assert_eq!(sent(&mut last_sent, ms(at), stage, None), expected, "at {at} ms, {stage:?}");
+    #[test]
+    fn ready_and_stopping_are_sent_once_and_a_wait_for_quorum_asks_for_more_time() {
+        let [mut ready, mut state] = [Notify::Readiness, Notify::State].map(|it| manager(it, "").last_sent);
+        assert_eq!(ready.clone().next(ms(1), &current(IsOver, None)), "", "it was never ready");
+        let waits = "STATUS=waiting for quorum: \nEXTEND_TIMEOUT_USEC=30000000\n";
+        for (at, stage, message, due) in [
+            (5, Prepares, "", Some(105)),
+            (100, WaitsForQuorum, waits, Some(10_100)),
+            (9_000, WaitsForQuorum, "", Some(10_100)),
+            (10_100, WaitsForQuorum, "EXTEND_TIMEOUT_USEC=30000000\n", Some(20_100)),
+            (11_000, HasStarted, "STATUS=\nREADY=1\n", None),
+            (11_001, HasStarted, "", None),
+            // The instance is restarted. RuntimeMaxSec= is not to be extended.
+            (12_000, Prepares, "", None),
+            (12_001, WaitsForQuorum, "", None),
+            (12_002, HasStarted, "", None),
+            (13_000, IsOver, "STOPPING=1\n", None),
+            (33_000, IsOver, "", None),
+        ] {
+            assert_eq!(ready.next(ms(at), &current(stage, None)), message, "at {at} ms");
+            assert_eq!(ready.due(ms(at)), due.map(ms), "at {at} ms");
+            assert_eq!(state.next(ms(at), &current(stage, None)), "", "SAM_NOTIFY=1 at {at} ms");
         }
     }
 
     #[test]
-    fn ready_is_sent_once_when_the_first_start_has_succeeded() {
-        use ProgramStage::{HasStarted, Prepares};
-        check(
-            Notify::Readiness,
-            &[
-                (0, Prepares, ""),
-                (100, Prepares, ""),
-                (200, HasStarted, "READY=1\n"),
-                (300, HasStarted, ""),
-                // The instance is restarted.
-                (400, Prepares, ""),
-                (500, HasStarted, ""),
-            ],
-        );
-    }
-
-    #[test]
-    fn stopping_is_sent_once_after_ready_when_no_instance_follows() {
-        use ProgramStage::{HasStarted, IsOver, Prepares};
-        check(
-            Notify::Readiness,
-            &[
-                (0, HasStarted, "READY=1\n"),
-                (1, Prepares, ""),
-                (2, IsOver, "STOPPING=1\n"),
-                (20_002, IsOver, ""),
-            ],
-        );
-        check(Notify::Readiness, &[(0, Prepares, ""), (1, IsOver, "")]);
-    }
-
-    #[test]
-    fn wait_for_quorum_is_shown_and_asks_for_more_time_until_ready() {
-        use ProgramStage::{HasStarted, Prepares, WaitsForQuorum};
-        check(
-            Notify::Readiness,
-            &[
-                (0, Prepares, ""),
-                (100, WaitsForQuorum, "STATUS=waiting for quorum: \nEXTEND_TIMEOUT_USEC=30000000\n"),
-                (9_000, WaitsForQuorum, ""),
-                (10_100, WaitsForQuorum, "EXTEND_TIMEOUT_USEC=30000000\n"),
-                (11_000, HasStarted, "STATUS=\nREADY=1\n"),
-                // RuntimeMaxSec= is not to be extended.
-                (12_000, WaitsForQuorum, ""),
-            ],
-        );
-    }
-
-    #[test]
-    fn state_alone_tells_nothing_of_readiness() {
-        use ProgramStage::{HasStarted, IsOver, WaitsForQuorum};
-        check(
-            Notify::State,
-            &[
-                (0, WaitsForQuorum, ""),
-                (20_000, WaitsForQuorum, ""),
-                (20_001, HasStarted, ""),
-                (20_002, IsOver, ""),
-            ],
-        );
-    }
-
-    #[test]
-    fn supervisor_looks_for_the_start_until_ready_and_then_sleeps() {
-        let mut last_sent = LastSent::nothing(Notify::Readiness);
-        assert_eq!(sent(&mut last_sent, ms(5), ProgramStage::Prepares, None), "");
-        assert_eq!(last_sent.due(ms(5), None), Some(ms(105)));
-        assert_eq!(sent(&mut last_sent, ms(105), ProgramStage::HasStarted, None), "READY=1\n");
-        assert_eq!(last_sent.due(ms(105), None), None);
-    }
-
-    #[test]
     fn message_that_is_not_taken_is_sent_again_later_and_does_not_make_the_supervisor_spin() {
-        let mut manager = open_for(Notify::Readiness, &[("NOTIFY_SOCKET", "@nobody/listens")]).unwrap();
+        let mut manager = manager(Notify::Readiness, "");
         let current = current(ProgramStage::HasStarted, None);
         for now in [ms(0), ms(1000)] {
             let error = manager.tell(now, &current).map_err(|error| error.raw_os_error());
@@ -407,24 +306,17 @@ mod tests {
             (sent_by(manager, Signal::CONT), manager, false),
             (terminal, None, false),
         ] {
-            let mut manager = open_for(Notify::Readiness, &[("NOTIFY_SOCKET", "@test")]).unwrap();
+            let mut manager = self::manager(Notify::Readiness, "");
             let message = |manager: &mut ServiceManager, now, last_heartbeat| {
-                let (message, last_sent) =
-                    manager.last_sent.next(now, &current(ProgramStage::HasStarted, last_heartbeat), None);
-                manager.last_sent = last_sent;
-                message
+                manager.last_sent.next(now, &current(HasStarted, last_heartbeat))
             };
             manager.note_signal(ms(1), received, parent);
-            assert_eq!(
-                message(&mut manager, ms(2), None),
-                "READY=1\n",
-                "a signal during the start is no reload"
-            );
+            assert_eq!(message(&mut manager, ms(2), None), "READY=1\n", "no reload during the start");
             manager.note_signal(ms(3), received, parent);
             let reloading = if is_reload { "RELOADING=1\nMONOTONIC_USEC=3000\n" } else { "" };
             assert_eq!(message(&mut manager, ms(4), Some(ms(3))), reloading, "{received:?}");
             assert_eq!(message(&mut manager, ms(104), Some(ms(3))), "", "it may still reload");
-            assert_eq!(manager.last_sent.due(ms(104), None), is_reload.then_some(ms(204)));
+            assert_eq!(manager.last_sent.due(ms(104)), is_reload.then_some(ms(204)));
             let ready = if is_reload { "READY=1\n" } else { "" };
             assert_eq!(message(&mut manager, ms(204), Some(ms(150))), ready, "{received:?}");
             assert_eq!(message(&mut manager, ms(304), Some(ms(250))), "");
@@ -433,37 +325,24 @@ mod tests {
 
     #[test]
     fn notify_socket_is_a_path_or_an_abstract_name() {
-        assert!(open(&[("NOTIFY_SOCKET", "/run/systemd/notify")]).is_some());
-        assert!(open(&[("NOTIFY_SOCKET", "@/org/systemd/notify")]).is_some());
-        for address in ["", "@", "/", "run/notify", "vsock:2:1234", &format!("/{}", "x".repeat(200))] {
-            assert!(open(&[("NOTIFY_SOCKET", address)]).is_none(), "{address:?}");
-        }
-        assert!(open(&[("WATCHDOG_USEC", "1000000")]).is_none());
-        assert!(open_for(Notify::Nothing, &[("NOTIFY_SOCKET", "/run/systemd/notify")]).is_none());
+        let opens = |address| open(Notify::State, &format!("NOTIFY_SOCKET={address}")).is_some();
+        assert!(opens("/run/systemd/notify") && opens("@/org/systemd/notify"));
+        let long = "/x".repeat(100);
+        assert_eq!(["", "@", "/", "run/notify", "vsock:2:1234", &long].map(opens), [false; 6]);
+        assert!(open(Notify::State, "WATCHDOG_USEC=1000000").is_none());
+        assert!(open(Notify::Nothing, "NOTIFY_SOCKET=/run/systemd/notify").is_none());
     }
 
     #[test]
     fn watchdog_that_names_this_process_is_fed_twice_per_period() {
-        let period = |variables: &[(&str, &str)]| {
-            let socket = [("NOTIFY_SOCKET", "@test")];
-            open(&[&socket, variables].concat()).unwrap().watchdog
-        };
-        assert_eq!(period(&[]), None);
-        assert_eq!(period(&[("WATCHDOG_USEC", "30000000")]), Some(Duration::from_secs(15)));
-        assert_eq!(
-            period(&[("WATCHDOG_USEC", "30000000"), ("WATCHDOG_PID", "4711")]),
-            Some(Duration::from_secs(15))
-        );
-        assert_eq!(period(&[("WATCHDOG_USEC", "30000000"), ("WATCHDOG_PID", "4712")]), None);
-        assert_eq!(period(&[("WATCHDOG_USEC", "30000000"), ("WATCHDOG_PID", "")]), None);
-        for limit in ["", "0", "999", "-1", "soon"] {
-            assert_eq!(period(&[("WATCHDOG_USEC", limit)]), None, "{limit:?}");
+        let with = |limit| manager(Notify::State, &format!("WATCHDOG_USEC={limit}")).last_sent;
+        for limit in ["", "0", "999", "-1", "soon", "9000 WATCHDOG_PID=4712", "9000 WATCHDOG_PID="] {
+            assert_eq!(with(limit).watchdog, None, "{limit:?}");
         }
-        let mut last_sent = LastSent::nothing(Notify::State);
-        let alive = "WATCHDOG=1\n";
-        for (at, expected) in [(0, alive), (14_999, ""), (15_000, alive), (29_999, ""), (31_000, alive)] {
-            let sent = sent(&mut last_sent, ms(at), ProgramStage::HasStarted, Some(Duration::from_secs(15)));
-            assert_eq!(sent, expected, "at {at} ms");
+        for mut last_sent in ["30000000", "30000000 WATCHDOG_PID=4711"].map(with) {
+            let sent = |at| last_sent.next(ms(at), &current(HasStarted, None));
+            let alive = "WATCHDOG=1\n";
+            assert_eq!([0, 14_999, 15_000, 29_999, 31_000].map(sent), [alive, "", alive, "", alive]);
         }
     }
 
@@ -471,11 +350,11 @@ mod tests {
     fn sigabrt_of_the_parent_is_the_watchdogs_only_while_it_watches_the_supervisor() {
         let parent = Some(Pid::from_raw(1));
         let sent_by = |signal, sender| Received { sender, ..Received::by_supervisor(signal) };
-        let watched = open(&[("NOTIFY_SOCKET", "@test"), ("WATCHDOG_USEC", "1000000")]).unwrap();
+        let watched = manager(Notify::State, "WATCHDOG_USEC=1000000");
         assert!(watched.aborts_by(sent_by(Signal::ABRT, parent), parent));
         assert!(!watched.aborts_by(sent_by(Signal::ABRT, Some(Pid::from_raw(70))), parent));
         assert!(!watched.aborts_by(sent_by(Signal::TERM, parent), parent));
-        let unwatched = open(&[("NOTIFY_SOCKET", "@test")]).unwrap();
+        let unwatched = manager(Notify::State, "");
         assert!(!unwatched.aborts_by(sent_by(Signal::ABRT, parent), parent));
     }
 }

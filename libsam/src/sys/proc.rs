@@ -30,11 +30,8 @@ pub fn shows_our_pids() -> bool {
 
 /// Returns the text of the file /proc/PID/`name`.
 pub fn read(process: Pid, name: &str) -> String {
-    if !shows_our_pids() {
-        return String::new();
-    }
-    let text = fs::read(format!("/proc/{process}/{name}")).unwrap_or_default();
-    String::from_utf8_lossy(&text).into_owned()
+    let text = shows_our_pids().then(|| fs::read(format!("/proc/{process}/{name}")).ok()).flatten();
+    String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
 }
 
 /// Returns `true` if the kernel reserves memory for each private page that a process may write (proc_sys_vm(5)).
@@ -81,8 +78,7 @@ pub fn parent_of(process: Pid) -> Option<Pid> {
 
 /// Returns the values of the lines `name`, such as S for the line `State: S`.
 pub fn values<'a>(status: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let is_it = move |line: &&str| line.split(':').next() == Some(name);
-    status.lines().filter(is_it).filter_map(|line| Some(line.split_once(':')?.1.trim()))
+    status.lines().filter_map(move |line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
 }
 
 /// The state of the instance in /proc. The supervisor reads it before it warns or kills a silent instance.

@@ -86,15 +86,9 @@ pub enum ChildChange {
 /// Returns the next child that has ended or stopped: its pid, its real user id and the change. Reaps the child if it
 /// has ended. Returns `None` if no child has changed.
 pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
-    let options = libc::WEXITED | libc::WSTOPPED | libc::WNOHANG;
-    // SAFETY: info is plain data that the kernel fills in; its pid is 0 when there is no news.
-    let (pid, user, status, code) = unsafe {
-        let mut info = std::mem::zeroed::<libc::siginfo_t>();
-        if libc::waitid(libc::P_ALL, 0, &mut info, options) != 0 {
-            return None;
-        }
-        (info.si_pid(), info.si_uid(), info.si_status(), info.si_code)
-    };
+    let info = wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
+    // SAFETY: waitid(2) has filled in these fields, or has left them 0.
+    let (pid, user, status, code) = unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
     let change = match (code, Signal::from_number(status)) {
         _ if pid == 0 => return None,
         (libc::CLD_EXITED, _) => ChildChange::Ended(ExitStatus::Exited(status)),
@@ -112,12 +106,16 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
 /// # Errors
 /// `ECHILD` if the calling process has no such child.
 fn look_at_children(kind: libc::idtype_t, child: libc::id_t) -> nix::Result<bool> {
-    let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-    // SAFETY: info is plain data that the kernel fills in; its pid stays 0 if no child has ended.
+    wait(kind, child, libc::WNOWAIT).map(|info| info.si_signo != 0)
+}
+
+/// Calls waitid(2) without waiting. The result is all zeros if there is no news. nix's function fails for real-time signals.
+fn wait(kind: libc::idtype_t, child: libc::id_t, options: i32) -> nix::Result<libc::siginfo_t> {
+    // SAFETY: info is plain data that the kernel fills in.
     unsafe {
-        let mut info = std::mem::zeroed::<libc::siginfo_t>();
-        Errno::result(libc::waitid(kind, child, &mut info, options))?;
-        Ok(info.si_pid() != 0)
+        let mut info = std::mem::zeroed();
+        Errno::result(libc::waitid(kind, child, &mut info, options | libc::WEXITED | libc::WNOHANG))?;
+        Ok(info)
     }
 }
 
@@ -146,13 +144,9 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
         if left.is_zero() {
             return false;
         }
-        match &ending {
-            Some(ending) => {
-                let mut fds = [PollFd::new(ending.as_fd(), PollFlags::POLLIN)];
-                let _ = ppoll(&mut fds, Some(clock::time_spec(left)), None);
-            }
-            None => std::thread::sleep(left.min(PAUSE)),
-        }
+        let mut fd = ending.as_ref().map(|ending| PollFd::new(ending.as_fd(), PollFlags::POLLIN));
+        let pause = if fd.is_some() { left } else { left.min(PAUSE) };
+        let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(pause)), None);
     }
     true
 }
@@ -273,8 +267,7 @@ fn children_are_in_another(own: &Path, of_children: &Path) -> bool {
 
 /// Moves this process to a new process group of its own.
 pub fn leave_group() {
-    let this = Pid::from_raw(0);
-    let _ = nix::unistd::setpgid(this, this);
+    let _ = nix::unistd::setpgid(Pid::from_raw(0), Pid::from_raw(0));
 }
 
 pub fn join_group_of(process: Pid) {
@@ -312,12 +305,9 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
 }
 
 fn close_range(first: RawFd, last: RawFd) {
-    if first > last {
-        return;
-    }
     // SAFETY: who calls close_all_except() uses none of them any more, and neither takes memory.
     unsafe {
-        if libc::syscall(libc::SYS_close_range, first, last, 0) != 0 {
+        if first <= last && libc::syscall(libc::SYS_close_range, first, last, 0) != 0 {
             // Before Linux 5.9.
             for fd in first..=last.min(libc::sysconf(libc::_SC_OPEN_MAX) as RawFd) {
                 libc::close(fd);

@@ -23,12 +23,7 @@ pub fn name() -> String {
     }
     // SAFETY: the C library sets the pointer to a C string before main (program_invocation_name(3)). A program that
     // changes the pointer must set it to a C string as well, because error(3) and others print it.
-    let name = unsafe {
-        match program_invocation_short_name {
-            name if name.is_null() => &[],
-            name => beginning(CStr::from_ptr(name)),
-        }
-    };
+    let name = unsafe { beginning(program_invocation_short_name) }.unwrap_or_default();
     in_one_line(script().as_deref().map_or(name, str::as_bytes))
 }
 
@@ -50,30 +45,24 @@ pub fn variable(name: &str) -> Option<Vec<u8>> {
     // SAFETY: `name` is a C string, and so is the value that the C library returns. It is valid until another thread
     // changes the environment. The application must not do that during a call of this library, as with every caller of
     // getenv(3).
-    unsafe {
-        let value = secure_getenv(name.as_ptr());
-        (!value.is_null()).then(|| beginning(CStr::from_ptr(value)).to_vec())
-    }
+    unsafe { beginning(secure_getenv(name.as_ptr())) }.map(Vec::from)
 }
 
 /// Returns the names of the environment variables that [`variable`] can read.
 pub fn variables() -> impl Iterator<Item = String> {
-    let mut place = 0;
-    let entries = std::iter::from_fn(move || {
+    let entries = (0..).map_while(|place| {
         // SAFETY: `environ` is NULL or an array of C strings that ends with NULL (environ(7)), where the iterator stops. As
         // with getenv(3), the application must not change the environment meanwhile.
-        let entry = unsafe {
-            let entry = if environ.is_null() { environ } else { environ.add(place) }.as_ref()?;
-            (!entry.is_null()).then(|| beginning(CStr::from_ptr(*entry)))
-        };
-        place += 1;
-        entry
+        unsafe { if environ.is_null() { None } else { beginning(*environ.add(place)) } }
     });
     let names = entries.filter_map(|entry| std::str::from_utf8(entry).ok()?.split('=').next());
     names.filter(|name| variable(name).is_some()).map(str::to_owned)
 }
 
-fn beginning(text: &CStr) -> &[u8] {
-    let text = text.to_bytes();
-    &text[..text.len().min(MAX_BYTES)]
+/// # Safety
+/// `text` is NULL, or a C string that is valid for `'a`.
+unsafe fn beginning<'a>(text: *const c_char) -> Option<&'a [u8]> {
+    // SAFETY: the caller promises that.
+    let text = (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) })?.to_bytes();
+    Some(&text[..text.len().min(MAX_BYTES)])
 }

@@ -24,14 +24,15 @@ pub fn identity() -> Option<(u64, u64)> {
     large_file::stat(&std::io::stderr()).ok().map(|stat| (stat.st_dev, stat.st_ino))
 }
 
-pub fn is(file: Option<(u64, u64)>) -> bool {
-    file.is_some() && identity() == file
+/// Returns `true` if standard error is this file, in the form of `JOURNAL_STREAM` (systemd.exec(5)).
+pub fn is(file: &[u8]) -> bool {
+    identity().is_some_and(|(device, inode)| format!("{device}:{inode}").as_bytes() == file)
 }
 
 /// Returns `true` if standard error is the same file as when the library was loaded. Returns `false` if the program has
 /// opened a file of its own in its place.
 pub fn is_as_at_start() -> bool {
-    is(AT_START.get().copied().flatten())
+    identity().is_some_and(|file| AT_START.get() == Some(&Some(file)))
 }
 
 /// The length of the longest log line, in bytes. A pipe takes so many in one piece (`PIPE_BUF` in pipe(7)).

@@ -1,6 +1,5 @@
 //! A connection through a Unix socket. Its calls never wait for the other end.
 
-use std::ffi::CStr;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::errno::Errno;
@@ -11,7 +10,7 @@ pub struct Stream(OwnedFd);
 
 impl Stream {
     /// Connects to the Unix stream socket at `path`. Fails with `EAGAIN` if the queue of the server is full.
-    pub fn connect(path: &CStr) -> nix::Result<Stream> {
+    pub fn connect(path: &str) -> nix::Result<Stream> {
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
         let fd = super::above_standard(socket::socket(Unix, SockType::Stream, flags, None)?)?;
         socket::connect(fd.as_raw_fd(), &UnixAddr::new(path)?)?;

@@ -4,30 +4,17 @@ use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
 use std::ptr;
 
+// SAFETY: the functions refuse an invalid number, and write only to `before`.
 unsafe extern "C-unwind" {
     // A thread with a pending cancellation request may end in these functions, so the C library may unwind from them.
-    fn pthread_setcancelstate(state: c_int, before: *mut c_int) -> c_int;
-    fn pthread_setcanceltype(kind: c_int, before: *mut c_int) -> c_int;
-    fn pthread_testcancel();
+    safe fn pthread_setcancelstate(state: c_int, before: &mut c_int) -> c_int;
+    safe fn pthread_setcanceltype(kind: c_int, before: &mut c_int) -> c_int;
+    safe fn pthread_testcancel();
 }
 
 const CANCEL_ENABLE: c_int = 0;
 const CANCEL_DISABLE: c_int = 1;
 const CANCEL_DEFERRED: c_int = 0;
-
-fn set_cancel_state(state: c_int) -> c_int {
-    let mut before = CANCEL_ENABLE;
-    // SAFETY: the callers pass a valid state, and the C library writes the previous one to a local variable.
-    unsafe { pthread_setcancelstate(state, &mut before) };
-    before
-}
-
-fn set_cancel_type(kind: c_int) -> c_int {
-    let mut before = CANCEL_DEFERRED;
-    // SAFETY: the callers pass a valid type, and the C library writes the previous one to a local variable.
-    unsafe { pthread_setcanceltype(kind, &mut before) };
-    before
-}
 
 /// Keeps the calling thread from being cancelled (pthread_cancel(3)) until [`end`](Uncancelled::end) is called.
 #[derive(Debug)]
@@ -43,27 +30,28 @@ impl Uncancelled {
     pub fn begin() -> Uncancelled {
         // The C library cancels an asynchronously cancellable thread with a signal, which may arrive just after this
         // call. Its handler checks only the type and not the state (glibc 2.36), so the type changes first.
-        let kind = set_cancel_type(CANCEL_DEFERRED);
-        Uncancelled { state: set_cancel_state(CANCEL_DISABLE), kind, _thread: PhantomData }
+        let (mut kind, mut state) = (CANCEL_DEFERRED, CANCEL_ENABLE);
+        pthread_setcanceltype(CANCEL_DEFERRED, &mut kind);
+        pthread_setcancelstate(CANCEL_DISABLE, &mut state);
+        Uncancelled { state, kind, _thread: PhantomData }
     }
 
     /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may end in this call: the
     /// C library unwinds it, and the caller must have nothing left to drop. So this is no destructor.
     pub fn end(self) {
-        set_cancel_state(self.state);
+        pthread_setcancelstate(self.state, &mut 0);
         if self.kind != CANCEL_DEFERRED {
-            // SAFETY: the function has no arguments. It may unwind, and its ABI is C-unwind.
-            unsafe { pthread_testcancel() };
-            set_cancel_type(self.kind);
+            pthread_testcancel();
+            pthread_setcanceltype(self.kind, &mut 0);
         }
     }
 }
 
 /// Runs `body`, which is code of the application, in a thread of the library. The thread can be cancelled meanwhile.
 pub fn cancellable<T>(body: impl FnOnce() -> T) -> T {
-    set_cancel_state(CANCEL_ENABLE);
+    pthread_setcancelstate(CANCEL_ENABLE, &mut 0);
     let result = body();
-    set_cancel_state(CANCEL_DISABLE);
+    pthread_setcancelstate(CANCEL_DISABLE, &mut 0);
     result
 }
 
@@ -71,7 +59,7 @@ pub fn cancellable<T>(body: impl FnOnce() -> T) -> T {
 /// fails.
 pub fn spawn_detached(body: fn()) -> Result<(), i32> {
     extern "C-unwind" fn run(body: *mut c_void) -> *mut c_void {
-        set_cancel_state(CANCEL_DISABLE);
+        pthread_setcancelstate(CANCEL_DISABLE, &mut 0);
         // SAFETY: spawn_detached converted a fn() to this pointer. Both have the same size on Linux.
         let body = unsafe { std::mem::transmute::<*mut c_void, fn()>(body) };
         body();

@@ -98,7 +98,7 @@ pub fn run(
         Ok(pid) => ProcessHandle::open(pid),
         Err(error) => give_up(log, program::explain(&setup.options.command[0], &error)),
     };
-    setup.session.set_program(main.pid.as_raw());
+    setup.session.page().inspect(|page| page.set_program(main.pid.as_raw()));
     if setup.options.restart == Restart::Never {
         setup.sockets.release();
     }
@@ -353,7 +353,7 @@ impl Agent {
         }
         match process::open_descendant(pid) {
             Ok(main) => {
-                self.setup.session.set_program(pid.as_raw());
+                self.setup.session.page().inspect(|page| page.set_program(pid.as_raw()));
                 self.log.warn(format_args!("pid {pid} is the main process of the program now"));
                 (self.main, self.daemonizing) = (main, None);
                 if self.state.is_told_to_end() {

@@ -73,7 +73,7 @@ fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
         at_start.remove(signal);
     }
     at_start.thread_set_mask().map_err(|error| format!("cannot block signals: {error}"))?;
-    setup.session.set_starting(rules.begins_unproven());
+    setup.session.page().inspect(|page| page.set_starting(rules.begins_unproven()));
     if rules.begin_with_supervision() {
         setup.session.start().map_err(|error| error.to_string())?;
     }
@@ -158,7 +158,7 @@ impl Guard {
                     let _ = session.stop();
                     self.setup.sockets.release();
                 } else if call == Call::Works as u8 {
-                    session.set_starting(false);
+                    session.page().inspect(|page| page.set_starting(false));
                 } else if let Err(error) = session.start() {
                     self.setup.log().warn(error);
                 }

@@ -12,7 +12,7 @@ pub struct Log(engine::Log);
 impl Log {
     pub fn open(supervisor: Pid) -> Log {
         let mut log = session::open_log();
-        log.pid = supervisor;
+        log.pid = supervisor.as_raw();
         Log(log)
     }
 

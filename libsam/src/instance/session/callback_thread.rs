@@ -30,18 +30,16 @@ pub struct Callback {
 pub fn run() {
     let Some(session) = current() else { return };
     signals::unblock_faults();
-    let mut death_signal = ParentDeathSignal { was_delivered: false };
+    let mut was_delivered = false;
     loop {
         let changes = EventCount(&session.changes);
         let seen = changes.count();
         if session.is_over() {
             return;
         }
-        death_signal.rearm(session);
+        session.rearm(&mut was_delivered);
         if let Some(callback) = session.callback_to_run() {
-            if !session.run_checks(callback, seen, &mut death_signal) {
-                session.report_unhealthy(seen);
-            }
+            session.run_checks(callback, seen, &mut was_delivered);
         }
         changes.wait(seen, None);
     }
@@ -49,13 +47,12 @@ pub fn run() {
 
 impl Session {
     fn callback_to_run(&self) -> Option<Callback> {
-        let locked = self.lock().ok()?;
-        locked.callback.filter(|_| self.call_state() == CallState::Started)
+        self.lock().ok()?.callback.filter(|_| self.call_state() == CallState::Started)
     }
 
     /// Sends heartbeats, and calls the callback before every fourth, until health checking is stopped (`changes` is no
-    /// longer `seen`). Returns `false` if the callback returned "unhealthy".
-    fn run_checks(&self, callback: Callback, seen: u32, death_signal: &mut ParentDeathSignal) -> bool {
+    /// longer `seen`), or the callback returns "unhealthy".
+    fn run_checks(&self, callback: Callback, seen: u32, was_delivered: &mut bool) {
         let interval = self.rules.interval.unwrap_or_default();
         let pause = (interval / HEARTBEATS_PER_INTERVAL).max(Duration::from_nanos(1));
         let mut due = clock::now() + pause;
@@ -63,20 +60,19 @@ impl Session {
             if EventCount(&self.changes).wait(seen, Some(due)) {
                 break;
             }
-            death_signal.rearm(self);
+            self.rearm(was_delivered);
             if heartbeat % HEARTBEATS_PER_INTERVAL == 0 {
                 let own_mask = signals::set_mask(&callback.mask);
                 let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());
                 signals::set_mask(&own_mask);
                 if !is_healthy {
-                    return false;
+                    return self.report_unhealthy(seen);
                 }
             }
             // Refused if the callback has stopped health checking.
             let _ = self.heartbeat();
             due = (due + pause).max(clock::now());
         }
-        true
     }
 
     /// Reports a failed health check to the supervisor, and sends this process its warning signal. Does nothing if
@@ -96,32 +92,23 @@ impl Session {
     /// supervisor has put it in the place of the instance.
     fn is_instance(&self) -> bool {
         let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
-        !fork::is_forked() || self.control_page.get().is_some_and(is_adopted)
+        !fork::is_forked() || self.page().is_some_and(is_adopted)
     }
-}
 
-/// The parent-death signal of the callback thread: SIGTERM, which the kernel sends to the application when the
-/// supervisor ends. The application gets this signal once.
-///
-/// The kernel sends the parent-death signal of each thread, and takes it away from a thread whose credentials change
-/// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again whenever it wakes. If the
-/// supervisor has ended while none was set, the thread sends the signal itself.
-struct ParentDeathSignal {
-    was_delivered: bool,
-}
-
-impl ParentDeathSignal {
-    fn rearm(&mut self, session: &Session) {
+    /// Sets the parent-death signal of the callback thread: SIGTERM, which the kernel sends to the application when the
+    /// supervisor ends. The application gets this signal once.
+    ///
+    /// The kernel sends the parent-death signal of each thread, and takes it away from a thread whose credentials change
+    /// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again whenever it wakes. If the
+    /// supervisor has ended while none was set, the thread sends the signal itself.
+    fn rearm(&self, was_delivered: &mut bool) {
         // The death of the parent tells of the supervisor's only if that is the parent.
-        let is_child_of_supervisor = || session.is_instance() || fork::is_orphan();
-        if self.was_delivered
-            || process::signal_on_death_of_parent_now() == Some(Signal::TERM)
-            || !is_child_of_supervisor()
-        {
+        let is_armed = *was_delivered || process::signal_on_death_of_parent_now() == Some(Signal::TERM);
+        if is_armed || !(self.is_instance() || fork::is_orphan()) {
             return;
         }
         let parent = process::parent();
-        let supervisor_is_gone = || session.control_page.get().is_some_and(InstanceSide::supervisor_is_gone);
+        let supervisor_is_gone = || self.page().is_some_and(InstanceSide::supervisor_is_gone);
         let mut is_lost = supervisor_is_gone();
         if !is_lost {
             process::signal_on_death_of_parent(Some(Signal::TERM));
@@ -132,8 +119,8 @@ impl ParentDeathSignal {
         }
         // The supervisor closes the control page of an instance that has ended. Processes that such an instance left
         // behind are not told.
-        if is_lost && session.is_instance() {
-            self.was_delivered = true;
+        if is_lost && self.is_instance() {
+            *was_delivered = true;
             signals::send_to_self(Signal::TERM);
         }
     }
