@@ -251,6 +251,13 @@ impl Session {
         if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
     }
 
+    /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
+    /// supervisor has put it in the place of the instance.
+    fn is_instance(&self) -> bool {
+        let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
+        !fork::is_forked() || self.page().is_some_and(is_adopted)
+    }
+
     fn has_thread(&self) -> bool {
         self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
@@ -338,7 +345,9 @@ impl Session {
         let now = clock::now();
         // Before sam_register, there is nobody to tell.
         let Some(control_page) = self.page() else { return Ok(()) };
-        self.enter(control_page, Phase::Finalized, now);
+        // After the call of a mere child, the instance may start again, and a restart needs the listening sockets.
+        let is_final = self.is_instance() || fork::is_orphan();
+        self.enter(control_page, if is_final { Phase::Finalized } else { Phase::Stopped }, now);
         drop(locked);
         let supervisor = process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
         // SIGCHLD wakes the supervisor, and has no other effect on it.

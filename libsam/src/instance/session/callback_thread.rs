@@ -88,13 +88,6 @@ impl Session {
         }
     }
 
-    /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
-    /// supervisor has put it in the place of the instance.
-    fn is_instance(&self) -> bool {
-        let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
-        !fork::is_forked() || self.page().is_some_and(is_adopted)
-    }
-
     /// Sets the parent-death signal of the callback thread: SIGTERM, which the kernel sends to the application when the
     /// supervisor ends. The application gets this signal once.
     ///
