@@ -40,5 +40,5 @@ pub const ALL: &[Measurement] = &[
     Measurement("private memory of a supervisor", "memory", 7, Bytes, AtMost(72.0 * 1024.0)),
     Measurement("heartbeat from Rust", "heartbeat_flood 10 100000", 10, Nanoseconds, TimesC(1.2)),
     Measurement("store of 64 bytes from Rust", "data_store 64 5000", 10, Nanoseconds, TimesC(1.2)),
-    Measurement("processor time per second, 1000 programs", "many 1000 100 2", 3, Nanoseconds, TimesBetter(1.2)),
+    Measurement("processor time per second, 1000 programs", "many 1000 100 2", 5, Nanoseconds, TimesBetter(1.2)),
 ];

@@ -94,7 +94,7 @@ pub fn supervise(
         if let Some(errno) = refused {
             supervisor.reporter.log.write(&log_event::below_program(program, errno as i32));
         }
-        supervisor.run(first)
+        supervisor.run(first, threads == 1)
     }));
     outcome.or_else(|panic| {
         if process::own_pid() != supervisor.pid {
@@ -149,7 +149,7 @@ impl Supervisor {
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
-    fn run(&mut self, first: Pid) -> RegisterOutcome {
+    fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
         let (Ok(events), Ok(mut effects)) = (heap::reserve(MAX_EVENTS), heap::reserve(machine::MAX_EFFECTS))
@@ -172,8 +172,12 @@ impl Supervisor {
             }
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
-            self.wait();
-            self.collect(&mut events);
+            // Another thread of the application can take a SIGCHLD, so that the end of a child wakes nobody.
+            if self.wait() || self.is_behind || !is_only_thread {
+                self.collect(&mut events);
+            }
+            self.check_helper(&mut events);
+            events.push_back(Event::Tick);
         }
     }
 
@@ -318,8 +322,9 @@ impl Supervisor {
         self.machine.takes_signals_from(&self.children.living()?.control_page.view())
     }
 
-    /// Sleeps until a signal arrives, a child ends, the cluster helper has a report, or a deadline is reached.
-    fn wait(&self) {
+    /// Sleeps until a signal arrives, a child ends, the cluster helper has a report, or a deadline is reached. Returns
+    /// `false` in the last case.
+    fn wait(&self) -> bool {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
         let helper = self.helper.as_ref().and_then(|helper| helper.wake_at);
@@ -339,13 +344,15 @@ impl Supervisor {
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
         let mut fds = [Some(urgent), others, ending, helper]
             .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
-        if ppoll(&mut fds, timeout.map(clock::time_spec), None).is_err() {
+        let ready = ppoll(&mut fds, timeout.map(clock::time_spec), None);
+        if ready.is_err() {
             // The limit of descriptors (RLIMIT_NOFILE) was lowered below the number that poll(2) is given.
             std::thread::sleep(timeout.unwrap_or(NO_POLL_PAUSE).min(NO_POLL_PAUSE));
         }
+        ready != Ok(0)
     }
 
-    /// Adds events for the signals that have arrived, for the end of the instance, and for the cluster helper's report.
+    /// Adds events for the signals that have arrived, and for the end of the instance.
     /// Termination signals come first: the state machine has to know of them before it learns of the end.
     fn collect(&mut self, events: &mut VecDeque<Event>) {
         for received in self.signals.read(&self.signals.urgent).take(BATCH) {
@@ -357,16 +364,17 @@ impl Supervisor {
         if self.takes_signals_from().is_some_and(|from| from <= clock::now()) {
             events.extend(self.signals.read(&self.signals.others).take(BATCH).map(|it| self.signal(it)));
         }
-        if let Some(helper) = &mut self.helper {
-            if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {
-                helper.ended(pid);
-            }
-            events.push_back(Event::Corosync(helper.report()));
-            if let Some(kind) = helper.check() {
-                self.log(LogEvent::of_no_instance(kind));
-            }
+    }
+
+    fn check_helper(&mut self, events: &mut VecDeque<Event>) {
+        let Some(helper) = &mut self.helper else { return };
+        if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {
+            helper.ended(pid);
         }
-        events.push_back(Event::Tick);
+        events.push_back(Event::Corosync(helper.report()));
+        if let Some(kind) = helper.check() {
+            self.log(LogEvent::of_no_instance(kind));
+        }
     }
 
     /// Reaps the children that have ended, and adds events for the instance and the spare. Also notices if another

@@ -60,8 +60,8 @@ impl Session {
             if EventCount(&self.changes).wait(seen, Some(due)) {
                 break;
             }
-            self.rearm(was_delivered);
             if heartbeat % HEARTBEATS_PER_INTERVAL == 0 {
+                self.rearm(was_delivered);
                 let own_mask = signals::set_mask(&callback.mask);
                 let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());
                 signals::set_mask(&own_mask);
@@ -69,8 +69,10 @@ impl Session {
                     return self.report_unhealthy(seen);
                 }
             }
-            // Refused if the callback has stopped health checking.
-            let _ = self.heartbeat();
+            // Refused if the supervisor has ended, or if the callback has stopped health checking.
+            if self.heartbeat().is_err() {
+                self.rearm(was_delivered);
+            }
             due = (due + pause).max(clock::now());
         }
     }
@@ -92,7 +94,7 @@ impl Session {
     /// supervisor ends. The application gets this signal once.
     ///
     /// The kernel sends the parent-death signal of each thread, and takes it away from a thread whose credentials change
-    /// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again whenever it wakes. If the
+    /// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again before each callback. If the
     /// supervisor has ended while none was set, the thread sends the signal itself.
     fn rearm(&self, was_delivered: &mut bool) {
         // The death of the parent tells of the supervisor's only if that is the parent.
