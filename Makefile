@@ -159,7 +159,7 @@ soak: export SOAK_SLOTS = 300
 soak: test-packages stage
 	SAM_TESTS=soak SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
-# Tests the page and the store in every order that the memory model allows, see libsam/src/sys/models.rs.
+# Tests the page and the store in every order that the memory model allows, see libsam/src/sys/tests.
 models = env RUSTFLAGS='$(RUSTFLAGS) --cfg loom' CARGO_TARGET_DIR='$(target)/loom' $(CARGO) test --package libsam --lib -- models
 models:
 	$(models)
