@@ -18,21 +18,15 @@ use crate::supervisor::machine::{DaemonizedChild, Event};
 use crate::sys::large_file;
 use crate::sys::memory_file::MemoryFile;
 
-const LAST_SIGNAL: i32 = 64;
-
 /// Returns the signal that a byte of fuzz input selects. Every signal from 1 to 64 can occur.
 fn any_signal(byte: u8) -> Signal {
-    Signal::from_number(i32::from(byte) % LAST_SIGNAL + 1).expect("a signal")
+    Signal::from_number(i32::from(byte) % 64 + 1).expect("a signal")
 }
 
 /// The bytes of fuzz input that a target has not consumed yet. Reading beyond the end returns zeros.
 struct Input<'a>(&'a [u8]);
 
 impl Input<'_> {
-    fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     fn byte(&mut self) -> u8 {
         let Some((&first, rest)) = self.0.split_first() else { return 0 };
         self.0 = rest;
@@ -42,10 +36,6 @@ impl Input<'_> {
     /// Returns a number below `count`.
     fn pick(&mut self, count: u8) -> usize {
         usize::from(self.byte() % count)
-    }
-
-    fn number(&mut self) -> u64 {
-        (0..8).fold(0, |number, _| (number << 8) | u64::from(self.byte()))
     }
 
     /// Returns a number that the fuzz input selects. Any number can occur, but small numbers and numbers close to
@@ -61,7 +51,7 @@ impl Input<'_> {
             // The time in a word that holds a phase, too.
             5 => (near << 3) | (byte % 8),
             6 => (near.wrapping_add(byte << 20) << 3) | 1,
-            _ => self.number(),
+            _ => u64::from_be_bytes(array::from_fn(|_| self.byte())),
         }
     }
 }
@@ -71,7 +61,7 @@ impl Input<'_> {
 pub fn page(bytes: &[u8]) {
     let mut input = Input(bytes);
     let mut world = World::new(any_rules(&mut input));
-    while !input.is_empty() && !world.is_over() {
+    while !input.0.is_empty() && !world.is_over {
         world.apply(any_act(&mut input, world.now.as_ns()));
     }
     // The instance falls silent.
@@ -96,7 +86,8 @@ fn any_rules(input: &mut Input<'_>) -> Rules {
 }
 
 fn any_act(input: &mut Input<'_>, now: u64) -> Act {
-    let daemon = Pid::from_raw(72);
+    use DaemonizedChild::{Caller, OutOfReach, Silent};
+    let pid = Pid::from_raw(72);
     match input.byte() % 16 {
         0..=3 => {
             let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now));
@@ -120,14 +111,7 @@ fn any_act(input: &mut Input<'_>, now: u64) -> Act {
             Act::Event(Event::Signal { received, shared: input.byte() % 2 == 0 })
         }
         11 => Act::Event([Event::Aborted, Event::SpareLost, Event::Stopped(Signal::STOP)][input.pick(3)]),
-        12 => Act::Leave(
-            [
-                DaemonizedChild::None,
-                DaemonizedChild::Caller(daemon),
-                DaemonizedChild::Silent(Some(daemon)),
-                DaemonizedChild::OutOfReach,
-            ][input.pick(4)],
-        ),
+        12 => Act::Leave([DaemonizedChild::None, Caller(pid), Silent(Some(pid)), OutOfReach][input.pick(4)]),
         13 => [Act::Fork(true), Act::Fork(false), Act::Trace(true), Act::Trace(false)][input.pick(4)],
         14 => Act::Quorum([QuorumState::Yes, QuorumState::No, QuorumState::Gone][input.pick(3)]),
         _ => Act::CmapShows,
@@ -150,7 +134,7 @@ pub fn store(bytes: &[u8]) {
     store.store([7; 5000][..].into()).expect("room for a little");
     // The largest size that a mapping may have seen.
     let mut most = crate::shared::data_store::SMALL.max(allocated());
-    while !input.is_empty() {
+    while !input.0.is_empty() {
         let file = &files[input.pick(2)];
         match input.byte() % 8 {
             0 | 1 => {
@@ -158,9 +142,7 @@ pub fn store(bytes: &[u8]) {
                 let word = input.word(10_000);
                 slots().header.as_ref().expect("a page").words()[place].store(word, Ordering::Relaxed);
             }
-            2 => {
-                let _ = large_file::set_length(&file, input.word(ROOM as u64));
-            }
+            2 => _ = large_file::set_length(file, input.word(ROOM as u64)),
             3 => {
                 let how = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
                 let start = u64::from(input.byte()) * 512;
@@ -171,9 +153,7 @@ pub fn store(bytes: &[u8]) {
                 let data = vec![input.byte(); length];
                 store.store(data[..].into()).expect("room for a little");
                 assert_eq!(store.size(), Ok(length));
-                let mut room = vec![0; length];
-                store.restore(room[..].as_mut().into()).expect("what was stored");
-                assert_eq!(room, data);
+                assert_eq!(store.to_vec(), Ok(data));
             }
             _ => {}
         }

@@ -253,24 +253,6 @@ mod tests {
         (InstanceSide(instance), SupervisorSide::on(supervisor))
     }
 
-    #[test]
-    fn a_fresh_page_is_a_registered_instance_that_never_spoke() {
-        let (instance, supervisor) = both_sides();
-        instance.set_warn_signal(15);
-        assert_eq!(supervisor.view(), View::NO_INSTANCE);
-    }
-
-    #[test]
-    fn phase_and_time_travel_in_one_word() {
-        let (instance, supervisor) = both_sides();
-        for phase in [Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting, Phase::Registered] {
-            let since = MonotonicTime::from_ns(123_456_789_012_345);
-            instance.enter(phase, since);
-            let view = supervisor.view();
-            assert_eq!((view.phase, view.since), (phase, since));
-        }
-    }
-
     fn at(ns: u64) -> MonotonicTime {
         MonotonicTime::from_ns(ns)
     }
@@ -278,6 +260,12 @@ mod tests {
     #[test]
     fn supervisor_reads_what_instance_stores() {
         let (instance, supervisor) = both_sides();
+        instance.set_warn_signal(15);
+        assert_eq!(supervisor.view(), View::NO_INSTANCE);
+        for phase in [Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting, Phase::Registered] {
+            instance.enter(phase, at(123_456_789_012_345));
+            assert_eq!((supervisor.view().phase, supervisor.view().since), (phase, at(123_456_789_012_345)));
+        }
         instance.heartbeat(at(5));
         instance.report_unhealthy(at(7));
         instance.set_warn_signal(10);
@@ -367,23 +355,15 @@ mod tests {
     #[test]
     fn process_that_claims_is_adopted_once_and_no_other_is() {
         let (instance, supervisor) = both_sides();
-        assert_eq!(supervisor.claimant(), None);
+        for no_pid in [0, u64::MAX, 1 << 40] {
+            store(&instance.0, Word::Claimant, no_pid);
+            assert_eq!(supervisor.claimant(), None);
+        }
         instance.claim(4711);
         assert_eq!(supervisor.claimant(), Some(4711));
         assert!(!instance.is_adopted(4711));
         supervisor.set_adopted(4711);
         assert!(instance.is_adopted(4711) && !instance.is_adopted(4712));
-        assert_eq!(supervisor.claimant(), None);
-    }
-
-    #[test]
-    fn claim_that_is_no_pid_is_ignored() {
-        let (instance, supervisor) = both_sides();
-        for number in [0, -1] {
-            instance.claim(number);
-            assert_eq!(supervisor.claimant(), None);
-        }
-        store(&instance.0, Word::Claimant, 1 << 40);
         assert_eq!(supervisor.claimant(), None);
     }
 

@@ -264,6 +264,11 @@ mod tests {
         assert_eq!([&b""[..], b"nonsense", b"MemAvailable: x kB\n"].map(available_in), [None; 3]);
     }
 
+    fn read(file: &MemoryFile, start: usize, length: usize) -> Result<Vec<u8>> {
+        let mut back = vec![0; length];
+        file.read(start, back[..].as_mut().into()).map(|()| back)
+    }
+
     fn write(file: &MemoryFile, data: &[u8]) -> Result<()> {
         file.reserve(data.len())?;
         file.write(0, data.into())
@@ -273,10 +278,8 @@ mod tests {
     fn what_is_written_is_read_after_growing() {
         for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::default()] {
             for data in [&b"small"[..], &[7; 300_000], b"", b"again small"] {
-                let mut back = vec![0; data.len()];
                 write(&file, data).unwrap();
-                file.read(0, back[..].as_mut().into()).unwrap();
-                assert_eq!(back, data);
+                assert_eq!(read(&file, 0, data.len()).unwrap(), data);
             }
         }
     }
@@ -302,10 +305,8 @@ mod tests {
                 assert!(!file.is_wasteful(kept), "{kept} bytes");
                 file.survey();
                 assert!(!file.is_wasteful(kept) && !file.reaches(kept + UNIT), "{kept} bytes");
-                let mut back = vec![0; kept];
                 file.reach(kept).unwrap();
-                file.read(0, back[..].as_mut().into()).unwrap();
-                assert_eq!(back, vec![7; kept]);
+                assert_eq!(read(&file, 0, kept).unwrap(), vec![7; kept]);
             }
         }
     }
@@ -328,11 +329,9 @@ mod tests {
         assert_eq!(file.write(0, b"x"[..].into()), Err(Error::Internal), "nothing is reserved");
         write(&file, b"one, two").unwrap();
         file.write(5, b"TWO"[..].into()).unwrap();
-        let mut back = [0; 6];
-        file.read(2, back[..].as_mut().into()).unwrap();
-        assert_eq!(&back, b"e, TWO");
+        assert_eq!(read(&file, 2, 6).unwrap(), b"e, TWO");
         for start in [UNIT, usize::MAX] {
-            assert_eq!(file.read(start, back[..].as_mut().into()), Err(Error::Internal));
+            assert_eq!(read(&file, start, 6), Err(Error::Internal));
         }
     }
 
@@ -343,8 +342,6 @@ mod tests {
         write(&memory, b"data").unwrap();
         let copy = MemoryFile::create(c"sam-test").unwrap();
         memory.copy_to(&copy, 4).unwrap();
-        let mut back = [0; 4];
-        copy.read(0, back[..].as_mut().into()).unwrap();
-        assert_eq!(&back, b"data");
+        assert_eq!(read(&copy, 0, 4).unwrap(), b"data");
     }
 }

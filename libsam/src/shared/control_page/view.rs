@@ -76,6 +76,12 @@ pub struct View {
     pub program: Option<i32>,
 }
 
+impl Default for View {
+    fn default() -> View {
+        View::NO_INSTANCE
+    }
+}
+
 impl View {
     /// The values of an instance that has stored nothing. The supervisor uses them while there is no instance.
     pub const NO_INSTANCE: View = View {

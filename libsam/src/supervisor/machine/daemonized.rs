@@ -25,8 +25,9 @@ const SEARCH_LIMIT: Duration = QUORUM_GRACE;
 const FRESH: Duration = Duration::from_secs(2);
 
 /// The result of a search for the process that continues after daemon(3), where the instance exits with 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum DaemonizedChild {
+    #[default]
     None,
     /// This process is the daemonized child: it has called the library since it was forked.
     Caller(Pid),

@@ -18,49 +18,33 @@ pub mod futex {
 }
 
 pub mod shared_page {
-    use std::array;
     use std::sync::Arc;
 
     use loom::sync::atomic::{AtomicU32, AtomicU64};
 
     use crate::sys::robust_futex::RobustFutex;
 
-    /// A page of memory. A clone shares it, as a forked process does.
+    /// A page of memory, with the words that the control page uses. A clone shares it, as a forked process does.
     #[derive(Debug, Clone)]
-    pub struct SharedPage(Arc<Layout>);
-
-    #[derive(Debug)]
-    struct Layout {
-        words: [AtomicU64; SharedPage::WORDS],
-        futexes: [AtomicU32; SharedPage::FUTEXES],
-        robust_futex: RobustFutex,
-    }
+    pub struct SharedPage(Arc<([AtomicU64; 18], [AtomicU32; 3], RobustFutex)>);
 
     impl SharedPage {
-        /// The number of words that the control page uses.
-        pub const WORDS: usize = 18;
-        pub const FUTEXES: usize = 3;
-
         pub fn new() -> nix::Result<SharedPage> {
-            Ok(SharedPage(Arc::new(Layout {
-                words: array::from_fn(|_| AtomicU64::new(0)),
-                futexes: array::from_fn(|_| AtomicU32::new(0)),
-                robust_futex: RobustFutex::default(),
-            })))
+            Ok(SharedPage(Arc::default()))
         }
 
         pub fn close_file(&mut self) {}
 
-        pub fn words(&self) -> &[AtomicU64; SharedPage::WORDS] {
-            &self.0.words
+        pub fn words(&self) -> &[AtomicU64] {
+            &self.0.0
         }
 
-        pub fn futexes(&self) -> &[AtomicU32; SharedPage::FUTEXES] {
-            &self.0.futexes
+        pub fn futexes(&self) -> &[AtomicU32] {
+            &self.0.1
         }
 
         pub fn robust_futex(&self) -> &RobustFutex {
-            &self.0.robust_futex
+            &self.0.2
         }
     }
 }
@@ -90,11 +74,7 @@ pub mod memory_file {
             let mut bytes = [0; LENGTH];
             // SAFETY: `bytes` has room for LENGTH bytes, which `reach` has checked.
             unsafe { data.copy_to(bytes.as_mut_ptr()) };
-            self.0[start..]
-                .iter()
-                .zip(bytes)
-                .take(data.len())
-                .for_each(|(byte, value)| byte.store(value, Relaxed));
+            (0..data.len()).for_each(|place| self.0[start + place].store(bytes[place], Relaxed));
             Ok(())
         }
 

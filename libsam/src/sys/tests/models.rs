@@ -65,25 +65,12 @@ fn one_store_at_a_time(before: &'static [&'static [u8]], during: &'static [u8]) 
 }
 
 #[test]
-fn first_store_is_seen_whole_or_not_at_all() {
+fn store_is_seen_whole_with_its_own_size_or_not_at_all() {
     one_store_at_a_time(&[], &[1, 1]);
-}
-
-#[test]
-fn later_store_is_seen_whole_or_not_at_all() {
     one_store_at_a_time(&[&[1, 1], &[2, 2]], &[3, 3]);
-}
-
-#[test]
-fn store_of_another_size_is_seen_with_its_own_size() {
     one_store_at_a_time(&[&[1]], &[2, 2]);
     one_store_at_a_time(&[&[1, 1]], &[2]);
     one_store_at_a_time(&[&[1, 1]], &[]);
-}
-
-/// Returns the time that the supervisor reads after the page. If the order is kept, no time on the page is later.
-fn now(clock: &AtomicU64) -> MonotonicTime {
-    at(clock.load(Relaxed))
 }
 
 fn later(clock: &AtomicU64) -> MonotonicTime {
@@ -112,7 +99,7 @@ fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
         };
         // The order of the supervisor's event loop: first the page, then the clock.
         let view = supervisor.view();
-        let now = now(&clock);
+        let now = at(clock.load(Relaxed));
         assert!(view.since <= now && view.heartbeat <= Some(now), "{view:?} at {now:?}");
         if view.phase != Phase::Registered {
             assert!(view.heartbeat >= Some(at(1)), "{view:?}");
@@ -128,15 +115,13 @@ fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
 fn unhealthy_report_is_seen_after_last_heartbeat() {
     loom::model(|| {
         let (page, supervisor) = both_sides();
-        let instance = {
-            thread::spawn(move || {
-                page.heartbeat(at(1));
-                page.enter(Phase::Started, at(1));
-                // The order of callback_thread::run_checks: no heartbeat follows "unhealthy".
-                page.heartbeat(at(2));
-                page.report_unhealthy(at(3));
-            })
-        };
+        let instance = thread::spawn(move || {
+            page.heartbeat(at(1));
+            page.enter(Phase::Started, at(1));
+            // The order of callback_thread::run_checks: no heartbeat follows "unhealthy".
+            page.heartbeat(at(2));
+            page.report_unhealthy(at(3));
+        });
         let first = supervisor.view();
         let second = supervisor.view();
         assert!(second.heartbeat >= first.heartbeat && second.since >= first.since, "{first:?}, {second:?}");
@@ -149,13 +134,11 @@ fn unhealthy_report_is_seen_after_last_heartbeat() {
 fn released_spare_takes_over_with_given_id_and_warning_signal() {
     loom::model(|| {
         let (page, supervisor) = both_sides();
-        let spare = {
-            thread::spawn(move || {
-                let id = page.wait_for_release();
-                page.confirm_takeover(4711);
-                (id, page.warn_signal())
-            })
-        };
+        let spare = thread::spawn(move || {
+            let id = page.wait_for_release();
+            page.confirm_takeover(4711);
+            (id, page.warn_signal())
+        });
         supervisor.prepare(10);
         supervisor.release(7);
         assert_eq!(spare.join().expect("a spare"), (7, 10));

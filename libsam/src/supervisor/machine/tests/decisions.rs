@@ -9,12 +9,14 @@ use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{LogEvent, LogKind, SignalDelivery, WarnReason};
+use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
 use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, Machine};
 use crate::time::MonotonicTime;
 
 pub const INTERVAL: Duration = ms(100);
 pub const PID: Pid = Pid::from_raw(4711);
 const DAEMON: Pid = Pid::from_raw(72);
+const SUCCESS: ExitStatus = ExitStatus::Exited(0);
 pub const EXITED: ExitStatus = ExitStatus::Exited(3);
 pub const CRASHED: ExitStatus = ExitStatus::Killed { signal: Signal::SEGV, core: true };
 pub const TERM: Event = signal(Signal::TERM);
@@ -36,16 +38,17 @@ pub fn started(since: u64) -> View {
     view(Phase::Started, since, since)
 }
 
-const fn received(signal: Signal) -> Received {
-    Received { signal, value: None, by_kernel: false, sender: None, ends_program: true }
-}
-
 pub const fn signal(signal: Signal) -> Event {
-    Event::Signal { received: received(signal), shared: false }
+    let received = Received { signal, value: None, by_kernel: false, sender: None, ends_program: true };
+    Event::Signal { received, shared: false }
 }
 
 pub fn log(id: u32, pid: Option<Pid>, kind: LogKind) -> Effect {
     Effect::Log(LogEvent::of(id, pid, kind))
+}
+
+fn killed_by(signal: Signal) -> ExitStatus {
+    ExitStatus::Killed { signal, core: false }
 }
 
 pub fn launch(id: u32) -> Vec<Effect> {
@@ -118,13 +121,8 @@ pub fn deeds(mut effects: Vec<Effect>) -> Vec<Effect> {
 
 #[test]
 fn loss_is_logged_and_cleaned_up_before_the_restart() {
-    let lost = LogKind::Lost {
-        status: CRASHED,
-        phase: Phase::Started,
-        reason: None,
-        planned: false,
-        restarts: true,
-    };
+    let (status, phase) = (CRASHED, Phase::Started);
+    let lost = LogKind::Lost { status, phase, reason: None, planned: false, restarts: true };
     let mut machine = machine();
     let effects = machine.step(1050, Event::Died(CRASHED), &started(1001));
     assert_eq!(effects, [vec![log(1, Some(PID), lost), Effect::CleanUp(1)], launch(2)].concat());
@@ -134,13 +132,12 @@ fn loss_is_logged_and_cleaned_up_before_the_restart() {
 
 #[test]
 fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
-    let killed_by = |signal| ExitStatus::Killed { signal, core: false };
     let unhealthy = View { unhealthy: Some(at(1045)), ..started(1001) };
     let stopped = view(Phase::Stopped, 1001, 1001);
     for (told, page, status, reason, expected) in [
         (false, started(1001), EXITED, None, false),
-        (false, stopped, ExitStatus::Exited(0), None, true),
-        (false, view(Phase::Finalized, 1001, 1001), ExitStatus::Exited(0), None, true),
+        (false, stopped, SUCCESS, None, true),
+        (false, view(Phase::Finalized, 1001, 1001), SUCCESS, None, true),
         (false, stopped, EXITED, None, false),
         (false, stopped, CRASHED, None, false),
         (true, started(1001), EXITED, None, true),
@@ -162,16 +159,15 @@ fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
 
 #[test]
 fn sigquit_ends_a_program_that_exits_or_dies_of_it_and_no_other() {
-    let killed_by = |signal| ExitStatus::Killed { signal, core: false };
     let page = started(1001);
     for (status, hangs, is_final) in [
-        (ExitStatus::Exited(0), false, true),
+        (SUCCESS, false, true),
         (EXITED, false, true),
         (killed_by(Signal::QUIT), false, true),
         (CRASHED, false, false),
         (killed_by(Signal::KILL), false, false),
         // A program that stops sending heartbeats for its end, and one that hangs.
-        (ExitStatus::Exited(0), true, true),
+        (SUCCESS, true, true),
         (EXITED, true, false),
         (killed_by(Signal::QUIT), true, false),
     ] {
@@ -312,7 +308,7 @@ fn restart_delay_grows_unless_the_instance_was_well_for_a_while() {
 
         let told =
             LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: SignalDelivery::NoInstance };
-        let status = ExitStatus::Killed { signal: Signal::TERM, core: false };
+        let status = killed_by(Signal::TERM);
         let effects = machine.clone().step(now + 1, TERM, &View::NO_INSTANCE);
         assert_eq!(effects, [log(id, None, told), Effect::Finish(status)]);
 
@@ -338,12 +334,7 @@ fn crash_loop_is_delayed_unless_each_instance_succeeds() {
             is_delayed
         })
     };
-    let success = ExitStatus::Exited(0);
-    assert_eq!(
-        [(CRASHED, false), (success, false), (success, true)]
-            .map(|(status, is_silent)| loop_of(status, is_silent)),
-        [true, false, true]
-    );
+    assert!(loop_of(CRASHED, false) && !loop_of(SUCCESS, false) && loop_of(SUCCESS, true));
 }
 
 #[test]
@@ -363,13 +354,9 @@ fn signal_is_passed_on_unless_the_instance_has_it_already() {
         let received = Received { by_kernel, ..Received::by_supervisor(signal) };
         let page = started(now - 1);
         let effects = machine.step(now, Event::Signal { received, shared }, &page);
-        let mut expected = vec![];
-        if delivery == Forwarded {
-            expected.push(Effect::Forward(received));
-        }
-        if received.ends_program {
-            expected.push(log(1, Some(PID), LogKind::ToldToEnd { signal, sender: None, delivery }));
-        }
+        let told = log(1, Some(PID), LogKind::ToldToEnd { signal, sender: None, delivery });
+        let mut expected = Vec::from_iter((delivery == Forwarded).then_some(Effect::Forward(received)));
+        expected.extend(received.ends_program.then_some(told));
         assert_eq!(effects, expected, "{signal} at {now}");
         let again = machine.step(now, Event::Signal { received, shared }, &page);
         assert!(!again.iter().any(|effect| matches!(effect, Effect::Log(_))), "it is logged once");
@@ -407,14 +394,8 @@ fn supervisor_stops_with_an_instance_that_a_terminal_has_stopped() {
 
 #[test]
 fn number_that_is_no_signal_leaves_the_warning_signal_as_it_is() {
-    let usr1 = Some(Signal::USR1);
-    for (stored, expected) in [
-        (libc::SIGUSR1, usr1),
-        (0, None),
-        (65, Some(Signal::TERM)),
-        (-1, Some(Signal::TERM)),
-        (64, Signal::from_number(64)),
-    ] {
+    for (stored, number) in [(10, 10), (0, 0), (65, 15), (-1, 15), (64, 64)] {
+        let expected = Signal::from_number(number);
         let mut machine = machine();
         let page = View { warn_signal: stored, ..started(1000) };
         let effects = deeds(machine.clone().tick(1100, &page));
@@ -544,7 +525,7 @@ fn nothing_saves_an_instance_after_the_hang_signal() {
 
 #[test]
 fn crashed_instance_is_not_warned_and_has_time_for_its_core_file() {
-    let (page, killed) = (started(1000), ExitStatus::Killed { signal: Signal::KILL, core: false });
+    let (page, killed) = (started(1000), killed_by(Signal::KILL));
     let settings = Settings { core_grace: Some(ms(500)), ..Settings::default() };
     let after_silence = machine_after_hang_signal(rules(Recovery::Restart, settings));
     for (mut machine, now, reason) in
@@ -569,7 +550,7 @@ fn phase_entered_after_the_decision_to_end_the_instance_does_not_count() {
     killed.tick(1200, &started(1000));
     for machine in [machine_after_hang_signal(rules(Recovery::Restart, Settings::default())), killed] {
         for phase in [Phase::Stopped, Phase::Finalized, Phase::Waiting, Phase::Registered] {
-            for status in [ExitStatus::Exited(0), CRASHED] {
+            for status in [SUCCESS, CRASHED] {
                 let end = |page: View| deeds(machine.clone().step(1300, Event::Died(status), &page));
                 assert_eq!(end(view(phase, 1201, 1000)), launch(2), "{phase:?}");
                 assert_eq!(end(view(phase, 1200, 1000)), [Effect::Finish(status)], "{phase:?}, before that");
@@ -671,11 +652,7 @@ fn warned_instance_gets_a_spare_if_a_fork_takes_long_and_fits_into_the_interval(
         machine.step(1000, Event::Launched(PID), &View::NO_INSTANCE);
         assert_eq!(machine.tick(1050, &started(1000)), [], "a healthy instance");
         let effects = machine.tick(1100, &started(1000));
-        assert_eq!(
-            effects.contains(&Effect::MakeSpare),
-            expected,
-            "{fork_takes} ms, {recovery:?}, {standby:?}"
-        );
+        assert_eq!(effects.contains(&Effect::MakeSpare), expected, "{:?}", (fork_takes, recovery, standby));
         machine.step(1110, Event::SpareMade, &started(1000));
         let effects = machine.tick(1150, &started(1149));
         assert_eq!(effects.contains(&Effect::DropSpare), expected, "it has recovered");
@@ -712,28 +689,25 @@ fn look_for_a_crash_precedes_the_deadline_and_is_repeated_by_a_late_supervisor()
 #[test]
 fn search_for_a_daemonized_child_ends_by_adoption_restart_or_the_end_of_the_supervisor() {
     let (started, registered) = (started(1040), view(Phase::Registered, 0, 0));
-    let finish = vec![Effect::Finish(ExitStatus::Exited(0))];
+    let finish = vec![Effect::Finish(SUCCESS)];
     let adopt = vec![Effect::Adopt(DAEMON)];
-    let silent = DaemonizedChild::Silent(Some(DAEMON));
+    let silent = Silent(Some(DAEMON));
     // The instance exits at 1050 ms. The last column is when the search has its result.
     for (interval, page, daemon, expected, end) in [
         (Some(INTERVAL), started, DaemonizedChild::None, launch(2), 1050),
         (Some(INTERVAL), registered, DaemonizedChild::None, finish.clone(), 1050),
-        (Some(INTERVAL), started, DaemonizedChild::Caller(DAEMON), adopt.clone(), 1050),
+        (Some(INTERVAL), started, Caller(DAEMON), adopt.clone(), 1050),
         // A heartbeat is due, and does not come.
         (Some(INTERVAL), started, silent, launch(2), 1150),
-        (Some(INTERVAL), started, DaemonizedChild::OutOfReach, launch(2), 1150),
-        (Some(INTERVAL), view(Phase::Started, 1040, 1060), DaemonizedChild::OutOfReach, finish.clone(), 1150),
+        (Some(INTERVAL), started, OutOfReach, launch(2), 1150),
+        (Some(INTERVAL), view(Phase::Started, 1040, 1060), OutOfReach, finish.clone(), 1150),
         // No heartbeat is due. The daemonized child may execute another program for 100 ms.
         (Some(INTERVAL), registered, silent, adopt.clone(), 1150),
         (None, started, silent, adopt, 1150),
-        (None, started, DaemonizedChild::OutOfReach, finish, 2050),
+        (None, started, OutOfReach, finish, 2050),
     ] {
         let mut machine = machine_of(Rules { interval, ..rules(Recovery::Restart, Settings::default()) });
-        assert_eq!(
-            machine.step(1050, Event::Died(ExitStatus::Exited(0)), &page),
-            [Effect::FindDaemonizedChild]
-        );
+        assert_eq!(machine.step(1050, Event::Died(SUCCESS), &page), [Effect::FindDaemonizedChild]);
         let mut now = 1050;
         let mut effects = deeds(machine.step(now, Event::Searched(daemon), &page));
         while effects.is_empty() {
@@ -749,10 +723,10 @@ fn search_for_a_daemonized_child_ends_by_adoption_restart_or_the_end_of_the_supe
 #[test]
 fn daemonized_child_has_the_rest_of_the_interval() {
     let mut machine = machine();
-    machine.step(1050, Event::Died(ExitStatus::Exited(0)), &started(1040));
-    machine.step(1050, Event::Searched(DaemonizedChild::Silent(None)), &started(1040));
+    machine.step(1050, Event::Died(SUCCESS), &started(1040));
+    machine.step(1050, Event::Searched(Silent(None)), &started(1040));
     assert_eq!(
-        deeds(machine.step(1120, Event::Searched(DaemonizedChild::Caller(DAEMON)), &started(1040))),
+        deeds(machine.step(1120, Event::Searched(Caller(DAEMON)), &started(1040))),
         [Effect::Adopt(DAEMON)]
     );
     assert_eq!(machine.wakes_at(), Some(1139));
@@ -762,7 +736,7 @@ fn daemonized_child_has_the_rest_of_the_interval() {
 fn exit_with_0_of_a_warned_instance_is_a_loss() {
     let mut machine = machine();
     machine.tick(1100, &started(1000));
-    assert_eq!(deeds(machine.step(1110, Event::Died(ExitStatus::Exited(0)), &started(1000))), launch(2));
+    assert_eq!(deeds(machine.step(1110, Event::Died(SUCCESS), &started(1000))), launch(2));
 }
 
 #[test]
@@ -775,15 +749,14 @@ fn termination_signal_reaches_the_daemonized_child_or_ends_the_search_after_a_se
         if signal_first {
             machine.step(1040, TERM, &page);
         }
-        machine.step(1050, Event::Died(ExitStatus::Exited(0)), &page);
-        machine.step(1051, Event::Searched(DaemonizedChild::Silent(None)), &page);
+        machine.step(1050, Event::Died(SUCCESS), &page);
+        machine.step(1051, Event::Searched(Silent(None)), &page);
         if !signal_first {
             assert_eq!(machine.step(1052, TERM, &page), []);
         }
-        let effects =
-            deeds(machine.clone().step(2050, Event::Searched(DaemonizedChild::Silent(None)), &page));
-        assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(0))]);
-        let effects = machine.step(1054, Event::Searched(DaemonizedChild::Caller(DAEMON)), &page);
+        let effects = deeds(machine.clone().step(2050, Event::Searched(Silent(None)), &page));
+        assert_eq!(effects, [Effect::Finish(SUCCESS)]);
+        let effects = machine.step(1054, Event::Searched(Caller(DAEMON)), &page);
         let adopted = log(1, Some(DAEMON), LogKind::Adopted { before: Some(PID) });
         let passed_on = Effect::Forward(Received::by_supervisor(Signal::TERM));
         assert_eq!(effects, [Effect::Adopt(DAEMON), adopted, passed_on, log(1, Some(DAEMON), told)]);

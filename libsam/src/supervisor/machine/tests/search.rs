@@ -1,10 +1,9 @@
 //! Every sequence of acts up to a length, the shorter ones first. States that were seen before are left out.
 
 use std::collections::HashSet;
-use std::collections::hash_map::DefaultHasher;
 use std::env;
-use std::hash::{Hash, Hasher};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use super::world::{Act, START, World};
@@ -72,18 +71,16 @@ const DAEMONS: &[Act] = &[
 ];
 const FORKS: &[Act] = &[Act::Fork(false), Act::Fork(true), Act::Event(Event::SpareLost)];
 
-/// A group of searches.
-struct Theme {
-    name: &'static str,
-    acts: Vec<Act>,
-    rules: Vec<Rules>,
-    depth: usize,
-}
-
-fn themes() -> Vec<Theme> {
-    let theme = |name, acts: &[&[Act]], rules: &[Rules], depth| {
-        let acts = [&[ALWAYS], acts].concat().concat();
-        Theme { name, acts, rules: rules.to_vec(), depth }
+/// `make explore` runs this test optimised, with the depths below or with DEPTH. Other builds are slower, and search less deep.
+#[test]
+fn no_sequence_of_acts_breaks_a_promise() {
+    let less = if cfg!(miri) { 5 } else { 2 * usize::from(cfg!(debug_assertions)) };
+    let theme = |name: &str, acts: &[&[Act]], rules: &[Rules], depth: usize| {
+        let depth = env::var("DEPTH").ok().and_then(|depth| depth.parse().ok()).unwrap_or(depth - less);
+        for &rules in rules {
+            let states = explore(rules, &[ALWAYS, &acts.concat()].concat(), depth);
+            println!("{name:20} {:20} depth {depth:2}, {states:9} states", rules.policy.to_string());
+        }
     };
     let settings = Settings { standby: Some(false), ..Settings::default() };
     let policy = Policy { recovery: Recovery::Restart, quorum: false, cmap: false };
@@ -97,18 +94,13 @@ fn themes() -> Vec<Theme> {
     let first = Duration::from_millis(300);
     let restart_delay = RestartDelay { reset: 4 * first, ..RestartDelay::between(first, 2 * first) };
     let standby = |standby| with(Settings { standby, restart_delay, ..settings });
-    vec![
-        theme("silence", &[STOPS, HEALTH], &[plain, quit, endless], 7),
-        theme("forged times", &[STOPS, HEALTH, FORGERY], &[plain, clustered(plain)], 6),
-        theme("debugger", &[HEALTH, DEBUGGER], &[held, clustered(held)], 8),
-        theme("quorum and cmap", &[STOPS, HEALTH, CLUSTER], &[plain, quit, endless].map(clustered), 7),
-        theme("daemons", &[STOPS, DAEMONS], &[plain, endless, clustered(plain)], 7),
-        theme("restarts and spares", &[STOPS, FORKS], &[standby(Some(true)), standby(None)], 8),
-    ]
+    theme("silence", &[STOPS, HEALTH], &[plain, quit, endless], 7);
+    theme("forged times", &[STOPS, HEALTH, FORGERY], &[plain, clustered(plain)], 6);
+    theme("debugger", &[HEALTH, DEBUGGER], &[held, clustered(held)], 8);
+    theme("quorum and cmap", &[STOPS, HEALTH, CLUSTER], &[plain, quit, endless].map(clustered), 7);
+    theme("daemons", &[STOPS, DAEMONS], &[plain, endless, clustered(plain)], 7);
+    theme("restarts and spares", &[STOPS, FORKS], &[standby(Some(true)), standby(None)], 8);
 }
-
-/// The states of a search that were reached after a number of acts, each with its place in the list of steps.
-type Layer = Vec<(usize, World)>;
 
 /// Hashes times by their distance from the present, so that states which differ in nothing else are alike.
 struct Relative {
@@ -141,59 +133,21 @@ fn fingerprint(world: &World) -> u64 {
 /// Tries every sequence of `acts` up to `depth`. Returns the number of states. Panics after the first sequence that breaks
 /// a promise, one of the shortest, and prints it.
 fn explore(rules: Rules, acts: &[Act], depth: usize) -> usize {
-    let first = World::new(rules);
-    let mut known = HashSet::from([fingerprint(&first)]);
-    // Each step has the place of the one before.
-    let mut steps: Vec<(usize, Option<Act>)> = vec![(0, None)];
-    let mut layer: Layer = vec![(0, first)];
+    // Each state has the places in `acts` that lead to it.
+    let mut layer = vec![(vec![], World::new(rules))];
+    let mut known = HashSet::from([fingerprint(&layer[0].1)]);
     for length in 1..=depth {
-        let mut next: Layer = vec![];
-        for (before, world) in &layer {
-            for &act in acts {
-                let mut world = world.clone();
-                if let Err(broken) = catch_unwind(AssertUnwindSafe(|| world.apply(act))) {
-                    print_sequence(&steps, *before, act, &world);
-                    resume_unwind(broken);
+        for (before, world) in std::mem::take(&mut layer) {
+            for (place, &act) in acts.iter().enumerate() {
+                let (mut world, way) = (world.clone(), || [&before[..], &[place]].concat());
+                if catch_unwind(AssertUnwindSafe(|| world.apply(act))).is_err() {
+                    panic!("{world:?}\nafter {:#?}", way().iter().map(|&it| acts[it]).collect::<Vec<_>>());
                 }
-                if length < depth && !world.is_over() && known.insert(fingerprint(&world)) {
-                    steps.push((*before, Some(act)));
-                    next.push((steps.len() - 1, world));
+                if length < depth && !world.is_over && known.insert(fingerprint(&world)) {
+                    layer.push((way(), world));
                 }
             }
         }
-        layer = next;
     }
     known.len()
-}
-
-/// Prints the acts on the way to `place`, and the last one.
-fn print_sequence(steps: &[(usize, Option<Act>)], mut place: usize, last: Act, world: &World) {
-    let mut acts = vec![last];
-    while let (before, Some(act)) = steps[place] {
-        acts.push(act);
-        place = before;
-    }
-    println!("{world:?}\nafter:");
-    acts.iter().rev().for_each(|act| println!("    {act:?}"));
-}
-
-/// `make explore` runs this test optimised, with the depths of `themes` or with DEPTH. Other builds are slower, and search
-/// less deep.
-#[test]
-fn no_sequence_of_acts_breaks_a_promise() {
-    let less = if cfg!(miri) {
-        5
-    } else if cfg!(debug_assertions) {
-        2
-    } else {
-        0
-    };
-    let wanted = env::var("DEPTH").ok().and_then(|depth| depth.parse().ok());
-    for theme in themes() {
-        let depth = wanted.unwrap_or(theme.depth - less);
-        for rules in theme.rules {
-            let states = explore(rules, &theme.acts, depth);
-            println!("{:20} {:16} depth {depth:2}, {states:9} states", theme.name, rules.policy.to_string());
-        }
-    }
 }

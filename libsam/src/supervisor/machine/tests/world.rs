@@ -1,6 +1,6 @@
 //! A small simulated world around the machine: an instance that may store anything on its control page, the kernel, a
 //! debugger and corosync. It answers the effects of the machine as the event loop does, and panics if the machine breaks
-//! one of the [`promises`] of the library.
+//! one of the promises of the library.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,24 +15,20 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, MAX_EFFECTS, Machine};
 use crate::time::MonotonicTime;
 
-/// What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
-pub mod promises {
-    pub const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
-    pub const WARNING: &str = "no instance is killed without a warning that it had time to answer";
-    pub const DYING: &str =
-        "a crashed instance is not taken for a silent one, and has the time to write its core file";
-    pub const QUORUM: &str = "an instance starts with quorum alone, and is killed an interval after its loss";
-    pub const WAKE_UP: &str = "the supervisor wakes up in time, and not all the time";
-    pub const DEAD: &str = "no signal is sent when the instance has ended";
-    pub const ONE: &str = "there is one instance at most, and one spare";
-    pub const NEXT: &str = "the next instance has the next id";
-    pub const RESTART: &str = "an instance that ended while started is restarted, unless it was not to be";
-    pub const TOLD: &str = "no restart follows when the program was told to end";
-    pub const END: &str = "the supervisor ends as its last instance did";
-    pub const CMAP: &str = "cmap shows heartbeats that were sent, and no failure where there was none";
-}
-
-use promises::{CMAP, DEAD, DYING, END, NEXT, ONE, QUORUM, RESTART, SILENCE, TOLD, WAKE_UP, WARNING};
+// What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
+const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
+const WARNING: &str = "no instance is killed without a warning that it had time to answer";
+const DYING: &str =
+    "a crashed instance is not taken for a silent one, and has the time to write its core file";
+const QUORUM: &str = "an instance starts with quorum alone, and is killed an interval after its loss";
+const WAKE_UP: &str = "the supervisor wakes up in time, and not all the time";
+const DEAD: &str = "no signal is sent when the instance has ended";
+const ONE: &str = "there is one instance at most, and one spare";
+const NEXT: &str = "the next instance has the next id";
+const RESTART: &str = "an instance that ended while started is restarted, unless it was not to be";
+const TOLD: &str = "no restart follows when the program was told to end";
+const END: &str = "the supervisor ends as its last instance did";
+const CMAP: &str = "cmap shows heartbeats that were sent, and no failure where there was none";
 
 const PID: Pid = Pid::from_raw(4711);
 const SECOND: Duration = Duration::from_secs(1);
@@ -73,8 +69,9 @@ pub enum Act {
 }
 
 /// The latest step of the recovery of a living instance.
-#[derive(Debug, Clone, Copy, PartialEq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Hash, Default)]
 enum Stage {
+    #[default]
     Well,
     Warned,
     LostQuorum,
@@ -83,7 +80,7 @@ enum Stage {
     Killed,
 }
 
-#[derive(Debug, Clone, Hash)]
+#[derive(Debug, Clone, Hash, Default)]
 pub struct World {
     pub now: MonotonicTime,
     pub machine: Machine,
@@ -103,7 +100,7 @@ pub struct World {
     told_to_end: bool,
     /// The end of the last instance, and whether the log said that it is restarted.
     ended: (ExitStatus, bool),
-    is_over: bool,
+    pub is_over: bool,
     daemon: DaemonizedChild,
     forks: bool,
     is_traced: bool,
@@ -123,36 +120,9 @@ impl World {
         let mut machine = Machine::new(rules, Some(Signal::TERM));
         // Long enough for a spare behind an instance that was warned.
         machine.note_fork(Duration::from_millis(5));
-        let mut world = World {
-            now: START,
-            machine,
-            page: View::NO_INSTANCE,
-            lives: false,
-            has_spare: false,
-            id: 0,
-            last_activity: START,
-            stage: Stage::Well,
-            since: START,
-            put_off: START,
-            is_excused: false,
-            told_to_end: false,
-            ended: (ExitStatus::Unknown, false),
-            is_over: false,
-            daemon: DaemonizedChild::None,
-            forks: true,
-            is_traced: false,
-            is_held: false,
-            is_dying: false,
-            seen_alive: START,
-            quorum: QuorumState::Unknown,
-            cmap: [None; 2],
-        };
+        let mut world = World { now: START, machine, forks: true, ..World::default() };
         world.wake_up(Some(Event::Launched(PID)));
         world
-    }
-
-    pub fn is_over(&self) -> bool {
-        self.is_over
     }
 
     /// Does nothing if `act` is not possible.
@@ -176,8 +146,9 @@ impl World {
                 }
                 self.wake_up(None);
             }
-            Act::Event(event) if self.is_possible(event) => self.wake_up(Some(event)),
-            Act::Event(_) => {}
+            Act::Event(Event::Died(_) | Event::Stopped(_)) if !self.lives => {}
+            Act::Event(Event::SpareLost) if !self.has_spare => {}
+            Act::Event(event) => self.wake_up(Some(event)),
             Act::Leave(daemon) => self.daemon = daemon,
             Act::Fork(forks) => self.forks = forks,
             Act::Trace(is_traced) => self.is_traced = is_traced,
@@ -199,14 +170,6 @@ impl World {
             Act::Unhealthy(later) => self.page.unhealthy = Some(now + later),
             Act::MarkFailed => self.page.marked_failed = true,
             Act::Store(view) => self.page = view,
-        }
-    }
-
-    fn is_possible(&self, event: Event) -> bool {
-        match event {
-            Event::Died(_) | Event::Stopped(_) => self.lives,
-            Event::SpareLost => self.has_spare,
-            _ => true,
         }
     }
 
@@ -394,12 +357,7 @@ impl World {
                 // SIGKILL may be the warning signal.
                 let is_warning = self.since == self.now && self.machine.warn_signal == Some(Signal::KILL);
                 let is_due = self.is_due() || is_warning;
-                assert!(
-                    self.stage != Stage::Well && is_due,
-                    "{WARNING}: {:?} since {:?}",
-                    self.stage,
-                    self.since
-                );
+                assert!(self.stage != Stage::Well && is_due, "{WARNING}: {:?}", (self.stage, self.since));
                 if !is_warning {
                     self.enter(Stage::Killed, self.now);
                 }
@@ -443,10 +401,7 @@ impl World {
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
             }
             LogKind::QuorumWarning { .. } => {
-                assert!(
-                    self.lacks_quorum() && self.page.phase == Phase::Started,
-                    "{QUORUM}: warned without reason"
-                );
+                assert!(self.lacks_quorum() && self.page.phase == Phase::Started, "{QUORUM}: warned");
                 self.enter(Stage::LostQuorum, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),
