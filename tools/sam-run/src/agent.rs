@@ -454,7 +454,7 @@ impl Agent {
         }
     }
 
-    /// Ends the agent as the program has ended. The guard ends what the program has left behind.
+    /// Ends what the program has left behind, and then the agent as the program has ended.
     fn finish(&mut self) -> ! {
         let has_failed = matches!(self.status, ExitStatus::Exited(1..)) && !self.state.is_ending();
         if has_failed && self.is_first && self.now() < self.started + EARLY && self.setup.sockets.has_own() {
@@ -466,11 +466,13 @@ impl Agent {
         let is_quit =
             matches!(self.status, ExitStatus::Exited(_) | ExitStatus::Killed { signal: Signal::QUIT, .. });
         self.handle(Event::Ended { is_clean: self.status == ExitStatus::Exited(0), is_quit });
-        // Where /proc cannot be read, the guard does not find it.
+        // Where /proc cannot be read, only the group is found.
         let group = getpgrp();
         if setpgid(Pid::from_raw(0), getppid()).is_ok() && group != getpgrp() {
             let _ = killpg(group, SIGKILL);
         }
+        // The guard does the same, but may be killed before.
+        engine::end_all(&mut Vec::new());
         process::exit_as(self.status)
     }
 
