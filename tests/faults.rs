@@ -275,6 +275,13 @@ fn listeners() -> Vec<Row> {
             .ours(Exit(0), "instance 1, a client is refused, a client is accepted"),
         upgraded("a program that listens", listens).with(&no_log),
         upgraded("a program with a log writer", "on TERM set A; initialize 0"),
+        row("a child calls sam_finalize, and the instance starts again and crashes")
+            .steps(&[
+                &format!("on USR1 set A; {listens}; register"),
+                "start; fork finalize; wait; kill supervisor USR1; await A; stop; start; raise SEGV",
+                "connect",
+            ])
+            .ours(Exit(0), "instance 1, instance 2, a client is accepted"),
         row("the listening socket is closed before a crash")
             .steps(&[&format!("{listens}; register"), &format!("start; {closes}; raise SEGV"), "connect"])
             .both(Exit(0), "instance 1, a client is accepted, instance 2, a client is accepted"),
