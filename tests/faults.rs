@@ -267,7 +267,6 @@ fn listeners() -> Vec<Row> {
             .ours(Exit(0), "instance 1"),
         row("the listening socket is closed and opened again after sam_finalize")
             .steps(&[&format!("{listens}; register; start; finalize; {closes}; listen; connect; exit 0")])
-            .with(&no_log)
             .theirs(
                 Exit(0),
                 "instance 1, a client is accepted, cannot listen: Address already in use, a client is refused",
