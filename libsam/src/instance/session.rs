@@ -298,9 +298,13 @@ impl Session {
         Ok(())
     }
 
-    /// Stores a new phase on the control page, and wakes the cluster helper and the callback thread.
     fn enter(&self, control_page: &InstanceSide, phase: Phase, now: MonotonicTime) {
         control_page.enter(phase, now);
+        self.announce_phase();
+    }
+
+    /// Wakes the cluster helper and the callback thread.
+    fn announce_phase(&self) {
         if let Some(doorbell) = self.instance.get().and_then(|instance| instance.doorbell.as_ref()) {
             doorbell.rings().notify();
         }
@@ -345,13 +349,17 @@ impl Session {
         let now = clock::now();
         // Before sam_register, there is nobody to tell.
         let Some(control_page) = self.page() else { return Ok(()) };
-        // After the call of a mere child, the instance may start again, and a restart needs the listening sockets.
-        let is_final = self.is_instance() || fork::is_orphan();
-        self.enter(control_page, if is_final { Phase::Finalized } else { Phase::Stopped }, now);
+        // A mere child only stops health checking. The instance may start again, and a restart needs the listeners.
+        let is_child = !self.is_instance() && !fork::is_orphan();
+        if !is_child {
+            control_page.enter(Phase::Finalized, now);
+        }
+        let is_published = (!is_child || control_page.stop_if_started(now)) && self.rules.policy.cmap;
+        self.announce_phase();
         drop(locked);
         let supervisor = process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
         // SIGCHLD wakes the supervisor, and has no other effect on it.
-        if self.rules.policy.cmap || supervisor.is_some_and(|pid| signals::kill(pid, Signal::CHLD).is_ok()) {
+        if is_published || supervisor.is_some_and(|pid| signals::kill(pid, Signal::CHLD).is_ok()) {
             self.wait_until_published(control_page, now);
         }
         Ok(())

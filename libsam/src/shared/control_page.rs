@@ -80,6 +80,14 @@ impl InstanceSide {
         store(&self.0, Word::Phase, phase.since(now));
     }
 
+    /// Enters [`Phase::Stopped`] if the phase is [`Phase::Started`]. Returns `false` if it is another one.
+    pub fn stop_if_started(&self, now: MonotonicTime) -> bool {
+        let stopped = |word| (Phase::of(word) == Phase::Started).then(|| Phase::Stopped.since(now));
+        self.0.words()[Word::Phase as usize]
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, stopped)
+            .is_ok()
+    }
+
     pub fn report_unhealthy(&self, now: MonotonicTime) {
         store(&self.0, Word::Unhealthy, now.as_ns());
     }
@@ -248,6 +256,9 @@ impl SupervisorSide {
 mod tests {
     use super::*;
 
+    /// A process holds one robust futex at a time, and the tests are threads.
+    static ROBUST_LIST: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
     fn both_sides() -> (InstanceSide, SupervisorSide) {
         let (instance, supervisor) = SharedPage::mapped_twice();
         (InstanceSide(instance), SupervisorSide::on(supervisor))
@@ -265,6 +276,8 @@ mod tests {
         for phase in [Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting, Phase::Registered] {
             instance.enter(phase, at(123_456_789_012_345));
             assert_eq!((supervisor.view().phase, supervisor.view().since), (phase, at(123_456_789_012_345)));
+            assert_eq!(instance.stop_if_started(at(1)), phase == Phase::Started);
+            assert_eq!(supervisor.view().phase, if phase == Phase::Started { Phase::Stopped } else { phase });
         }
         instance.heartbeat(at(5));
         instance.report_unhealthy(at(7));
@@ -279,6 +292,7 @@ mod tests {
 
     #[test]
     fn page_that_is_held_before_the_fork_is_marked_when_the_thread_ends() {
+        let _alone = ROBUST_LIST.lock();
         let page = std::thread::spawn(|| {
             let page = SupervisorSide::on(SharedPage::new().unwrap());
             page.prepare(15);
@@ -294,11 +308,12 @@ mod tests {
 
     #[test]
     fn spare_waits_for_its_id_and_warning_signal_and_confirms() {
+        let _alone = ROBUST_LIST.lock();
         let (instance, supervisor) = both_sides();
         std::thread::scope(|scope| {
             let spare = scope.spawn(|| instance.wait_for_release());
             let is_early = supervisor.wait_for_takeover(Duration::from_millis(10));
-            store(&supervisor.0, Word::WarnSignal, 12);
+            supervisor.prepare(12);
             supervisor.release(7);
             assert_eq!((is_early, spare.join().unwrap(), instance.warn_signal()), (false, 7, 12));
         });
@@ -369,8 +384,10 @@ mod tests {
 
     #[test]
     fn closed_page_tells_processes_left_behind_that_no_supervisor_is_there() {
+        let _alone = ROBUST_LIST.lock();
         let (instance, supervisor) = both_sides();
 
+        supervisor.prepare(0);
         assert!(!instance.supervisor_is_gone());
         supervisor.close();
         assert!(instance.supervisor_is_gone());

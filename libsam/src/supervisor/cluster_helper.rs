@@ -161,8 +161,7 @@ impl ClusterHelper {
             }
             None => {
                 self.pid = start(&self.mailbox, self.rules).ok();
-                let pause = self.pid.map_or_else(|| self.backoff.advance(RESTART_PAUSES), |_| STALL_TIMEOUT);
-                self.wake_at = Some(now + pause);
+                self.wake_at = Some(now + if self.pid.is_some() { STALL_TIMEOUT } else { RESTART_PAUSES[0] });
             }
         }
         let ClusterReport { quorum, lost, .. } = self.mailbox.report();

@@ -299,7 +299,7 @@ impl Machine {
         let now = cx.now;
         self.watch = WatchedInstance { pid: Some(pid), born: now, last_activity: now, ..Default::default() };
         if let Some(lost_at) = self.lost_at {
-            // The first instance is as a program without a supervisor would be.
+            // The first instance gets signals at once, as a program without a supervisor would.
             self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
             self.restarted += 1;
             self.log(LogKind::Restarted { took: now.saturating_since(lost_at) }, cx);

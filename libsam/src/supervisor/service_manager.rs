@@ -56,7 +56,7 @@ enum Readiness {
     Reloads(MonotonicTime),
 }
 
-/// The content of the messages so far, so that the next message contains only what has changed.
+/// The state of the protocol, so that the next message contains only what has changed or is due.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct LastSent {
     status: String,
@@ -253,6 +253,7 @@ mod tests {
     fn ready_and_stopping_are_sent_once_and_a_wait_for_quorum_asks_for_more_time() {
         let [mut ready, mut state] = [Notify::Readiness, Notify::State].map(|it| manager(it, "").last_sent);
         assert_eq!(ready.clone().next(ms(1), &current(IsOver, None)), "", "it was never ready");
+        assert_eq!(ready.clone().next(ms(1), &current(HasStarted, None)), "READY=1\n");
         let waits = "STATUS=waiting for quorum: \nEXTEND_TIMEOUT_USEC=30000000\n";
         for (at, stage, message, due) in [
             (5, Prepares, "", Some(105)),

@@ -1,5 +1,5 @@
-//! System calls on files that take 64 bits for sizes and inode numbers on every architecture. On a 32-bit architecture
-//! the types of nix have 32 bits, so its calls fail for larger numbers (`EOVERFLOW` in fstat(2)).
+//! System calls that create, map and resize memory files. They take 64 bits for sizes and inode numbers on every architecture.
+//! On a 32-bit one the types of nix have 32 bits, so its calls fail for larger numbers (`EOVERFLOW` in fstat(2)).
 
 use std::ffi::{CStr, c_void};
 use std::ops::Range;

@@ -41,11 +41,13 @@ fn is_listening(fd: RawFd) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::net::{UnixDatagram, UnixStream};
+
     use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, UnixAddr, bind, listen, socket};
 
     use super::*;
 
-    /// Packages are built without a network, so no socket connects.
+    /// Packages are built without a network, so no TCP socket connects.
     #[test]
     fn sockets_that_listen_are_recognised() {
         let [tcp, unix] = [AddressFamily::Inet, AddressFamily::Unix]
@@ -56,6 +58,8 @@ mod tests {
             listen(&socket, Backlog::MAXCONN).unwrap();
             assert!(is_listening(socket.as_raw_fd()));
         }
+        assert!(!is_listening(UnixStream::pair().unwrap().0.as_raw_fd()));
+        assert!(!is_listening(UnixDatagram::unbound().unwrap().as_raw_fd()));
         assert!(!is_listening(null().unwrap().as_raw_fd()) && !is_listening(-1));
     }
 }

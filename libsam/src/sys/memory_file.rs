@@ -238,13 +238,15 @@ fn unmap(mapping: *mut c_void, length: usize) {
 ///
 /// May be called in a signal handler that has interrupted malloc(3), and with little stack.
 fn available_memory() -> usize {
-    let Ok(info) = nix::sys::sysinfo::sysinfo() else { return 0 };
+    // A filter of system calls may refuse it.
+    let info = nix::sys::sysinfo::sysinfo().map(|it| (it.swap_free(), it.ram_total() + it.swap_total()));
+    let (free_swap, total) = info.unwrap_or((0, u64::MAX));
     // It has the memory that the kernel can take from its caches, in the third line.
     let file = open(c"/proc/meminfo", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
     let mut text = [0; 256];
     let length = file.and_then(|file| read(&file, &mut text)).unwrap_or(0);
-    let memory = available_in(&text[..length]).map(|available| available.saturating_add(info.swap_free()));
-    memory.unwrap_or(info.ram_total() + info.swap_total()).try_into().unwrap_or(usize::MAX)
+    let memory = available_in(&text[..length]).map(|available| available.saturating_add(free_swap));
+    memory.unwrap_or(total).try_into().unwrap_or(usize::MAX)
 }
 
 fn available_in(text: &[u8]) -> Option<u64> {

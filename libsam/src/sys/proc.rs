@@ -127,7 +127,8 @@ pub fn field(stat: &str, place: usize) -> Option<u64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChildInfo {
     pub pid: Pid,
-    /// `true` if the child has executed no other program since it was forked, so it can still call this library.
+    /// `true` if the child has executed no other program since it was forked, so it can still call this library. The
+    /// supervisor clears it for a child that does not descend from the instance.
     pub is_as_forked: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,

@@ -1,6 +1,7 @@
 //! Signals: blocking them in the library, and receiving and sending them in the supervisor.
 
 use std::marker::PhantomData;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::{iter, ptr};
 
 use nix::errno::Errno;
@@ -78,9 +79,9 @@ pub fn disarm_timers() {
 pub struct SignalQueue {
     /// The signals that end, stop or continue the program, those of children, and SIGABRT, which the watchdog of the
     /// service manager sends.
-    pub urgent: SignalFd,
+    pub urgent: OwnedFd,
     /// The kernel keeps these until an instance can take them.
-    pub others: SignalFd,
+    pub others: OwnedFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
 }
@@ -89,9 +90,7 @@ impl SignalQueue {
     pub fn open() -> nix::Result<SignalQueue> {
         let open = |signals: &SigSet| {
             let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-            let fd = super::above_standard(SignalFd::with_flags(signals, flags)?.into());
-            // SAFETY: it is the descriptor of a SignalFd, or a duplicate.
-            fd.map(|fd| unsafe { SignalFd::from_owned_fd(fd) })
+            super::above_standard(SignalFd::with_flags(signals, flags)?.into())
         };
         let urgent = SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let mut others = SigSet::all();
@@ -101,8 +100,8 @@ impl SignalQueue {
     }
 
     /// Reads the signals for the program that have arrived at one of the two descriptors.
-    pub fn read(&self, fd: &SignalFd) -> impl Iterator<Item = Received> {
-        iter::from_fn(|| fd.read_signal().ok()?).filter_map(|info| {
+    pub fn read(&self, fd: &OwnedFd) -> impl Iterator<Item = Received> {
+        iter::from_fn(|| next(fd)).filter_map(|info| {
             let signal = Signal::from_number(info.ssi_signo as i32)?;
             (!concerns_receiver_alone(signal, info.ssi_code)).then(|| Received {
                 signal,
@@ -121,6 +120,16 @@ pub fn is_ignored(signal: Signal) -> bool {
         let mut action = std::mem::zeroed::<libc::sigaction>();
         libc::sigaction(signal.number(), ptr::null(), &mut action) == 0
             && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// Reads a signal. nix's function would panic if a thread of the application has replaced the descriptor.
+fn next(fd: &OwnedFd) -> Option<libc::signalfd_siginfo> {
+    // SAFETY: the structure consists of numbers, and the kernel writes no more than its size.
+    unsafe {
+        let mut info = std::mem::zeroed::<libc::signalfd_siginfo>();
+        let read = libc::read(fd.as_raw_fd(), (&raw mut info).cast(), size_of_val(&info));
+        (read == size_of_val(&info) as isize).then_some(info)
     }
 }
 

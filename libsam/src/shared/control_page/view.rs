@@ -28,7 +28,7 @@ impl Phase {
 
     /// Returns the phase in the low bits of a word of the control page. A number that stands for no phase, which only a
     /// hostile instance stores, counts as `Finalized`.
-    fn of(word: u64) -> Phase {
+    pub(super) fn of(word: u64) -> Phase {
         let phases = [Phase::Registered, Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting];
         phases.get(word as usize % (1 << Phase::BITS)).copied().unwrap_or(Phase::Finalized)
     }
