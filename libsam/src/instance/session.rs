@@ -19,7 +19,7 @@ use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, remar
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
-use crate::supervisor::event_loop::{self, ForkedInstance, RegisterOutcome};
+use crate::supervisor::event_loop::{self, InstanceStartupData, RegisterOutcome};
 use crate::supervisor::{cluster_helper, log_event};
 use crate::sys::ffi_buf::{HealthCheck, InBuf};
 pub use crate::sys::fork::is_forked;
@@ -53,7 +53,7 @@ pub struct Session {
     accepts_callbacks: bool,
     call_state: AtomicU8,
     /// Empty before `sam_register`.
-    instance: OnceBox<ForkedInstance>,
+    instance: OnceBox<InstanceStartupData>,
     /// The number of the warning signal for the first instance, 0 for none. An instance uses the number on its control
     /// page instead.
     warn_signal: AtomicI32,

@@ -1,13 +1,13 @@
 //! The first steps of a forked process, until it is an instance.
 
 use crate::signal::Signal;
-use crate::supervisor::event_loop::ForkedInstance;
+use crate::supervisor::event_loop::InstanceStartupData;
 use crate::sys::{process, signals};
 
 /// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,
 /// which was forked in advance, waits here until the supervisor needs it.
-pub fn take_over(forked: &ForkedInstance) -> u32 {
-    let ForkedInstance { supervisor, id, control_page, .. } = forked;
+pub fn take_over(forked: &InstanceStartupData) -> u32 {
+    let InstanceStartupData { supervisor, id, control_page, .. } = forked;
     let id = id.unwrap_or_else(|| {
         // The kernel kills the spare when the supervisor ends. The supervisor may have ended before this line.
         process::signal_on_death_of_parent(Some(Signal::KILL));

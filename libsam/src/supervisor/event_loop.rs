@@ -46,7 +46,7 @@ const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub enum RegisterOutcome {
     /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
-    Child(ForkedInstance),
+    Child(InstanceStartupData),
     /// The supervisor, after its program has ended. The caller has to end this process with the same status.
     Supervisor(ExitStatus),
 }
@@ -111,7 +111,7 @@ pub fn supervise(
 
 /// The facts and the memory that a newly forked process needs to become an instance.
 #[derive(Debug)]
-pub struct ForkedInstance {
+pub struct InstanceStartupData {
     pub supervisor: Pid,
     /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
     pub id: Option<u32>,
@@ -265,7 +265,7 @@ impl Supervisor {
 
     fn child_outcome(&mut self, id: Option<u32>, control_page: InstanceSide) -> RegisterOutcome {
         let doorbell = self.helper.take().map(|helper| helper.mailbox.doorbell);
-        RegisterOutcome::Child(ForkedInstance { supervisor: self.pid, id, control_page, doorbell })
+        RegisterOutcome::Child(InstanceStartupData { supervisor: self.pid, id, control_page, doorbell })
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about

@@ -30,7 +30,7 @@ pub enum WarnReason {
 
 /// The way in which a signal for the program reached the instance, or the reason why it did not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SignalDelivery {
+pub enum ForwardOutcome {
     Forwarded,
     /// The terminal has sent the signal to the instance as well, so the supervisor did not pass it on.
     ByTerminal,
@@ -66,7 +66,7 @@ pub enum LogKind {
     KilledAfterAbort { grace: Duration },
     Traced { traced: bool },
     SignalRefused { signal: Signal, errno: i32 },
-    ToldToEnd { signal: Signal, sender: Option<Pid>, delivery: SignalDelivery },
+    ToldToEnd { signal: Signal, sender: Option<Pid>, delivery: ForwardOutcome },
     PassedOn { signal: Signal, sender: Option<Pid> },
     GroupEnded { ended: usize, left: usize },
     QuorumWarning { signal: Option<Signal>, after: Duration },
@@ -285,12 +285,12 @@ fn circumstance(phase: Phase, reason: Option<WarnReason>, planned: bool) -> &'st
     }
 }
 
-fn delivered(subject: &InstanceLabel, signal: Signal, delivery: SignalDelivery) -> String {
+fn delivered(subject: &InstanceLabel, signal: Signal, delivery: ForwardOutcome) -> String {
     let how = match delivery {
-        SignalDelivery::Forwarded => format!("passed on to {subject}"),
-        SignalDelivery::ByTerminal => format!("sent to {subject} by the terminal"),
-        SignalDelivery::Withheld => format!("not passed on to {subject} (SAM_FORWARD_SIGNALS=0)"),
-        SignalDelivery::NoInstance => {
+        ForwardOutcome::Forwarded => format!("passed on to {subject}"),
+        ForwardOutcome::ByTerminal => format!("sent to {subject} by the terminal"),
+        ForwardOutcome::Withheld => format!("not passed on to {subject} (SAM_FORWARD_SIGNALS=0)"),
+        ForwardOutcome::NoInstance => {
             return format!("arrived while no instance ran, {subject} is not started, the supervisor ends");
         }
     };

@@ -22,7 +22,7 @@ const MAX_PENDING_LOG: usize = 4;
 
 /// The facts on the status page that can change without a log event: the activity and its end, whether the end of the
 /// program is final, and the pids of instance and spare.
-type UnloggedFacts = (Activity, Option<MonotonicTime>, bool, [Option<i32>; 2]);
+type StatusPageFingerprint = (Activity, Option<MonotonicTime>, bool, [Option<i32>; 2]);
 
 pub struct Reporter {
     pub log: Log,
@@ -32,7 +32,7 @@ pub struct Reporter {
     /// `None` if the kernel refused the memory file. sam-status does not show the program then.
     status_page: Option<SharedPage>,
     /// `None` after a log event. Most wake-ups change nothing, and do not format the page.
-    shown: Option<UnloggedFacts>,
+    shown: Option<StatusPageFingerprint>,
     service_manager: Option<ServiceManager>,
 }
 

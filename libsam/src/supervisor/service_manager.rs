@@ -1,7 +1,7 @@
 //! The messages to the service manager, see sd_notify(3): the state of the program, and signs of life of the
 //! supervisor. With SAM_NOTIFY=ready, also that the program is ready, and that it has ended for good.
 //!
-//! `LastSent` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
+//! `SdNotifyState` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
 //! message that the service manager cannot take now is sent later.
 
 use std::ffi::OsStr;
@@ -58,7 +58,7 @@ enum Readiness {
 
 /// The state of the protocol, so that the next message contains only what has changed or is due.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct LastSent {
+struct SdNotifyState {
     status: String,
     state: Readiness,
     /// The time between two signs of life for the watchdog of the service manager. It is half of WATCHDOG_USEC, as
@@ -70,7 +70,7 @@ struct LastSent {
     alive_at: Option<MonotonicTime>,
 }
 
-impl LastSent {
+impl SdNotifyState {
     /// Returns the message that is due at `now`, and takes it as sent. The message is empty if there is nothing new.
     fn next(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
         let is_due = |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
@@ -137,7 +137,7 @@ pub struct ServiceManager {
     address: SocketAddr,
     /// The socket for the messages. `None` if the process had no free descriptor. The next message tries again.
     socket: Option<UnixDatagram>,
-    last_sent: LastSent,
+    last_sent: SdNotifyState,
     /// The time at which the supervisor tries again to send a message that the service manager did not take.
     retry_at: Option<MonotonicTime>,
     /// `true` if the last message could not be sent, and the caller knows that.
@@ -155,7 +155,7 @@ impl ServiceManager {
         let limit = number("WATCHDOG_USEC").filter(|&limit| is_ours && limit >= SHORTEST_WATCHDOG);
         let watchdog = limit.map(|limit| Duration::from_micros(limit) / 2);
         let state = if notify == Notify::Readiness { Readiness::StartsUp } else { Readiness::NotReporting };
-        let last_sent = LastSent { state, watchdog, ..LastSent::default() };
+        let last_sent = SdNotifyState { state, watchdog, ..SdNotifyState::default() };
         let socket = log::datagram_socket().ok();
         Some(ServiceManager { address, socket, last_sent, retry_at: None, is_out_of_reach: false })
     }

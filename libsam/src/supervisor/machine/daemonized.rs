@@ -8,7 +8,7 @@ use super::{Backoff, Context, Effect, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid};
-use crate::supervisor::log_event::{LogKind, SignalDelivery};
+use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::sys::proc::ChildInfo;
 use crate::time::MonotonicTime;
 
@@ -122,10 +122,10 @@ impl Machine {
         self.log(LogKind::Adopted { before }, cx);
         let now = cx.now;
         // A termination signal may have come too late for the process that exited.
-        let told = self.termination.filter(|&told| self.delivery(told, now) == SignalDelivery::Forwarded);
+        let told = self.termination.filter(|&told| self.delivery(told, now) == ForwardOutcome::Forwarded);
         if let Some(received) = told {
             cx.effects.push(Effect::Forward(received));
-            let (signal, sender, delivery) = (received.signal, received.sender, SignalDelivery::Forwarded);
+            let (signal, sender, delivery) = (received.signal, received.sender, ForwardOutcome::Forwarded);
             self.log(LogKind::ToldToEnd { signal, sender, delivery }, cx);
         }
         if std::mem::take(&mut self.watch.traced) {

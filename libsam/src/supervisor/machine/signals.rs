@@ -9,7 +9,7 @@ use super::{Context, Effect, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
-use crate::supervisor::log_event::{LogKind, SignalDelivery};
+use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
 
 /// The longest time between a stop signal of a terminal, such as SIGTSTP, and a SIGSTOP that counts as the answer of
@@ -61,8 +61,8 @@ impl Machine {
                         self.watch.not_before = self.next_tick(now);
                     }
                 }
-                let delivery = if shared { SignalDelivery::ByTerminal } else { self.delivery(received, now) };
-                if delivery == SignalDelivery::Forwarded {
+                let delivery = if shared { ForwardOutcome::ByTerminal } else { self.delivery(received, now) };
+                if delivery == ForwardOutcome::Forwarded {
                     cx.effects.push(Effect::Forward(received));
                     if signal == Signal::ABRT {
                         // It usually ends the instance, and nothing else tells who wanted that.
@@ -74,7 +74,7 @@ impl Machine {
                 }
             }
             State::Pausing if received.ends_program => {
-                self.log(LogKind::ToldToEnd { signal, sender, delivery: SignalDelivery::NoInstance }, cx);
+                self.log(LogKind::ToldToEnd { signal, sender, delivery: ForwardOutcome::NoInstance }, cx);
                 self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, cx);
             }
             State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.effects.push(Effect::Suspend),
@@ -85,10 +85,10 @@ impl Machine {
 
     /// Decides whether to pass a signal on. With SAM_FORWARD_SIGNALS=0, senders signal the instance themselves, so only
     /// signals of the kernel are passed on, and termination signals that a new instance may have missed.
-    pub(super) fn delivery(&self, received: Received, now: MonotonicTime) -> SignalDelivery {
+    pub(super) fn delivery(&self, received: Received, now: MonotonicTime) -> ForwardOutcome {
         let withheld = self.rules.settings.withhold_signals && !received.by_kernel;
         let missed = received.ends_program && now < self.watch.born + NEW_INSTANCE_AGE;
-        if withheld && !missed { SignalDelivery::Withheld } else { SignalDelivery::Forwarded }
+        if withheld && !missed { ForwardOutcome::Withheld } else { ForwardOutcome::Forwarded }
     }
 
     /// Returns `true` if the supervisor has to stop together with its instance, as after Ctrl-Z in a terminal.

@@ -8,7 +8,7 @@ use crate::settings::{HangSignal, RestartDelay, RestartLimit, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::supervisor::log_event::{LogEvent, LogKind, SignalDelivery, WarnReason};
+use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
 use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, Machine};
 use crate::time::MonotonicTime;
@@ -307,7 +307,7 @@ fn restart_delay_grows_unless_the_instance_was_well_for_a_while() {
         assert_eq!(machine.tick(now + pause - 1, &View::NO_INSTANCE), [], "too early");
 
         let told =
-            LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: SignalDelivery::NoInstance };
+            LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: ForwardOutcome::NoInstance };
         let status = killed_by(Signal::TERM);
         let effects = machine.clone().step(now + 1, TERM, &View::NO_INSTANCE);
         assert_eq!(effects, [log(id, None, told), Effect::Finish(status)]);
@@ -339,7 +339,7 @@ fn crash_loop_is_delayed_unless_each_instance_succeeds() {
 
 #[test]
 fn signal_is_passed_on_unless_the_instance_has_it_already() {
-    use SignalDelivery::{ByTerminal, Forwarded, Withheld};
+    use ForwardOutcome::{ByTerminal, Forwarded, Withheld};
     for (withhold_signals, by_kernel, shared, signal, now, delivery) in [
         (false, false, false, Signal::HUP, 1500, Forwarded),
         (false, false, false, Signal::INT, 9000, Forwarded),
@@ -742,7 +742,7 @@ fn exit_with_0_of_a_warned_instance_is_a_loss() {
 #[test]
 fn termination_signal_reaches_the_daemonized_child_or_ends_the_search_after_a_second() {
     let page = view(Phase::Registered, 0, 0);
-    let told = LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: SignalDelivery::Forwarded };
+    let told = LogKind::ToldToEnd { signal: Signal::TERM, sender: None, delivery: ForwardOutcome::Forwarded };
     // The signal and the exit may cross.
     for signal_first in [false, true] {
         let mut machine = machine();
