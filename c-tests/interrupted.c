@@ -36,6 +36,26 @@ static void *beside(void *unused)
 	return unused;
 }
 
+/* The calls that meet sam_finalize. Any code is right, but none may block or crash. */
+static void call_regardless(int number)
+{
+	sam_data_store(&number, sizeof(number));
+	sam_stop();
+	sam_start();
+	handled++;
+	if (number == SIGALRM) {
+		ualarm(200, 0);
+	}
+}
+
+static void *call_until_finalized(void *unused)
+{
+	while (sam_warn_signal_set(SIGTERM) == CS_OK) {
+		call_regardless(0);
+	}
+	return unused;
+}
+
 int main(int argc, char **argv)
 {
 	static char buffer[MOST];
@@ -63,8 +83,13 @@ int main(int argc, char **argv)
 		raise(SIGKILL);
 	}
 	pthread_join(thread, NULL);
-	on_signal(SIGALRM, SIG_IGN);
+	on_signal(SIGALRM, call_regardless);
 	observe("instance %u, all data whole", instance);
+	pthread_create(&thread, NULL, call_until_finalized, NULL);
+	for (int before = handled; handled < before + 10;) {
+		sched_yield();
+	}
 	MUST(sam_finalize());
+	pthread_join(thread, NULL);
 	_exit(0);
 }

@@ -223,7 +223,10 @@ static inline struct children children_of(pid_t process)
 /* Returns the size of this process's address space in bytes. */
 static inline rlim_t address_space(void)
 {
-	return (rlim_t)atol(read_proc(getpid(), "statm")) * (rlim_t)getpagesize();
+	long pages = atol(read_proc(getpid(), "statm"));
+
+	NEED(pages > 0, "read the size of this process");
+	return (rlim_t)pages * (rlim_t)getpagesize();
 }
 
 /* Sets a soft limit. RLIM_INFINITY stands for the hard limit. */

@@ -60,6 +60,7 @@ int main(int argc, char **argv)
 	MUST(sam_initialize(0, SAM_RECOVERY_POLICY_RESTART));
 	MUST(sam_register(NULL));
 	MUST(sam_start());
+	NEED(children_of(getppid()).count > 0, "list children");
 	while (children_of(getppid()).count != atoi(argv[1]) || stat_of(getppid()).state != 'S') {
 		sleep_ms(5);
 	}

@@ -390,6 +390,17 @@ COMMAND(await)
 	__sync_fetch_and_sub(&shared->set[*at & 127], 1);
 }
 
+/* within MS STATEMENT: prints how long the statement took if that is longer. */
+COMMAND(within)
+{
+	long long most_ms = number(&at), begin_ms = now_ms();
+
+	execute(at, CS_OK);
+	if (now_ms() - begin_ms > most_ms) {
+		observe("after %lld ms", now_ms() - begin_ms);
+	}
+}
+
 /* Waits until the parent has ended. */
 COMMAND(orphan)
 {

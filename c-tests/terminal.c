@@ -18,6 +18,7 @@ static void suspend(int user, pid_t job)
 	EXPECT(write(user, "\032", 1) == 1);
 	EXPECT(waitpid(job, &status, WUNTRACED) == job && WIFSTOPPED(status));
 	observe("supervisor stopped");
+	NEED(children_of(job).count > 0, "list children");
 	while (stat_of(children_of(job).pids[0]).state != 'T') {
 		sleep_ms(10);
 	}

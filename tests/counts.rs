@@ -53,7 +53,7 @@ const LOOKS_OF_LISTING: [usize; 2] = [100, 50_000];
 /// few of /proc.
 const OPENS_OF_LISTING: usize = 8 * 3 + 8;
 
-/// The instructions of the library for each heartbeat, without those of the clock: 38 by rustc 1.95, 42 by rustc 1.85.
+/// The instructions of the library for each heartbeat, without those of the clock. Compilers differ by some.
 const INSTRUCTIONS_OF_HEARTBEAT: u64 = 52;
 
 /// The script of a program without an interval.

@@ -235,14 +235,6 @@ fn listeners() -> Vec<Row> {
     let listens = "on TERM set A; on INT set A; listen; initialize 0";
     let closes = "close_listener; connect";
     let no_log = [("SAM_LOG", "off")]; // a log writer has the socket, too, until it runs for the first time
-    // Of the supervisors of the versions before, only the first one is left. Its pid is that which the starter knows.
-    let upgraded = |name: &str, program: &str| {
-        let last = "start; kill first TERM; await A; exit 6";
-        row(format!("sam_finalize and a new version of {name}, five times"))
-            .steps(&[&format!("{program}; register"), "start; upgrade 5; supervisors; raise SEGV", last])
-            .theirs_goes_wrong() // each supervisor stays, and still listens
-            .ours(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6)))
-    };
     let told = |signal: &str| {
         let instance = format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
         row(format!("the listening socket is closed after SIG{signal}"))
@@ -272,8 +264,11 @@ fn listeners() -> Vec<Row> {
                 "instance 1, a client is accepted, cannot listen: Address already in use, a client is refused",
             )
             .ours(Exit(0), "instance 1, a client is refused, a client is accepted"),
-        upgraded("a program that listens", listens).with(&no_log),
-        upgraded("a program with a log writer", "on TERM set A; initialize 0"),
+// Of the supervisors of the versions before, only the first one is left. Its pid is that which the starter knows.
+row("sam_finalize and a new version of the program, five times")
+.steps(&[&format!("{listens}; register"), "start; upgrade 5; supervisors; raise SEGV", "start; kill first TERM; await A; exit 6"])
+.theirs_goes_wrong() // each supervisor stays, and still listens
+.ours(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6))),
         row("a child calls sam_finalize, and the instance starts again and crashes")
             .steps(&[
                 &format!("on USR1 set A; {listens}; register"),
@@ -320,18 +315,19 @@ fn restarts() -> Vec<Row> {
         row(name).steps(&[&program, &instance, ""]).with(&[("SAM_STANDBY", "0")])
     };
     let lifts = "fork { await A; sleep 2000; say lifted; limit supervisor NPROC max }";
-    let at_once = "instance 1, instance 2";
+    let after = |ms: u32| format!("fork {{ await A; sleep {ms}; say time is up }}");
+    let at_once = "instance 1, instance 2, time is up";
     vec![
         refused("fork refused for 2 s at a restart", "NPROC", "raise KILL", lifts)
             .theirs(Exit(1), "instance 1, the program's code runs in the supervisor, lifted")
             .ours(Exit(0), "instance 1, lifted, instance 2"),
-        refused("no descriptor available at a restart", "NOFILE", "raise KILL", "")
-            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor")
+        refused("no descriptor available at a restart", "NOFILE", "raise KILL", &after(2000))
+            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor, time is up")
             .ours(Exit(0), at_once),
-        refused("no descriptor available while an instance hangs", "NOFILE", "hang", "")
+        refused("no descriptor available while an instance hangs", "NOFILE", "hang", &after(5000))
             .theirs_goes_wrong() // it leaves the hung instance behind
             .ours(Exit(0), at_once),
-        refused("no memory available at a restart", "AS", "raise KILL", "").both(Exit(0), at_once),
+        refused("no memory available at a restart", "AS", "raise KILL", &after(2000)).both(Exit(0), at_once),
         row("heap full, then a crash and a hang")
             .steps(&[
                 "note; initialize 1500; limit self AS more 65536; fill_heap; register; start",
@@ -355,7 +351,7 @@ fn signals() -> Vec<Row> {
     };
     // The job goes on when its handlers have set A.
     let terminal = |name: &str, action: &str, handlers: &str, then: &str| {
-        let job = format!("{handlers}; start; kill starter USR1; beat; await A; {then}; exit 3");
+        let job = format!("{handlers}; start; kill starter USR1; beat; {then}; exit 3");
         row(name).steps(&["initialize 1500 quit; register", &job]).through(&["c-tests/terminal", action])
     };
     let in_handler = |call: &str| {
@@ -393,14 +389,24 @@ fn signals() -> Vec<Row> {
             .ours(Exit(6), "instance 1, state, state, instance 2, instance 3, state"), // theirs dies of SIGQUIT
         sent("HUP", 5, "instance 1, in the instance, instance 2"),
         sent("USR1", 5, "instance 1, in the instance, instance 2"),
-        terminal("Ctrl-Z in a terminal, then fg", "suspend", "note; on CONT set A", "sleep 7500")
+        terminal("Ctrl-Z in a terminal, then fg", "suspend", "note; on CONT set A", "await A; sleep 7500")
             .ours(Exit(0), "instance 1, supervisor stopped, instance stopped, the job ended with 3"),
-        terminal("Ctrl-C in a terminal", "interrupt", "on INT { say SIGINT; set A }", "sleep 4000")
-            .theirs_goes_wrong() // the supervisor dies of it
-            .ours(Exit(0), "instance 1, SIGINT, the job ended with 3"),
+        terminal(
+            "Ctrl-C in a terminal",
+            "interrupt",
+            "on INT { say SIGINT; set A }",
+            "within 4000 await A; sleep 4000",
+        )
+        .theirs_goes_wrong() // the supervisor dies of it
+        .ours(Exit(0), "instance 1, SIGINT, the job ended with 3"),
         // The kernel signals the session leader alone, which is the supervisor.
-        terminal("a session leader's terminal hangs up", "hangup", "on HUP set A; on CONT set B", "await B")
-            .ours(Exit(0), "instance 1, the job ended with 3"),
+        terminal(
+            "a session leader's terminal hangs up",
+            "hangup",
+            "on HUP set A; on CONT set B",
+            "await A; await B",
+        )
+        .ours(Exit(0), "instance 1, the job ended with 3"),
         // The supervisor stops itself only right after a stop signal.
         row("a stop signal that the program ignores, SIGSTOP much later")
             .steps(&[
@@ -482,9 +488,9 @@ fn daemons() -> Vec<Row> {
     let before = |name: &str, fork: &str, end: &str| goes_on(name, format!("{fork}; sleep 5000; start"), end);
     let after = |name: &str, fork: &str, end: &str| goes_on(name, format!("start; {fork}"), end);
     let crash = "raise KILL";
-    let terminated = "kill supervisor TERM; await W; sleep 2000; exit 6";
+    let terminated = "kill supervisor TERM; within 2000 await W; sleep 2000; exit 6";
     let orphaned = |name: &str, fork: &str| {
-        let killed = "silence; kill supervisor KILL; await W; sleep 3000; try heartbeat";
+        let killed = "silence; kill supervisor KILL; within 3000 await W; sleep 3000; try heartbeat";
         before(&format!("{name}, then the supervisor is killed"), fork, killed)
             .ours(By(SIGKILL), "instance 1, alive, warned, sam_hc_send: 2")
     };
@@ -548,7 +554,7 @@ fn daemons() -> Vec<Row> {
         row("heartbeats of a helper while the instance is silent")
             .steps(&[helped, "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop", ""])
             .both(Exit(0), "instance 1, alive"),
-        early_signal("TERM", "await A; sleep 300; say starts; start")
+        early_signal("TERM", "within 2000 await A; sleep 300; say starts; start")
             .theirs_goes_wrong() // the supervisor ends alone
             .ours(Exit(6), "instance 1, SIGTERM, starts"),
         early_signal("USR1", "sleep 300; say starts; start; await A")

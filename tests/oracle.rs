@@ -103,8 +103,8 @@ fn warnings() -> Vec<Row> {
             ])
             .both(Exit(0), "instance 1, warned"),
         row("stop_in_warning_handler_cancels_recovery")
-            .steps(&["on TERM { say warned; stop; set A }; initialize 1500; register; start; await A; \
-                      sleep 4500; exit 3"])
+            .steps(&["on TERM { say warned; stop; set A }; initialize 1500; register; start; \
+                      within 6000 await A; sleep 4500; exit 3"])
             .both(Exit(3), "instance 1, warned"),
     ]
 }

@@ -81,7 +81,9 @@ impl Ability {
             Ability::OtherUser if Uid::effective() == NOBODY.into() => {
                 Err("cannot become another user: this is nobody".into())
             }
-            Ability::OtherUser => attempt("become another user", as_nobody(&mut Command::new("true"))),
+            Ability::OtherUser => {
+                attempt("become another user", as_nobody(Command::new("true").current_dir("/")))
+            }
             Ability::Chroot => attempt("change the root folder", command_of(&chroot("/")).arg("true")),
             Ability::PidNamespace => attempt("make a PID namespace", unshared(PID_NAMESPACE).arg("true")),
             Ability::TimeNamespace => {
@@ -105,11 +107,13 @@ impl Ability {
     }
 }
 
-/// Runs a command in an empty folder to find out whether this machine can do `what`.
+/// Runs a command, by default in an empty folder, to find out whether this machine can do `what`.
 fn attempt(what: &str, command: &mut Command) -> Answer {
     let scratch = Scratch::new("attempt");
-    let output =
-        command.current_dir(&scratch.0).output().map_err(|error| format!("cannot {what}: {error}"))?;
+    if command.get_current_dir().is_none() {
+        command.current_dir(&scratch.0);
+    }
+    let output = command.output().map_err(|error| format!("cannot {what}: {error}"))?;
     let errors = format!("{}\n{}", String::from_utf8_lossy(&output.stderr), output.status);
     let reason = errors.trim().lines().next().unwrap_or_default();
     if output.status.success() { Ok(()) } else { Err(format!("cannot {what}: {reason}")) }
