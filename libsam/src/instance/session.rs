@@ -150,8 +150,10 @@ impl Session {
     /// Returns the control page, for a call that is legal only in the states `call_state`.
     #[inline]
     fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceSide> {
-        let is_legal = call_state.contains(&self.call_state());
-        let control_page = self.page().filter(|_| is_legal).ok_or(Error::WrongState)?;
+        if !call_state.contains(&self.call_state()) {
+            return Err(Error::WrongState);
+        }
+        let control_page = self.page().ok_or(Error::WrongState)?;
         if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
     }
 

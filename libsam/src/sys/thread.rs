@@ -27,6 +27,7 @@ pub struct Uncancelled {
 }
 
 impl Uncancelled {
+    #[inline(never)] // `sam_hc_send` would save registers for it on its fast path
     pub fn begin() -> Uncancelled {
         // The C library cancels an asynchronously cancellable thread with a signal, which may arrive just after this
         // call. Its handler checks only the type and not the state (glibc 2.36), so the type changes first.
@@ -38,6 +39,7 @@ impl Uncancelled {
 
     /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may end in this call: the
     /// C library unwinds it, and the caller must have nothing left to drop. So this is no destructor.
+    #[inline(never)]
     pub fn end(self) {
         pthread_setcancelstate(self.state, &mut 0);
         if self.kind != CANCEL_DEFERRED {
