@@ -13,7 +13,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use super::children::{Child, Children, ForkResult};
 use super::cluster_helper::ClusterHelper;
 use super::log_event::{self, LogEvent, LogKind};
-use super::machine::{self, Context, Effect, Event, Machine};
+use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::reporter::Reporter;
 use super::{orphans, upgrade};
 use crate::cluster::Doorbell;
@@ -165,7 +165,8 @@ impl Supervisor {
                 }
                 // The clock after the page, see SupervisorSide::view.
                 let view = self.children.view();
-                self.machine.handle(event, Context { now: clock::now(), view: &view, effects: &mut effects });
+                self.machine
+                    .handle(event, EventContext { now: clock::now(), view: &view, effects: &mut effects });
                 if let Some(outcome) = effects.drain(..).find_map(|effect| self.apply(effect, &mut events)) {
                     return outcome;
                 }

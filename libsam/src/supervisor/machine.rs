@@ -114,7 +114,7 @@ pub enum Effect {
 }
 
 /// The context of one event: the time, the state of the instance, and the list to which the effects are added.
-pub struct Context<'a> {
+pub struct EventContext<'a> {
     pub now: MonotonicTime,
     /// The values on the control page of the instance, read before `now`. A later time among them is forged.
     pub view: &'a View,
@@ -221,7 +221,7 @@ impl Machine {
     }
 
     /// Handles an event: changes the state, and adds the effects to `cx`.
-    pub fn handle(&mut self, event: Event, mut cx: Context<'_>) {
+    pub fn handle(&mut self, event: Event, mut cx: EventContext) {
         self.supervise(event, &mut cx);
         if self.state == State::Watching {
             self.answer_instance(&mut cx);
@@ -229,7 +229,7 @@ impl Machine {
         self.maintain_spare(event, &mut cx);
     }
 
-    fn supervise(&mut self, event: Event, cx: &mut Context<'_>) {
+    fn supervise(&mut self, event: Event, cx: &mut EventContext) {
         let is_due = self.wake.is_some_and(|at| cx.now >= at);
         match (self.state, event) {
             (State::Finished, _) => {}
@@ -274,7 +274,7 @@ impl Machine {
 
     /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
     /// listening socket and finishes its work wants new clients to be refused.
-    fn release_listeners(&mut self, cx: &mut Context<'_>) {
+    fn release_listeners(&mut self, cx: &mut EventContext) {
         if !std::mem::replace(&mut self.has_released, true) {
             self.spare_from = None;
             cx.effects.push(Effect::ReleaseListeners);
@@ -282,7 +282,7 @@ impl Machine {
     }
 
     /// Requests a log line about the instance, or about the next one if none lives.
-    fn log(&self, kind: LogKind, cx: &mut Context<'_>) {
+    fn log(&self, kind: LogKind, cx: &mut EventContext) {
         cx.effects.push(Effect::Log(LogEvent::of(self.id, self.watch.pid, kind)));
     }
 
@@ -290,12 +290,12 @@ impl Machine {
         (self.state, self.wake) = (state, wake);
     }
 
-    fn launch(&mut self, cx: &mut Context<'_>) {
+    fn launch(&mut self, cx: &mut EventContext) {
         self.enter(State::Launching, None);
         cx.effects.push(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
     }
 
-    fn launched(&mut self, pid: Pid, cx: &mut Context<'_>) {
+    fn launched(&mut self, pid: Pid, cx: &mut EventContext) {
         let now = cx.now;
         self.watch = WatchedInstance { pid: Some(pid), born: now, last_activity: now, ..Default::default() };
         if let Some(lost_at) = self.lost_at {
@@ -311,19 +311,19 @@ impl Machine {
         self.enter(State::Watching, self.inspection_after(now));
     }
 
-    fn pause(&mut self, pause: Duration, kind: LogKind, cx: &mut Context<'_>) {
+    fn pause(&mut self, pause: Duration, kind: LogKind, cx: &mut EventContext) {
         self.enter(State::Pausing, Some(cx.now + pause));
         self.log(kind, cx);
     }
 
-    fn give_up_launching(&mut self, cx: &mut Context<'_>) {
+    fn give_up_launching(&mut self, cx: &mut EventContext) {
         self.log(LogKind::NoMoreProcesses, cx);
         let state = if self.end_is_final() { CmapState::Gone } else { CmapState::Failed };
         self.close(self.last_status, state, cx);
     }
 
     /// Decides what follows after the end of the instance: a restart, a pause before it, or the end of the supervisor.
-    fn died(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
+    fn died(&mut self, status: ExitStatus, cx: &mut EventContext) {
         let (now, view) = (cx.now, cx.view);
         self.update_warn_signal(view);
         let status = match (status, self.watch.dying) {
@@ -391,14 +391,14 @@ impl Machine {
     }
 
     /// Catches up with an instance that has ended. The log tells of the end alone, not of what it did since the last look.
-    fn catch_up_quietly(&mut self, cx: &mut Context<'_>) {
+    fn catch_up_quietly(&mut self, cx: &mut EventContext) {
         let logged = cx.effects.len();
         self.catch_up(cx);
         cx.effects.truncate(logged);
     }
 
     /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
-    fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut Context<'_>) {
+    fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut EventContext) {
         if self.publish(CmapRecord { state, last_updated: Some(cx.now) }, cx) {
             self.enter(State::Closing(status), Some(cx.now + ACK_TIMEOUT));
         } else {
@@ -406,7 +406,7 @@ impl Machine {
         }
     }
 
-    fn finish(&mut self, status: ExitStatus, cx: &mut Context<'_>) {
+    fn finish(&mut self, status: ExitStatus, cx: &mut EventContext) {
         self.enter(State::Finished, None);
         cx.effects.push(Effect::Finish(status));
     }

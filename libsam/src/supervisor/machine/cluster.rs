@@ -1,6 +1,6 @@
 //! The decisions that depend on corosync: on quorum, and on the state that cmap shows.
 
-use super::{Context, Effect, Health, Machine, State};
+use super::{Effect, EventContext, Health, Machine, State};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::shared::control_page::Phase;
@@ -14,7 +14,7 @@ impl Machine {
 
     /// Handles a report of the cluster helper about quorum and cmap. Ends a supervisor that has only waited until cmap
     /// shows the end of the program.
-    pub(super) fn take_report(&mut self, report: ClusterReport, cx: &mut Context<'_>) {
+    pub(super) fn take_report(&mut self, report: ClusterReport, cx: &mut EventContext) {
         self.cmap.published = report.published;
         if let State::Closing(status) = self.state {
             if self.cmap.is_done() {
@@ -36,14 +36,14 @@ impl Machine {
 
     /// Has the cluster helper write a state and the time of the last sign of life to cmap. Returns `false` if there is
     /// nothing new to write, or if the policy does not include CMAP.
-    pub(super) fn publish(&mut self, current: CmapRecord, cx: &mut Context<'_>) -> bool {
+    pub(super) fn publish(&mut self, current: CmapRecord, cx: &mut EventContext) -> bool {
         let record = self.rules.policy.cmap.then(|| self.cmap.publish(cx.now, current)).flatten();
         cx.effects.extend(record.map(Effect::Publish));
         record.is_some()
     }
 
     /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
-    pub(super) fn answer_instance(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn answer_instance(&mut self, cx: &mut EventContext) {
         let (view, watch) = (cx.view, &self.watch);
         let state = match watch.phase(view) {
             Phase::Started => CmapState::Running,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::health::{Health, QUORUM_GRACE, past};
 use super::signals::NEW_INSTANCE_AGE;
-use super::{Backoff, Context, Effect, Machine, RETRY_PAUSES, State};
+use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid};
@@ -68,7 +68,7 @@ impl ExitedInstance {
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
     /// instance was warned before or had stopped health checking.
-    pub(super) fn begin_search(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn begin_search(&mut self, cx: &mut EventContext) {
         let phase = self.watch.phase(cx.view);
         self.catch_up_quietly(cx);
         let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
@@ -84,7 +84,7 @@ impl Machine {
     ///
     /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
     /// still call it, because nobody else would pass signals on to that process.
-    pub(super) fn searched(&mut self, since: MonotonicTime, daemon: DaemonizedChild, cx: &mut Context<'_>) {
+    pub(super) fn searched(&mut self, since: MonotonicTime, daemon: DaemonizedChild, cx: &mut EventContext) {
         self.watch.note_activity(self.watch.last_activity_in(cx));
         let due_interval = self.rules.interval.filter(|_| cx.view.phase == Phase::Started);
         let limit = match (daemon, due_interval) {
@@ -116,7 +116,7 @@ impl Machine {
         }
     }
 
-    fn adopt(&mut self, pid: Pid, cx: &mut Context<'_>) {
+    fn adopt(&mut self, pid: Pid, cx: &mut EventContext) {
         cx.effects.push(Effect::Adopt(pid));
         let before = self.watch.pid.replace(pid);
         self.log(LogKind::Adopted { before }, cx);

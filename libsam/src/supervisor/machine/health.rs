@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Context, Effect, Machine};
+use super::{Effect, EventContext, Machine};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
@@ -86,7 +86,7 @@ pub(super) struct WatchedInstance {
 
 impl WatchedInstance {
     /// Returns the time of the last sign of life, which may be a new heartbeat or phase on the control page.
-    pub(super) fn last_activity_in(&self, cx: &Context<'_>) -> MonotonicTime {
+    pub(super) fn last_activity_in(&self, cx: &EventContext) -> MonotonicTime {
         let signs = past(cx.now, Some(cx.view.since)).max(past(cx.now, cx.view.heartbeat));
         signs.map_or(self.last_activity, |sign| sign.max(self.last_activity))
     }
@@ -137,7 +137,7 @@ impl Machine {
 
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
-    pub(super) fn must_inspect(&self, cx: &Context<'_>) -> bool {
+    pub(super) fn must_inspect(&self, cx: &EventContext) -> bool {
         let is_on_time = self.wake.is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
         self.looks_for_debuggers() || self.is_overdue(cx) && !(self.watch.is_inspected && is_on_time)
     }
@@ -148,7 +148,7 @@ impl Machine {
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
-    fn is_overdue(&self, cx: &Context<'_>) -> bool {
+    fn is_overdue(&self, cx: &EventContext) -> bool {
         let acts_at = match self.watch.health {
             Health::Healthy if cx.view.phase != Phase::Started => None,
             Health::Healthy => self.inspection_after(self.watch.last_activity_in(cx)),
@@ -189,7 +189,7 @@ impl Machine {
     }
 
     /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with `evaluate`.
-    pub(super) fn inspected(&mut self, traced: bool, dying: Option<ExitStatus>, cx: &mut Context<'_>) {
+    pub(super) fn inspected(&mut self, traced: bool, dying: Option<ExitStatus>, cx: &mut EventContext) {
         let traced = traced && self.rules.settings.debug_hold;
         if traced != self.watch.traced {
             self.log(LogKind::Traced { traced }, cx);
@@ -209,7 +209,7 @@ impl Machine {
     }
 
     /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
-    pub(super) fn refused(&mut self, signal: Signal, errno: i32, cx: &mut Context<'_>) {
+    pub(super) fn refused(&mut self, signal: Signal, errno: i32, cx: &mut EventContext) {
         if !std::mem::replace(&mut self.watch.is_refusing, true) {
             self.log(LogKind::SignalRefused { signal, errno }, cx);
         }
@@ -221,7 +221,7 @@ impl Machine {
 
     /// Ends the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
     /// be healthy, and SIGABRT would make it dump core.
-    pub(super) fn aborted(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn aborted(&mut self, cx: &mut EventContext) {
         self.termination = Some(super::Received::by_supervisor(Signal::TERM));
         self.release_listeners(cx);
         if !matches!(self.watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
@@ -233,7 +233,7 @@ impl Machine {
     }
 
     /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
-    pub(super) fn evaluate(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn evaluate(&mut self, cx: &mut EventContext) {
         let now = cx.now;
         let lateness = self.wake.map_or(Duration::ZERO, |wake| now.saturating_since(wake));
         self.catch_up(cx);
@@ -257,7 +257,7 @@ impl Machine {
     }
 
     /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
-    pub(super) fn catch_up(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn catch_up(&mut self, cx: &mut EventContext) {
         let (now, view) = (cx.now, cx.view);
         if !matches!(self.watch.health, Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }) {
             // Nothing that the instance does now saves it.
@@ -291,7 +291,7 @@ impl Machine {
         self.watch.last_unhealthy = self.watch.last_unhealthy.max(Some(at));
     }
 
-    fn warn_for_quorum(&mut self, cx: &mut Context<'_>) {
+    fn warn_for_quorum(&mut self, cx: &mut EventContext) {
         self.update_warn_signal(cx.view);
         self.watch.warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
         let (signal, after) = (self.warn_signal, self.quorum_grace());
@@ -300,7 +300,7 @@ impl Machine {
     }
 
     /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
-    fn check_silence(&mut self, lateness: Duration, cx: &mut Context<'_>) {
+    fn check_silence(&mut self, lateness: Duration, cx: &mut EventContext) {
         let now = cx.now;
         let Some(interval) = self.rules.interval.filter(|_| !self.watch.traced) else { return };
         let last_activity = self.watch.last_activity;
@@ -337,7 +337,7 @@ impl Machine {
     }
 
     /// Sends SIGKILL to an instance that has to end, once the time that it has for this is over.
-    fn press_end(&mut self, cx: &mut Context<'_>) {
+    fn press_end(&mut self, cx: &mut EventContext) {
         let now = cx.now;
         // Only a loss of quorum gives the instance less time, and only a debugger more.
         let latest = self.lacks_quorum().then(|| now + self.quorum_grace());

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Context, Effect, Machine, State};
+use super::{Effect, EventContext, Machine, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
@@ -35,7 +35,7 @@ impl Machine {
 
     /// Handles a signal for the program: passes it on to the instance, and remembers a termination signal. `shared` is
     /// `true` if a terminal has sent the signal to the instance, too.
-    pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut Context<'_>) {
+    pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut EventContext) {
         let (now, signal, sender) = (cx.now, received.signal, received.sender);
         let had_one = self.termination.is_some_and(|told| told.signal == signal);
         let is_first_end_signal = received.ends_program && !self.end_is_final() && !had_one;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Backoff, Context, Effect, Event, Machine, RETRY_PAUSES, State};
+use super::{Backoff, Effect, Event, EventContext, Machine, RETRY_PAUSES, State};
 use crate::shared::status_page::Activity;
 use crate::time::MonotonicTime;
 
@@ -28,7 +28,7 @@ impl Machine {
     }
 
     /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
-    pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut Context<'_>) {
+    pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut EventContext) {
         match event {
             _ if self.has_released => return,
             Event::SpareMade => self.spare_retry = Backoff::default(),

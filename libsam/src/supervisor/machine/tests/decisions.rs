@@ -10,7 +10,7 @@ use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
-use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, Machine};
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
 use crate::time::MonotonicTime;
 
 pub const INTERVAL: Duration = ms(100);
@@ -76,7 +76,7 @@ pub fn machine() -> Machine {
 impl Machine {
     pub fn step(&mut self, now: u64, event: Event, view: &View) -> Vec<Effect> {
         let mut effects = vec![];
-        self.handle(event, Context { now: at(now), view, effects: &mut effects });
+        self.handle(event, EventContext { now: at(now), view, effects: &mut effects });
         // It has a test of its own.
         effects.retain(|effect| *effect != Effect::ReleaseListeners);
         effects
@@ -209,7 +209,7 @@ fn supervisor_lets_go_of_listening_sockets_once_and_when_no_restart_can_follow()
         let events = [(Event::Launched(PID), &View::NO_INSTANCE), (event, &page), (TERM, &page)];
         let lets_go = events.map(|(event, view)| {
             let mut effects = vec![];
-            machine.handle(event, Context { now: at(1050), view, effects: &mut effects });
+            machine.handle(event, EventContext { now: at(1050), view, effects: &mut effects });
             // New clients are refused before the instance closes its own socket.
             let passed_on = effects.iter().position(|effect| matches!(effect, Effect::Forward(_)));
             let let_go = effects.iter().position(|effect| *effect == Effect::ReleaseListeners);

@@ -12,7 +12,7 @@ use crate::settings::Rules;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::log_event::{LogEvent, LogKind};
-use crate::supervisor::machine::{Context, DaemonizedChild, Effect, Event, MAX_EFFECTS, Machine};
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine};
 use crate::time::MonotonicTime;
 
 // What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
@@ -180,7 +180,8 @@ impl World {
         while let Some(event) = events.pop_front() {
             self.note(event);
             let mut effects = vec![];
-            self.machine.handle(event, Context { now: self.now, view: &self.page, effects: &mut effects });
+            self.machine
+                .handle(event, EventContext { now: self.now, view: &self.page, effects: &mut effects });
             assert!(effects.len() <= MAX_EFFECTS);
             for effect in effects {
                 self.carry_out(effect, &mut events);
