@@ -252,7 +252,10 @@ mod tests {
         assert_eq!(shares_mapping(Pid::this(), address), Some(true));
         assert_eq!(shares_mapping(Pid::this(), address + 1), None, "no mapping begins here");
         let mut child = std::process::Command::new("sleep").arg("100").spawn().unwrap();
-        assert_eq!(shares_mapping(Pid::from_raw(child.id() as i32), address), Some(false));
+        // spawn() returns shortly before the child has memory of its own.
+        let shares = || shares_mapping(Pid::from_raw(child.id() as i32), address);
+        super::super::clock::poll_until(Duration::from_secs(60), || shares() == Some(false));
+        assert_eq!(shares(), Some(false));
         child.kill().unwrap();
         child.wait().unwrap();
         assert_ne!(shares_mapping(Pid::from_raw(child.id() as i32), address), Some(true));
