@@ -141,10 +141,13 @@ impl World {
                 let Some(wake) = self.machine.wake_at() else { return };
                 self.now = wake + late;
                 self.look_for_activity(false);
+                let was_excused = self.is_excused;
                 if !late.is_zero() && self.is_due() {
                     self.excuse();
                 }
                 self.wake_up(None);
+                // A supervisor that still searches for a daemonized child has put no deadline off.
+                self.is_excused &= self.lives || was_excused;
             }
             Act::Event(Event::Died(_) | Event::Stopped(_)) if !self.lives => {}
             Act::Event(Event::SpareLost) if !self.has_spare => {}
