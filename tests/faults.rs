@@ -652,8 +652,8 @@ fn real_time() -> Vec<Row> {
             ])
             .ours(Exit(0), "instance 1, instance 2, SCHED_FIFO 21, SCHED_OTHER 0"),
         row("a program with the highest priority is told that its supervisor has no higher one")
-            .steps(&["one_processor; priority 99; initialize 0; register; repeat 2 { start; stop }"])
-            .through(&["sh", "-c", r#""$@" 2>&1 | grep -c 'real-time priority 99'"#, "sh"])
+            .steps(&["one_processor; priority 99; initialize 0; register quietly; repeat 2 { start; stop }"])
+            .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'real-time priority 99'"#, "sh"])
             .theirs(Exit(1), "0")
             .ours(Exit(0), "1"),
     ]
