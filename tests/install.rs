@@ -1,6 +1,6 @@
 //! The results of `make install` and `make uninstall`: a `libsam.pc` that can be relocated, modes that let every user
 //! in, a stripped library whose symbols debuggers find, a word on what the dynamic loader finds, and files of a package
-//! that are left alone. In a checkout that belongs to somebody else, make says which variable to set.
+//! that are left alone. In a checkout of another user, make says which variable to set.
 
 use std::fs;
 use std::path::{Path, PathBuf};

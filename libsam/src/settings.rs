@@ -196,7 +196,7 @@ pub fn variables() -> impl Iterator<Item = &'static str> {
     TABLE.iter().map(|variable| variable.0)
 }
 
-/// Returns the log line about an unknown variable that begins with SAM_, after `true` if it looks like a misspelt one.
+/// Returns a flag and a log line for an unknown variable SAM_... The flag is `true` if the name looks misspelt.
 pub fn remark_on(name: &str) -> Option<(bool, String)> {
     let letters = name.strip_prefix("SAM_")?.len();
     let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;

@@ -39,7 +39,7 @@ pub enum QuorumState {
 /// The word of the result of the first connection, until it has a `cs_error_t`.
 const PENDING: u32 = 0;
 
-/// The page, and the means to wake its readers. An instance keeps only the doorbell.
+/// The shared page, an eventfd each for supervisor and helper, and the futex by which instances wake the helper.
 #[derive(Debug)]
 pub struct Mailbox {
     page: SharedPage,

@@ -112,7 +112,7 @@ mod tests {
         let pauses = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
         assert_eq!(delays(&mut restarts, [(0, true); 9]), pauses);
         assert_eq!(delays(&mut restarts, [(9999, true), (10_000, true)]), [1000, 0]);
-        // The row begins anew.
+        // The count of quick failures starts at zero again.
         assert_eq!(delays(&mut restarts, [(0, true); 12])[9..], [0, 10, 20]);
     }
 

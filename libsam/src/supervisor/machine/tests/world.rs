@@ -15,7 +15,7 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine};
 use crate::time::MonotonicTime;
 
-// What sam_overview(3) and docs/migrating.md promise. A panic begins with the promise that is broken.
+// The promises of sam_overview(3) and docs/migrating.md. A panic begins with the promise that is broken.
 const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
 const WARNING: &str = "no instance is killed without a warning that it had time to answer";
 const DYING: &str =
@@ -95,7 +95,7 @@ pub struct World {
     since: MonotonicTime,
     /// The supervisor may put the next step off until this time.
     put_off: MonotonicTime,
-    /// It did so since the last step, because it was late, or continued by SIGCONT. It may do that once.
+    /// `true` if the supervisor has postponed the next step, after lateness or SIGCONT. That is allowed once per step.
     is_excused: bool,
     told_to_end: bool,
     /// The end of the last instance, and whether the log said that it is restarted.
@@ -163,7 +163,7 @@ impl World {
                 self.cmap[1] = self.cmap[0];
                 self.wake_up(None);
             }
-            // What follows is done by the instance, or by a process that may be its daemonized child.
+            // The remaining acts are those of the instance, or of a process that may be its daemonized child.
             _ if self.stage == Stage::Killed
                 || self.is_dying
                 || !self.lives && self.daemon == DaemonizedChild::None => {}
