@@ -198,12 +198,12 @@ pub fn variables() -> impl Iterator<Item = &'static str> {
 
 /// Returns a flag and a log line for an unknown variable SAM_... The flag is `true` if the name looks misspelt.
 pub fn remark_on(name: &str) -> Option<(bool, String)> {
-    let letters = name.strip_prefix("SAM_")?.len();
+    let letters = name.strip_prefix("SAM_").filter(|_| variables().all(|known| known != name))?.len();
     let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;
     // A third of the letters: SAM_HOME and the like belong to other programs.
     let is_near = 3 * distance <= letters;
     let hint = if is_near { format!(", {nearest} may be meant") } else { String::new() };
-    (distance > 0).then(|| (is_near, format!("{name} is no variable of libsam-rs and has no effect{hint}")))
+    Some((is_near, format!("{name} is no variable of libsam-rs and has no effect{hint}")))
 }
 
 impl Settings {

@@ -115,6 +115,11 @@ pub struct Received {
 }
 
 impl Received {
+    /// Returns `true` if `process` has sent the signal. `None` is any process in another PID namespace.
+    pub fn is_from(self, process: Option<Pid>) -> bool {
+        !self.by_kernel && self.sender == process
+    }
+
     pub fn by_supervisor(signal: Signal) -> Received {
         let ends_program = Signal::TERMINATION.contains(&signal);
         Received { signal, value: None, by_kernel: false, sender: None, ends_program }

@@ -260,6 +260,11 @@ impl Session {
         !fork::is_forked() || self.page().is_some_and(is_adopted)
     }
 
+    /// Returns `true` in a process that was forked from the instance, and cannot take its place because its parent lives.
+    fn is_mere_child(&self) -> bool {
+        !self.is_instance() && !fork::is_orphan()
+    }
+
     fn has_thread(&self) -> bool {
         self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
@@ -352,11 +357,13 @@ impl Session {
         // Before sam_register, there is nobody to tell.
         let Some(control_page) = self.page() else { return Ok(()) };
         // A mere child only stops health checking. The instance may start again, and a restart needs the listeners.
-        let is_child = !self.is_instance() && !fork::is_orphan();
-        if !is_child {
+        let has_changed = if self.is_mere_child() {
+            control_page.stop_if_started(now)
+        } else {
             control_page.enter(Phase::Finalized, now);
-        }
-        let is_published = (!is_child || control_page.stop_if_started(now)) && self.rules.policy.cmap;
+            true
+        };
+        let is_published = has_changed && self.rules.policy.cmap;
         self.announce_phase();
         drop(locked);
         let supervisor = process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());

@@ -169,8 +169,7 @@ impl ServiceManager {
     /// watchdog found the supervisor late (WatchdogSignal= in systemd.service(5)). `parent` is the parent of the supervisor,
     /// which is the service manager.
     pub fn aborts_by(&self, received: Received, parent: Option<Pid>) -> bool {
-        let is_by_manager = !received.by_kernel && received.sender == parent;
-        is_by_manager && received.signal == Signal::ABRT && self.last_sent.watchdog.is_some()
+        received.is_from(parent) && received.signal == Signal::ABRT && self.last_sent.watchdog.is_some()
     }
 
     /// Sends the message that is due, if there is one, and tries again later if it cannot be sent.
@@ -208,9 +207,8 @@ impl ServiceManager {
         // It sends these to end the program.
         let ends =
             [Signal::TERM, Signal::INT, Signal::QUIT, Signal::ABRT, Signal::CONT].contains(&received.signal);
-        // Both are `None` in a PID namespace of the program's own (PrivatePIDs=).
-        let is_by_manager = !received.by_kernel && received.sender == parent;
-        if is_by_manager && !ends && matches!(self.last_sent.state, Readiness::Runs | Readiness::Reloads(_)) {
+        let is_ready = matches!(self.last_sent.state, Readiness::Runs | Readiness::Reloads(_));
+        if received.is_from(parent) && !ends && is_ready {
             self.last_sent.state = Readiness::IsToReload(now);
         }
     }

@@ -18,7 +18,7 @@ use crate::shared::control_page::InstanceSide;
 use crate::signal::Signal;
 use crate::sys::ffi_buf::HealthCheck;
 use crate::sys::wake::EventCount;
-use crate::sys::{clock, fork, process, signals, thread};
+use crate::sys::{clock, process, signals, thread};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Callback {
@@ -99,7 +99,7 @@ impl Session {
     fn rearm(&self, was_delivered: &mut bool) {
         // The death of the parent tells of the supervisor's only if that is the parent.
         let is_armed = *was_delivered || process::signal_on_death_of_parent_now() == Some(Signal::TERM);
-        if is_armed || !(self.is_instance() || fork::is_orphan()) {
+        if is_armed || self.is_mere_child() {
             return;
         }
         let parent = process::parent();
