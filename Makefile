@@ -139,12 +139,12 @@ demo:
 	@echo 'Fetching crates ..'
 	@$(CARGO) fetch --quiet
 	@echo 'Building the library, without optimisation ..'
-	@tools/cargo-build '$(demo)' $(CARGO) build --quiet --package libsam-c
+	@tools/cargo-build '$(demo)' $(CARGO) build --quiet --package libsam-c --package demo
 	@ln -sf libsam.so '$(demo)/$(soname)'
-	@echo 'Building the daemon and its client ..'
+	@echo 'Building the daemon ..'
 	@$(CC) -std=c99 -D_GNU_SOURCE -Wall -Wextra -O2 -Iinclude demo/counter.c -o '$(demo)/counter' \
 	    -L'$(demo)' -lsam -Wl,-rpath,'$(abspath $(demo))'
-	@$(CARGO) run --quiet --package demo -- '$(demo)/counter'
+	@'$(demo)/demo' '$(demo)/counter'
 
 # What is done to a supervised program, and what becomes of it with both libraries: one table. check runs corosync's libsam
 # only where it differs.
@@ -204,8 +204,7 @@ fuzz:
 
 # Compares with Debian's libsam4. QUICK=1 takes fewer samples.
 bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked
-	$(CARGO) run --quiet --release --manifest-path benches/Cargo.toml --target-dir $(target) -- \
-	    $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
+	$(CARGO) run --quiet --profile untuned --package libsam-bench -- $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
 
 # Keeps the table and the chart of the last comparison.
 bench-chart:

@@ -1,23 +1,22 @@
 //! Writes the C headers that cbindgen makes of `src/capi.rs` and `src/capi/corotypes.rs` to `include/corosync`
-//! (`make header`). With `--check` it compares them with the files there instead.
+//! (`make header`).
 
 use std::{env, error::Error, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
+    Ok(headers()?.into_iter().try_for_each(|(path, text)| fs::write(path, text))?)
+}
+
+/// Enters the folder of the sources. Returns the path and the text of each header.
+fn headers() -> Result<Vec<(String, String)>, Box<dyn Error>> {
     env::set_current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))?;
-    for (name, source) in [("sam", "src/capi.rs"), ("corotypes", "src/capi/corotypes.rs")] {
+    let generate = |(name, source)| {
         let style = cbindgen::Config::from_file(format!("include/{name}.toml"))?;
         let mut text = Vec::new();
         cbindgen::Builder::new().with_src(source).with_config(style).generate()?.write(&mut text);
-        let (path, text) = (format!("include/corosync/{name}.h"), polished(&String::from_utf8(text)?));
-        match env::args().nth(1).as_deref() {
-            None => fs::write(path, text)?,
-            Some("--check") if fs::read_to_string(&path).is_ok_and(|committed| committed == text) => {}
-            Some("--check") => return Err(format!("{path} is out of date: run `make header`").into()),
-            Some(_) => return Err("usage: headers [--check]".into()),
-        }
-    }
-    Ok(())
+        Ok((format!("include/corosync/{name}.h"), polished(&String::from_utf8(text)?)))
+    };
+    [("sam", "src/capi.rs"), ("corotypes", "src/capi/corotypes.rs")].into_iter().map(generate).collect()
 }
 
 /// Makes cbindgen's text fit for C89 and C++98, and short.
@@ -52,4 +51,11 @@ fn polished(header: &str) -> String {
     }
     text.dedup_by(|line, before| line.is_empty() && before.is_empty());
     text.join("\n") + "\n"
+}
+
+#[test]
+fn committed_headers_are_the_generated_ones() {
+    for (path, text) in headers().unwrap() {
+        assert!(fs::read_to_string(&path).unwrap() == text, "{path} is out of date: run `make header`");
+    }
 }
