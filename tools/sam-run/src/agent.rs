@@ -67,11 +67,12 @@ struct Daemonizing {
 /// Runs the program, and ends as it ends. `channel` leads to the guard.
 pub fn run(
     setup: &'static Setup,
+    guard: Pid,
     instance: u32,
     rules: Rules,
     channel: UnixStream,
     signals: SignalFd,
-    notify: NotifySocket,
+    notify: &'static NotifySocket,
 ) -> ! {
     let give_up = |log, (code, error): (i32, String)| -> ! {
         if rules.is_first {
@@ -110,6 +111,7 @@ pub fn run(
     let check_times = setup.options.check_times();
     let mut agent = Agent {
         setup,
+        guard,
         channel,
         log,
         service_manager,
@@ -133,11 +135,12 @@ pub fn run(
 
 struct Agent {
     setup: &'static Setup,
+    guard: Pid,
     channel: UnixStream,
     log: Log,
     service_manager: Option<ServiceManager>,
     signals: SignalFd,
-    notify: NotifySocket,
+    notify: &'static NotifySocket,
     state: State,
     /// The time for which the agent was stopped: by a signal, by the freezer of a control group, or with the machine.
     lost: Duration,
@@ -447,7 +450,10 @@ impl Agent {
         if wants_terminal && terminal.take() {
             let _ = killpg(getpgrp(), SIGCONT);
         } else if terminal.stop_job(signal) {
-            let _ = kill(getppid(), SIGSTOP);
+            // If the guard has died, the parent is a process that is not ours to stop.
+            if getppid() == self.guard {
+                let _ = kill(self.guard, SIGSTOP);
+            }
         } else if !wants_terminal {
             // As the kernel does in a group that nobody could continue.
             let _ = killpg(getpgrp(), SIGCONT);
@@ -480,7 +486,11 @@ impl Agent {
     /// program again.
     fn end_without_guard(&self) -> ! {
         process::end_children();
-        self.notify.remove();
+        if let Some(supervisor) = &self.setup.supervisor_pidfd {
+            // A supervisor that was killed together with the guard may not have exited yet. One
+            // that lives cuts the wait short by killing the agent.
+            process::wait_for_input([supervisor.as_fd()], PollTimeout::from(500_u16));
+        }
         self.setup.remove_files_if_orphaned();
         exit_now(program::FAILED)
     }

@@ -14,12 +14,11 @@ use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
-use nix::unistd::{ForkResult, Pid, fork, setpgid};
+use nix::unistd::{ForkResult, Pid, fork, getpid, setpgid};
 use sam_run::options::Restart;
 use sam_run::state::Rules;
 
 use crate::agent::{self, Call};
-use crate::notify::NotifySocket;
 use crate::process;
 use crate::program::{self, Setup};
 
@@ -35,19 +34,23 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
         let (channel, agent_side) = UnixStream::pair().map_err(|error| error.to_string())?;
         let is_nonblocking = channel.set_nonblocking(true).and(agent_side.set_nonblocking(true));
         is_nonblocking.map_err(|error| error.to_string())?;
-        let notify = NotifySocket::open()
-            .map_err(|error| format!("cannot open a socket for notifications: {error}"))?;
+        let notify = match setup.notify.prepare_for_start() {
+            Ok(None) => setup.notify,
+            Ok(Some(replacement)) => Box::leak(Box::new(replacement)),
+            Err(error) => return Err(format!("cannot open a socket for notifications: {error}")),
+        };
+        let guard = getpid();
         // SAFETY: this process has one thread, so the new process may call any function.
         match unsafe { fork() }.map_err(|error| format!("cannot fork: {error}"))? {
             ForkResult::Child => {
                 drop(channel);
-                agent::run(setup, instance, rules, agent_side, signals, notify)
+                agent::run(setup, guard, instance, rules, agent_side, signals, notify)
             }
             ForkResult::Parent { child } => {
                 if setup.options.restart == Restart::Never {
                     setup.sockets.release();
                 }
-                Ok(Guard { setup, signals, channel, notify, agent: child, deadline: None })
+                Ok(Guard { setup, signals, channel, agent: child, deadline: None })
             }
         }
     });
@@ -94,7 +97,6 @@ struct Guard {
     setup: &'static Setup,
     signals: SignalFd,
     channel: UnixStream,
-    notify: NotifySocket,
     agent: Pid,
     /// The end of the time that the program has after the end of the supervisor.
     deadline: Option<Instant>,
@@ -178,7 +180,6 @@ impl Guard {
             ));
         }
         self.setup.terminal.give_back();
-        self.notify.remove();
         self.setup.remove_files_if_orphaned();
         process::exit_as(status)
     }

@@ -16,6 +16,7 @@ mod log;
 mod notify;
 mod process;
 mod program;
+mod socket_file;
 mod sockets;
 mod terminal;
 
@@ -31,6 +32,7 @@ use sam_run::options::{Options, Restart, with_tip};
 use sam_run::{state, values};
 
 use first_start::FirstStart;
+use notify::NotifySocket;
 use program::{FAILED, Inherited, Setup};
 use sockets::Sockets;
 use terminal::Terminal;
@@ -70,10 +72,16 @@ fn run(options: Options) -> Result<Infallible, String> {
     let check_words =
         options.check.as_deref().map(|check| values::check_words(check, has_shell)).transpose()?;
     let inherited = Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
-    let mut files = Vec::new();
-    let sockets = Sockets::open(&options.listen, options.socket_mode, &mut files)?;
-    files::remove_at_end(files);
     let settings = options.settings(engine::variable)?;
+    let sockets: &Sockets = Box::leak(Box::new(Sockets::open(&options.listen, options.socket_mode)?));
+    let notify: &NotifySocket = match NotifySocket::open() {
+        Ok(notify) => Box::leak(Box::new(notify)),
+        Err(error) => {
+            sockets.remove_files();
+            return Err(format!("cannot open a socket for notifications: {error}"));
+        }
+    };
+    files::remove_at_exit(sockets, notify);
     if options.name.is_some() || env::var_os("SAM_NAME").is_none() {
         // SAFETY: this process has one thread.
         unsafe { env::set_var("SAM_NAME", options.name()) };
@@ -96,6 +104,7 @@ fn run(options: Options) -> Result<Infallible, String> {
         first_start,
         inherited,
         sockets,
+        notify,
         terminal,
         supervisor,
         supervisor_pidfd,

@@ -2,21 +2,26 @@
 
 use std::collections::VecDeque;
 use std::env;
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
+use std::iter;
+use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 
 use libsam::engine::{datagram_socket, notify_address};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{UnixAddr, setsockopt, sockopt};
 use nix::unistd::geteuid;
 use sam_run::message::MAX_BYTES;
+
+use crate::socket_file::SocketFile;
 
 /// The most descriptors that the kernel passes with one message (SCM_MAX_FD in unix(7)).
 const MAX_FDS: usize = 253;
@@ -24,7 +29,11 @@ const MAX_FDS: usize = 253;
 /// The most messages that wait for the service manager above. A program sends a few.
 const MOST_UNSENT: usize = 100;
 
-/// The beginning of the name of a notify socket that is abstract, and otherwise of the folder that holds it.
+/// The most messages that are discarded before a start. The queue of a socket holds 10 or 512,
+/// depending on the distribution (net.unix.max_dgram_qlen).
+const MAX_DISCARDED: usize = 10_000;
+
+/// The beginning of the name of a notify socket that is abstract, and otherwise of the directory that holds it.
 const PREFIX: &str = "sam-run-";
 
 pub struct Received {
@@ -36,41 +45,119 @@ pub struct Received {
     _fds: Vec<OwnedFd>,
 }
 
-/// The socket on which the program sends messages.
+/// The socket on which the program sends messages. All instances of a supervisor share it.
 #[derive(Debug)]
 pub struct NotifySocket {
     pub socket: UnixDatagram,
     /// The value of NOTIFY_SOCKET.
-    pub name: String,
-    /// The folder of the socket. While it is locked, systemd-tmpfiles(8) does not take it for an old one.
-    folder: Option<(PathBuf, Option<Flock<File>>)>,
+    pub name: OsString,
+    /// `None` for an abstract socket.
+    file: Option<SocketFile>,
+    /// The lock on the directory, which keeps systemd-tmpfiles(8) from removing it as old. It is
+    /// never unlocked, because forked processes share it.
+    _lock: Option<ManuallyDrop<Flock<File>>>,
 }
 
 impl NotifySocket {
-    /// Opens the socket of an instance. Its name is a path, because an abstract name does not reach another network
-    /// namespace. Where no folder can be written, it is abstract.
+    /// Opens the socket. Its name is a path, because an abstract name does not reach another
+    /// network namespace. It is abstract only if no directory is suitable.
     pub fn open() -> io::Result<NotifySocket> {
-        let notify = match bases().find_map(|base| open_in(&base).ok()) {
-            Some(notify) => notify,
-            None => {
-                let name = format!("{PREFIX}{}", random_name()?);
-                let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
-                NotifySocket { socket, name: format!("@{name}"), folder: None }
+        for base in base_directories() {
+            let path = base.join(format!("{PREFIX}{}", random_name()?)).join(random_name()?);
+            // The path must fit into sun_path, or the program could not send to it.
+            if UnixAddr::new(&path).is_err() {
+                continue;
             }
-        };
-        setsockopt(&notify.socket, sockopt::PassCred, &true)?;
-        Ok(notify)
-    }
-
-    /// Returns `true` if other users cannot learn the name. They find an abstract one in /proc/net/unix.
-    pub fn is_secret(&self) -> bool {
-        self.folder.is_some()
-    }
-
-    pub fn remove(&self) {
-        if let Some((folder, _)) = &self.folder {
-            let _ = fs::remove_dir_all(folder);
+            if let Ok(notify) = NotifySocket::open_at(&path) {
+                return Ok(notify);
+            }
         }
+        NotifySocket::open_abstract()
+    }
+
+    /// Prepares the socket for a new instance.
+    ///
+    /// Discards what the previous instance has sent. Returns a replacement if the socket file has
+    /// vanished, for example because somebody has cleaned up /tmp.
+    pub fn prepare_for_start(&self) -> io::Result<Option<NotifySocket>> {
+        match &self.file {
+            Some(file) if !file.exists() => {
+                let replacement = NotifySocket::open_at(file.path());
+                replacement.or_else(|_| NotifySocket::open_abstract()).map(Some)
+            }
+            _ => {
+                // The limit keeps a process that never stops sending from delaying the start.
+                iter::from_fn(|| self.receive()).take(MAX_DISCARDED).for_each(drop);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Returns `true` if other users cannot learn the name. They find an abstract one in
+    /// /proc/net/unix.
+    pub fn is_secret(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Removes the socket file or its replacement, and their directory if it is then empty.
+    pub fn remove_files(&self) {
+        let Some(file) = &self.file else { return };
+        let directory = directory_of(file.path());
+        if is_own_directory(directory) {
+            // Nobody else knows the name, so a socket there is ours even if it is a replacement.
+            let metadata = fs::symlink_metadata(file.path());
+            if metadata.is_ok_and(|metadata| metadata.file_type().is_socket()) {
+                let _ = fs::remove_file(file.path());
+            }
+            let _ = fs::remove_dir(directory);
+        }
+    }
+
+    /// Opens a socket at `path`, and creates its directory if necessary.
+    fn open_at(path: &Path) -> io::Result<NotifySocket> {
+        let directory = directory_of(path);
+        match DirBuilder::new().mode(0o700).create(directory) {
+            // The directory of an earlier socket. In /tmp, another user may have taken its name.
+            Err(_) if is_own_directory(directory) => {}
+            created => created?,
+        }
+
+        let opened = NotifySocket::open_in_own_directory(path);
+        if opened.is_err() {
+            let _ = fs::remove_dir(directory);
+        }
+        opened
+    }
+
+    /// The program may run as any user, so every user may write to the socket, and its name is
+    /// the secret. Other users cannot list the directory, and /proc/net/unix shows only the name
+    /// to which the socket was bound before it was renamed.
+    fn open_in_own_directory(path: &Path) -> io::Result<NotifySocket> {
+        let directory = File::open(directory_of(path))?;
+        directory.set_permissions(Permissions::from_mode(0o711))?;
+        let lock = Flock::lock(directory, FlockArg::LockExclusiveNonblock).ok();
+
+        let socket = OwnedFd::from(UnixDatagram::unbound()?);
+        setsockopt(&socket, sockopt::PassCred, &true)?;
+        let mut file = SocketFile::bind(&socket, &path.with_file_name(random_name()?), 0o666)?;
+        if let Err(error) = file.rename(path) {
+            file.remove();
+            return Err(error);
+        }
+
+        Ok(NotifySocket {
+            socket: socket.into(),
+            name: path.into(),
+            file: Some(file),
+            _lock: lock.map(ManuallyDrop::new),
+        })
+    }
+
+    fn open_abstract() -> io::Result<NotifySocket> {
+        let name = format!("{PREFIX}{}", random_name()?);
+        let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
+        setsockopt(&socket, sockopt::PassCred, &true)?;
+        Ok(NotifySocket { socket, name: format!("@{name}").into(), file: None, _lock: None })
     }
 
     /// Returns the next message. `None`: there is none.
@@ -115,49 +202,25 @@ impl NotifySocket {
     }
 }
 
-/// Returns the places for the folder of a socket, the best first.
-pub fn bases() -> impl Iterator<Item = PathBuf> {
-    let of_user = env::var_os("XDG_RUNTIME_DIR").filter(|_| !geteuid().is_root()).map(PathBuf::from);
-    ["/run".into()].into_iter().chain(of_user).chain(["/tmp".into()])
-}
-
-/// Opens a socket in a new folder below `base`. The program may run as any user, so every user may open the file; but only
-/// the program knows its name. Others cannot list the folder, and the kernel shows them the name before the renaming
-/// (/proc/net/unix).
-fn open_in(base: &Path) -> io::Result<NotifySocket> {
-    remove_abandoned(base);
-    let folder = base.join(format!("{PREFIX}{}", random_name()?));
-    DirBuilder::new().mode(0o700).create(&folder)?;
-    let open = || -> io::Result<(UnixDatagram, PathBuf)> {
-        let (first, path) = (folder.join("new"), folder.join(random_name()?));
-        let socket = UnixDatagram::bind(&first)?;
-        fs::set_permissions(&first, Permissions::from_mode(0o666))?;
-        fs::rename(&first, &path)?;
-        fs::set_permissions(&folder, Permissions::from_mode(0o711))?;
-        Ok((socket, path))
-    };
-    let (socket, path) = open().inspect_err(|_| {
-        let _ = fs::remove_dir_all(&folder);
-    })?;
-    let name = path.to_str().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
-    let lock = Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock);
-    Ok(NotifySocket { socket, name, folder: Some((folder, lock.ok())) })
-}
-
-/// Removes the folders of instances whose guard and agent were both killed.
-pub fn remove_abandoned(base: &Path) {
-    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
-    let refuses = |path: &Path| {
-        let connected = UnixDatagram::unbound().and_then(|socket| socket.connect(path));
-        connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-    };
-    for folder in entries(base).filter(|entry| entry.file_name().as_bytes().starts_with(PREFIX.as_bytes())) {
-        // In /tmp, other users may make folders and links of this name.
-        let is_own = folder.metadata().is_ok_and(|file| file.is_dir() && file.uid() == geteuid().as_raw());
-        if is_own && entries(&folder.path()).any(|file| refuses(&file.path())) {
-            let _ = fs::remove_dir_all(folder.path());
-        }
+/// Returns the places for the directory of the socket, the best first.
+fn base_directories() -> Vec<PathBuf> {
+    let mut directories = vec![PathBuf::from("/run")];
+    if !geteuid().is_root() {
+        // The program may change its working directory.
+        let of_user = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+        directories.extend(of_user.filter(|directory| directory.is_absolute()));
     }
+    directories.push(PathBuf::from("/tmp"));
+    directories
+}
+
+fn directory_of(socket: &Path) -> &Path {
+    socket.parent().unwrap_or(socket)
+}
+
+/// Returns `true` if `path` is a directory of this user, and not a link to one.
+fn is_own_directory(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw())
 }
 
 /// Returns 128 random bits in hexadecimal digits.

@@ -100,9 +100,9 @@ pub struct Options {
     /// Open a socket and pass it to every instance: ADDR:PORT or unix:PATH, after NAME= if it has a name; repeatable
     #[arg(long, value_name = "ADDRESS", value_parser = OsStringValueParser::new().try_map(values::listen))]
     pub listen: Vec<Listen>,
-    /// Mode of the Unix sockets of --listen: by default every user can connect
-    #[arg(long, value_name = "MODE", value_parser = values::mode, requires = "listen", default_value = "0666")]
-    pub socket_mode: u32,
+    /// Mode of the Unix sockets of --listen [default: 0666, minus the umask if that denies others read access]
+    #[arg(long, value_name = "MODE", value_parser = values::mode, requires = "listen")]
+    pub socket_mode: Option<u32>,
     /// Pass the sockets with O_NONBLOCK, as nginx expects them
     #[arg(long)]
     pub non_blocking: bool,

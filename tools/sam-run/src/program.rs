@@ -16,6 +16,7 @@ use sam_run::options::Options;
 
 use crate::first_start::FirstStart;
 use crate::log::Log;
+use crate::notify::NotifySocket;
 use crate::sockets::Sockets;
 use crate::terminal::Terminal;
 use crate::{files, process};
@@ -43,7 +44,8 @@ pub struct Setup {
     /// The words of the check command. None without a check.
     pub check_words: Vec<OsString>,
     pub inherited: Inherited,
-    pub sockets: Sockets,
+    pub sockets: &'static Sockets,
+    pub notify: &'static NotifySocket,
     pub terminal: Terminal,
     pub first_start: FirstStart,
     /// The pid of the supervisor in its own PID namespace.

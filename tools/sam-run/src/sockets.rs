@@ -1,23 +1,20 @@
 //! The sockets that every instance of the program inherits, in the way of sd_listen_fds(3): from descriptor 3 on.
 
 use std::env;
-use std::fs::{self, Permissions};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, UnixAddr, bind, connect, listen, setsockopt,
-    socket, sockopt,
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt,
 };
 use nix::unistd::getpid;
 use sam_run::values::{Address, Listen};
 
-use crate::files::OwnFile;
+use crate::socket_file::{self, SocketFile};
 
 /// The first descriptor of sd_listen_fds(3).
 const FIRST: RawFd = 3;
@@ -26,30 +23,39 @@ const FIRST: RawFd = 3;
 const UNNAMED: &str = "unknown";
 
 /// Sockets for the program, at the descriptors from 3 on.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Sockets {
     pub count: usize,
     /// The number of those that a service manager has opened.
     inherited: usize,
     /// The value of LISTEN_FDNAMES. `None`: no socket has a name.
     pub names: Option<String>,
+    files: Vec<SocketFile>,
 }
 
 impl Sockets {
     /// Opens a socket for each address, and puts them behind the ones that this process has been given by a service
-    /// manager. Socket files get `mode`, and are added to `files`.
-    pub fn open(addresses: &[Listen], mode: u32, files: &mut Vec<OwnFile>) -> Result<Sockets, String> {
+    /// manager. Socket files get `mode`. After an error, none of them is left.
+    pub fn open(addresses: &[Listen], mode: Option<u32>) -> Result<Sockets, String> {
+        let mode = mode.unwrap_or_else(socket_file::default_mode);
+        let mut files = Vec::new();
+        let opened = Sockets::open_all(addresses, mode, &mut files);
+        for file in files {
+            file.remove();
+        }
+        opened
+    }
+
+    /// Takes the entries of `files` on success.
+    fn open_all(addresses: &[Listen], mode: u32, files: &mut Vec<SocketFile>) -> Result<Sockets, String> {
         let inherited = inherited();
         let own = FIRST + inherited as RawFd;
         let end = own + addresses.len() as RawFd;
         let mut opened = Vec::new();
         for Listen { address, .. } in addresses {
             let is_also_ipv4 = addresses.iter().any(|other| is_same_port_of_ipv4(&other.address, address));
-            let socket = open(address, is_also_ipv4, mode)
+            let socket = open(address, is_also_ipv4, mode, files)
                 .map_err(|error| format!("cannot listen on {}: {error}", show(address)))?;
-            if let Address::Unix(path) = address {
-                files.extend(OwnFile::new(path));
-            }
             // Above all places, so that no socket is in the place of another.
             let moved = fcntl(&socket, FcntlArg::F_DUPFD_CLOEXEC(end)).map_err(|error| error.to_string())?;
             opened.push(moved);
@@ -70,7 +76,14 @@ impl Sockets {
         let own = addresses.iter().map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
         let names: Vec<&str> = given.take(inherited).chain(own).collect();
         let names = has_names.then(|| names.join(":"));
-        Ok(Sockets { count: inherited + addresses.len(), inherited, names })
+        Ok(Sockets { count: inherited + addresses.len(), inherited, names, files: std::mem::take(files) })
+    }
+
+    /// Removes the socket files, unless others have taken their place.
+    pub fn remove_files(&self) {
+        for file in &self.files {
+            file.remove();
+        }
     }
 
     /// Returns `true` if sam-run has opened a socket itself.
@@ -140,11 +153,16 @@ fn is_same_port_of_ipv4(one: &Address, other: &Address) -> bool {
 }
 
 /// Opens a socket. `is_also_ipv4`: another socket has the port for IPv4, which a socket for IPv6 would take as well.
-fn open(address: &Address, is_also_ipv4: bool, mode: u32) -> io::Result<OwnedFd> {
+fn open(
+    address: &Address,
+    is_also_ipv4: bool,
+    mode: u32,
+    files: &mut Vec<SocketFile>,
+) -> io::Result<OwnedFd> {
     let (family, place) = match address {
         Address::Tcp(address @ SocketAddr::V4(_)) => (AddressFamily::Inet, SockaddrStorage::from(*address)),
         Address::Tcp(address @ SocketAddr::V6(_)) => (AddressFamily::Inet6, SockaddrStorage::from(*address)),
-        Address::Unix(path) => return open_unix(path, mode),
+        Address::Unix(path) => return open_unix(path, mode, files),
     };
     let socket = socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&socket, sockopt::ReuseAddr, &true)?;
@@ -157,22 +175,12 @@ fn open(address: &Address, is_also_ipv4: bool, mode: u32) -> io::Result<OwnedFd>
     Ok(socket)
 }
 
-fn open_unix(path: &Path, mode: u32) -> io::Result<OwnedFd> {
-    let address = UnixAddr::new(path)?;
-    let stream = |flags| socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC | flags, None);
-    // A supervisor that was killed leaves its socket file behind, which refuses connections. If a process listens there and
-    // its queue is full, the error is EAGAIN instead.
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
-    if is_socket {
-        let client = stream(SockFlag::SOCK_NONBLOCK)?;
-        if connect(client.as_raw_fd(), &address) == Err(Errno::ECONNREFUSED) {
-            let _ = fs::remove_file(path);
-        }
-    }
-    let socket = stream(SockFlag::empty())?;
-    bind(socket.as_raw_fd(), &address)?;
-    // Before anybody can connect.
-    fs::set_permissions(path, Permissions::from_mode(mode))?;
+fn open_unix(path: &Path, mode: u32, files: &mut Vec<SocketFile>) -> io::Result<OwnedFd> {
+    // A supervisor that was killed leaves its socket file behind.
+    socket_file::remove_if_stale(path);
+
+    let socket = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
+    files.push(SocketFile::bind(&socket, path, mode)?);
     listen(&socket, Backlog::MAXCONN)?;
     Ok(socket)
 }

@@ -1,0 +1,98 @@
+//! The file of a Unix socket: its mode, and when it may be removed.
+
+use std::fs;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::net::UnixDatagram;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::AT_FDCWD;
+use nix::sys::socket::{self, UnixAddr};
+use nix::sys::stat::{FchmodatFlags, Mode, fchmodat, umask};
+
+/// A socket file that sam-run has created.
+#[derive(Debug)]
+pub struct SocketFile {
+    path: PathBuf,
+    /// The device and inode, which tell this file from a later one at the same path.
+    id: (u64, u64),
+}
+
+impl SocketFile {
+    /// Binds `socket` to a new file at `path`, which gets the permissions `mode`.
+    pub fn bind(socket: &OwnedFd, path: &Path, mode: u32) -> io::Result<SocketFile> {
+        let address = UnixAddr::new(path)?;
+        let mode = Mode::from_bits_truncate(mode);
+
+        // With the umask, the file has its mode from the start, and no chmod(2) can hit a file
+        // that somebody has put in its place.
+        let previous_umask = umask(!mode);
+        let bound = socket::bind(socket.as_raw_fd(), &address);
+        umask(previous_umask);
+        bound?;
+
+        let metadata = fs::symlink_metadata(path)?;
+        let file = SocketFile { path: path.to_owned(), id: (metadata.dev(), metadata.ino()) };
+
+        // A default ACL on the directory can take permissions away (acl(5)).
+        if metadata.file_type().is_socket() && metadata.mode() & 0o777 != mode.bits() {
+            if let Err(errno) = fchmodat(AT_FDCWD, path, mode, FchmodatFlags::NoFollowSymlink) {
+                file.remove();
+                return Err(errno.into());
+            }
+        }
+        Ok(file)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Moves the file to `path`.
+    pub fn rename(&mut self, path: &Path) -> io::Result<()> {
+        fs::rename(&self.path, path)?;
+        self.path = path.to_owned();
+        Ok(())
+    }
+
+    /// Returns `true` if this file has been neither removed nor replaced.
+    pub fn exists(&self) -> bool {
+        fs::symlink_metadata(&self.path).is_ok_and(|metadata| {
+            metadata.file_type().is_socket() && (metadata.dev(), metadata.ino()) == self.id
+        })
+    }
+
+    /// Removes the file, unless another one has taken its place.
+    pub fn remove(&self) {
+        if self.exists() {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Removes the file at `path` if it is a socket file that no process has bound.
+pub fn remove_if_stale(path: &Path) {
+    // connect(2) fails with ECONNREFUSED for a regular file, too.
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
+    if !is_socket {
+        return;
+    }
+
+    // A datagram socket gets EPROTOTYPE from a stream socket that is bound, even if that one does
+    // not listen yet, and its server sees no connection.
+    let probe = UnixDatagram::unbound().and_then(|socket| socket.connect(path));
+    if probe.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+        let _ = fs::remove_file(path);
+    }
+}
+
+/// Returns the mode of a listening socket for which the user has not chosen one.
+///
+/// Every user may connect, as under systemd, unless the umask keeps files private.
+pub fn default_mode() -> u32 {
+    let current = umask(Mode::empty());
+    umask(current);
+
+    if current.contains(Mode::S_IROTH) { 0o666 & !current.bits() } else { 0o666 }
+}
