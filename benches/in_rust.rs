@@ -26,6 +26,8 @@ pub fn stores(bytes: usize, calls: u32) -> Outcome<()> {
         alive.store(&data)?;
         samples.push(began.elapsed());
     }
-    samples.iter().for_each(|took| println!("{}", took.as_nanos()));
+    samples
+        .iter()
+        .for_each(|took| println!("{}", took.as_nanos()));
     Ok(alive.end()?)
 }

@@ -21,18 +21,26 @@ fn main() -> Outcome<()> {
     let (quick, folder, ours) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["--quick", folder, ours] => (true, Path::new(folder), ours),
         [folder, ours] => (false, Path::new(folder), ours),
-        ["heartbeat_flood", blocks, calls] => return in_rust::heartbeats(blocks.parse()?, calls.parse()?),
+        ["heartbeat_flood", blocks, calls] => {
+            return in_rust::heartbeats(blocks.parse()?, calls.parse()?);
+        }
         ["data_store", bytes, calls] => return in_rust::stores(bytes.parse()?, calls.parse()?),
         _ => return Err("usage: bench [--quick] FOLDER_OF_PROGRAMS FOLDER_OF_OUR_LIBRARY".into()),
     };
     let programs = Programs::new(folder, Path::new(ours))?;
     fs::copy(env::current_exe()?, folder.join("in_rust"))?;
     let wanted = env::var("BENCH").unwrap_or_default();
-    let chosen = measurements::ALL.iter().filter(|Measurement(name, ..)| name.contains(&wanted));
-    let rows: Vec<Row> = chosen.map(|it| compare(&programs, it, quick)).collect::<Outcome<_>>()?;
+    let chosen = measurements::ALL
+        .iter()
+        .filter(|Measurement(name, ..)| name.contains(&wanted));
+    let rows: Vec<Row> = chosen
+        .map(|it| compare(&programs, it, quick))
+        .collect::<Outcome<_>>()?;
     let table = report::table(&rows)?;
     println!("{table}");
-    rows.iter().filter_map(Row::missed).for_each(|line| println!("{line}"));
+    rows.iter()
+        .filter_map(Row::missed)
+        .for_each(|line| println!("{line}"));
     fs::write(folder.join("results.md"), table)?;
     Ok(fs::write(folder.join("bench.svg"), report::chart(&rows))?)
 }
@@ -49,10 +57,18 @@ fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outco
         theirs.extend(programs.run(other, command)?);
         ours.extend(programs.run(Library::Ours, &our_command)?);
     }
-    Ok(Row { name, unit, goal, theirs: median(theirs)?, ours: median(ours)? })
+    Ok(Row {
+        name,
+        unit,
+        goal,
+        theirs: median(theirs)?,
+        ours: median(ours)?,
+    })
 }
 
 fn median(mut samples: Vec<f64>) -> Outcome<f64> {
     samples.sort_by(f64::total_cmp);
-    Ok(*samples.get(samples.len() / 2).ok_or("the program printed no sample")?)
+    Ok(*samples
+        .get(samples.len() / 2)
+        .ok_or("the program printed no sample")?)
 }

@@ -17,7 +17,13 @@ pub enum Goal {
 }
 
 /// A row of the results: its name, the program that prints samples, the number of turns, the unit and the goal.
-pub struct Measurement(pub &'static str, pub &'static str, pub usize, pub Unit, pub Goal);
+pub struct Measurement(
+    pub &'static str,
+    pub &'static str,
+    pub usize,
+    pub Unit,
+    pub Goal,
+);
 
 use Goal::{AtMost, TimesBetter, TimesC};
 use Unit::{Bytes, Nanoseconds, PerSecond};

@@ -33,12 +33,17 @@ impl Programs {
     /// Checks that the programs find two different libraries.
     pub fn new(folder: &Path, ours: &Path) -> Outcome<Programs> {
         let folder = folder.canonicalize()?;
-        let programs = Programs { folder, ours: ours.canonicalize()? };
+        let programs = Programs {
+            folder,
+            ours: ours.canonicalize()?,
+        };
         let loaded = |who| -> Outcome<PathBuf> {
             let mut command = programs.command(who, "./empty-linked");
             let output = command.env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
             let text = String::from_utf8(output.stdout)?;
-            let line = text.lines().find_map(|line| line.trim().strip_prefix("libsam.so.4 => "));
+            let line = text
+                .lines()
+                .find_map(|line| line.trim().strip_prefix("libsam.so.4 => "));
             let file = line.and_then(|line| Some(line.rsplit_once(" (0x")?.0)); // a path may have a space
             Ok(Path::new(file.ok_or("the programs find no libsam.so.4")?).canonicalize()?)
         };
@@ -65,7 +70,9 @@ impl Programs {
         let program = words.next().unwrap_or_default();
         let mut command = Command::new(self.folder.join(program));
         command.args(words).current_dir(&self.folder);
-        command.env_remove("LD_LIBRARY_PATH").env_remove("SAM_STANDBY");
+        command
+            .env_remove("LD_LIBRARY_PATH")
+            .env_remove("SAM_STANDBY");
         // Some of the programs crash in a loop.
         command.env("SAM_RESTART_DELAY", "0");
         if who == Library::Ours {
@@ -79,7 +86,10 @@ impl Programs {
         let printed = self.folder.join("printed");
         let complaints = self.folder.join("complaints");
         let mut command = self.command(who, words);
-        command.stdin(Stdio::null()).stdout(File::create(&printed)?).stderr(File::create(&complaints)?);
+        command
+            .stdin(Stdio::null())
+            .stdout(File::create(&printed)?)
+            .stderr(File::create(&complaints)?);
         let mut child = command.process_group(0).spawn()?;
         let ended = wait_with_patience(&mut child);
         if !ended? {
@@ -87,7 +97,10 @@ impl Programs {
             let end = told.lines().rev().take(5).collect::<Vec<_>>();
             return Err(format!("{words} failed: {}", end.join("; ")).into());
         }
-        Ok(fs::read_to_string(&printed)?.lines().map(str::parse).collect::<Result<_, _>>()?)
+        Ok(fs::read_to_string(&printed)?
+            .lines()
+            .map(str::parse)
+            .collect::<Result<_, _>>()?)
     }
 }
 

@@ -17,7 +17,11 @@ pub struct Row {
 
 impl Row {
     fn times_better(&self) -> f64 {
-        if self.unit == Unit::PerSecond { self.ours / self.theirs } else { self.theirs / self.ours }
+        if self.unit == Unit::PerSecond {
+            self.ours / self.theirs
+        } else {
+            self.theirs / self.ours
+        }
     }
 
     fn shown(&self, value: f64) -> String {
@@ -33,22 +37,34 @@ impl Row {
 
     pub fn missed(&self) -> Option<String> {
         let (is_met, goal) = match self.goal {
-            Goal::TimesBetter(least) => (self.times_better() >= least, format!("{least} times better")),
+            Goal::TimesBetter(least) => (
+                self.times_better() >= least,
+                format!("{least} times better"),
+            ),
             Goal::AtMost(most) => (self.ours <= most, format!("at most {}", self.shown(most))),
-            Goal::TimesC(most) => (self.ours <= most * self.theirs, format!("at most {most} times C")),
+            Goal::TimesC(most) => (
+                self.ours <= most * self.theirs,
+                format!("at most {most} times C"),
+            ),
         };
         (!is_met).then(|| format!("Missed: {}, the goal is {goal}", self.name))
     }
 }
 
 fn three_digits(value: f64) -> String {
-    format!("{value:.*}", usize::from(value < 100.0) + usize::from(value < 10.0))
+    format!(
+        "{value:.*}",
+        usize::from(value < 100.0) + usize::from(value < 10.0)
+    )
 }
 
 pub fn table(rows: &[Row]) -> Outcome<String> {
     let date = String::from_utf8(Command::new("date").args(["-u", "+%F"]).output()?.stdout)?;
     let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
-    let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name\t: ")).unwrap_or("unknown");
+    let model = cpuinfo
+        .lines()
+        .find_map(|line| line.strip_prefix("model name\t: "))
+        .unwrap_or("unknown");
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
     let mut text = format!(
         "Measured on {} with {} processors ({model}) and Linux {}.\n\n\
@@ -61,7 +77,10 @@ pub fn table(rows: &[Row]) -> Outcome<String> {
         let (name, theirs, ours) = (row.name, row.shown(row.theirs), row.shown(row.ours));
         text += &match row.goal {
             Goal::TimesC(_) => format!("| {name} | | {ours} (from C: {theirs}) | |\n"),
-            _ => format!("| {name} | {theirs} | {ours} | {} |\n", three_digits(row.times_better())),
+            _ => format!(
+                "| {name} | {theirs} | {ours} | {} |\n",
+                three_digits(row.times_better())
+            ),
         };
     }
     Ok(text)
@@ -70,14 +89,30 @@ pub fn table(rows: &[Row]) -> Outcome<String> {
 /// Draws a pair of bars for each comparison with corosync's libsam in which less is better.
 pub fn chart(rows: &[Row]) -> String {
     let (mut bars, mut y) = (String::new(), 70);
-    for row in rows.iter().filter(|row| row.unit != Unit::PerSecond && !matches!(row.goal, Goal::TimesC(_))) {
-        bars += &format!("<text x='20' y='{y}' font-weight='bold'>{}</text>\n", row.name);
-        let libraries = [("corosync's libsam", "#d9702a", row.theirs), ("libsam-rs", "#2f81f7", row.ours)];
+    for row in rows
+        .iter()
+        .filter(|row| row.unit != Unit::PerSecond && !matches!(row.goal, Goal::TimesC(_)))
+    {
+        bars += &format!(
+            "<text x='20' y='{y}' font-weight='bold'>{}</text>\n",
+            row.name
+        );
+        let libraries = [
+            ("corosync's libsam", "#d9702a", row.theirs),
+            ("libsam-rs", "#2f81f7", row.ours),
+        ];
         for (library, colour, value) in libraries {
             let width = (370.0 * value / row.theirs.max(row.ours)).ceil();
-            bars += &format!("<rect x='20' y='{}' width='{width}' height='15' fill='{colour}'/>", y + 7);
+            bars += &format!(
+                "<rect x='20' y='{}' width='{width}' height='15' fill='{colour}'/>",
+                y + 7
+            );
             y += 20;
-            bars += &format!("<text x='{}' y='{y}'>{} {library}</text>\n", width + 28.0, row.shown(value));
+            bars += &format!(
+                "<text x='{}' y='{y}'>{} {library}</text>\n",
+                width + 28.0,
+                row.shown(value)
+            );
         }
         y += 32;
     }

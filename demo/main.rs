@@ -48,7 +48,10 @@ impl Drop for Demo {
 
 fn main() -> Outcome<()> {
     let daemon = std::env::args().nth(1).ok_or("usage: demo DAEMON")?;
-    println!("{:>9}  {:>7}  {:>8}  what happened", "time", "pid", "instance");
+    println!(
+        "{:>9}  {:>7}  {:>8}  what happened",
+        "time", "pid", "instance"
+    );
     let mut demo = Demo::begin(&daemon)?;
     demo.play()?;
     println!("\nEvery step happened.");
@@ -74,7 +77,12 @@ impl Demo {
                 }
             }
         });
-        let mut demo = Demo { daemon, lines, port: 0, began };
+        let mut demo = Demo {
+            daemon,
+            lines,
+            port: 0,
+            began,
+        };
         let (_, line) = demo.line("port ")?;
         demo.port = line.parse()?;
         Ok(demo)
@@ -86,7 +94,10 @@ impl Demo {
         let supervisor = self.daemon.id();
         self.say(
             first,
-            &format!("serves port {} of 127.0.0.1; its supervisor is pid {supervisor}", self.port),
+            &format!(
+                "serves port {} of 127.0.0.1; its supervisor is pid {supervisor}",
+                self.port
+            ),
         );
         self.ask("count")?;
         let before = self.ask("count")?;
@@ -94,14 +105,30 @@ impl Demo {
         expect(before, Answer { count: 3, ..first })?;
 
         let (second, took) = self.lose("crash")?;
-        self.say(second, &format!("crashed (SIGSEGV); the next instance answers after {took:.1?}"));
-        expect(second, Answer { count: 4, instance: 2, pid: second.pid })?;
+        self.say(
+            second,
+            &format!("crashed (SIGSEGV); the next instance answers after {took:.1?}"),
+        );
+        expect(
+            second,
+            Answer {
+                count: 4,
+                instance: 2,
+                pid: second.pid,
+            },
+        )?;
         self.say(second, "counter intact: 4");
 
         let hung = Instant::now();
         let waiting = self.request("doze")?;
         let (warned, _) = self.line("warned")?;
-        self.say(second, &format!("hung; warned by SIGUSR1 after {:.1?} of silence", warned - hung));
+        self.say(
+            second,
+            &format!(
+                "hung; warned by SIGUSR1 after {:.1?} of silence",
+                warned - hung
+            ),
+        );
         expect(answer(waiting)?, second)?;
         let well = self.ask("count")?;
         self.say(
@@ -116,7 +143,13 @@ impl Demo {
         let hung = Instant::now();
         let _waiting = self.request("hang")?;
         let (warned, _) = self.line("warned")?;
-        self.say(second, &format!("hung; warned by SIGUSR1 after {:.1?} of silence", warned - hung));
+        self.say(
+            second,
+            &format!(
+                "hung; warned by SIGUSR1 after {:.1?} of silence",
+                warned - hung
+            ),
+        );
         let third = self.ask("count")?;
         let took = warned.elapsed();
         self.say(
@@ -125,7 +158,14 @@ impl Demo {
                 "killed, because it stayed silent; the next instance answers {took:.1?} after the warning"
             ),
         );
-        expect(third, Answer { count: 6, instance: 3, pid: third.pid })?;
+        expect(
+            third,
+            Answer {
+                count: 6,
+                instance: 3,
+                pid: third.pid,
+            },
+        )?;
         self.say(third, "counter intact: 6");
 
         kill(Pid::from_raw(supervisor as i32), Signal::SIGTERM)?;
@@ -142,9 +182,15 @@ impl Demo {
         let took = asked.elapsed();
         self.say(
             third,
-            &format!("SIGTERM to the supervisor was forwarded: ended with {status} after {took:.1?}"),
+            &format!(
+                "SIGTERM to the supervisor was forwarded: ended with {status} after {took:.1?}"
+            ),
         );
-        if status.success() { Ok(()) } else { Err("the supervisor did not end as its instance did".into()) }
+        if status.success() {
+            Ok(())
+        } else {
+            Err("the supervisor did not end as its instance did".into())
+        }
     }
 
     /// Prints a line of the timeline.
@@ -199,10 +245,18 @@ fn answer(mut stream: TcpStream) -> Outcome<Answer> {
     stream.read_to_string(&mut text)?;
     let mut fields = text.split_whitespace();
     let mut field = || fields.next().ok_or("an incomplete answer");
-    Ok(Answer { count: field()?.parse()?, instance: field()?.parse()?, pid: field()?.parse()? })
+    Ok(Answer {
+        count: field()?.parse()?,
+        instance: field()?.parse()?,
+        pid: field()?.parse()?,
+    })
 }
 
 /// Returns an error unless the answer is the expected one.
 fn expect(seen: Answer, expected: Answer) -> Outcome<()> {
-    if seen == expected { Ok(()) } else { Err(format!("saw {seen:?}, expected {expected:?}").into()) }
+    if seen == expected {
+        Ok(())
+    } else {
+        Err(format!("saw {seen:?}, expected {expected:?}").into())
+    }
 }

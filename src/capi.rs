@@ -96,8 +96,11 @@ pub extern "C-unwind" fn sam_initialize(
             return Err(Error::WrongState);
         }
         let settings = log::settings()?;
-        let explain = |error: &_| log::explain(Log::of_program(settings.log), "sam_initialize", *error);
-        session::initialize(time_interval, policy, settings).map(drop).inspect_err(explain)
+        let explain =
+            |error: &_| log::explain(Log::of_program(settings.log), "sam_initialize", *error);
+        session::initialize(time_interval, policy, settings)
+            .map(drop)
+            .inspect_err(explain)
     })
 }
 
@@ -195,7 +198,8 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
 pub unsafe extern "C-unwind" fn sam_register(instance_id: *mut c_uint) -> cs_error_t {
     guarded(|| {
         let registered = session::get()?.register();
-        let id = registered.inspect_err(|error| log::explain(session::open_log(), "sam_register", *error))?;
+        let id = registered
+            .inspect_err(|error| log::explain(session::open_log(), "sam_register", *error))?;
         // SAFETY: the caller promises NULL or room for one unsigned int.
         if let Some(place) = unsafe { instance_id.as_mut() } {
             *place = id;
@@ -244,7 +248,9 @@ pub extern "C-unwind" fn sam_hc_send() -> cs_error_t {
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn sam_hc_callback_register(cb: sam_hc_callback_t) -> cs_error_t {
     // SAFETY: the caller hands over a function that can be called from any thread.
-    guarded(|| session::get()?.register_callback(cb.map(|check| unsafe { HealthCheck::new(check) })))
+    guarded(|| {
+        session::get()?.register_callback(cb.map(|check| unsafe { HealthCheck::new(check) }))
+    })
 }
 
 /// Stores the size of the stored data in *size, in bytes; 0 if no data is stored.
@@ -300,7 +306,9 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
             return Err(Error::InvalidArgument);
         }
         // SAFETY: the caller promises size writable bytes.
-        session::get()?.data()?.restore(unsafe { OutBuf::new(data.cast(), size) })
+        session::get()?
+            .data()?
+            .restore(unsafe { OutBuf::new(data.cast(), size) })
     })
 }
 
@@ -386,5 +394,8 @@ fn of_corosync(code: i32) -> cs_error_t {
         CS_ERR_NOT_SUPPORTED,
         CS_ERR_SECURITY,
     ];
-    known.into_iter().find(|&error| error as i32 == code).unwrap_or(CS_ERR_LIBRARY)
+    known
+        .into_iter()
+        .find(|&error| error as i32 == code)
+        .unwrap_or(CS_ERR_LIBRARY)
 }

@@ -1,6 +1,9 @@
 //! libsam.so.4: the library `libsam` as the twelve functions of `<corosync/sam.h>`.
 
-#![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+#![cfg_attr(
+    not(test),
+    warn(clippy::unwrap_used, clippy::expect_used, clippy::panic)
+)]
 
 pub mod capi;
 

@@ -8,8 +8,14 @@ use crate::common::{Ended::Exit, Library, PATIENCE, Program, has_original};
 
 /// The statements of `c-tests/steps.c` that lead to each state: not initialized, initialized, registered, started, stopped,
 /// finalized.
-const STATES: [&str; 6] =
-    ["", "INITIALIZE", "REGISTER", "REGISTER; start", "REGISTER; start; stop", "REGISTER; start; finalize"];
+const STATES: [&str; 6] = [
+    "",
+    "INITIALIZE",
+    "REGISTER",
+    "REGISTER; start",
+    "REGISTER; start; stop",
+    "REGISTER; start; finalize",
+];
 
 /// A call and the codes that it returns in each of the `STATES`. `7|9` accepts both.
 #[derive(Clone, Copy)]
@@ -22,18 +28,30 @@ struct Row {
 
 /// Makes a row of codes that both libraries return.
 const fn row(call: &'static str, codes: &'static str) -> Row {
-    Row { call, codes, original: codes }
+    Row {
+        call,
+        codes,
+        original: codes,
+    }
 }
 
 /// Makes a row for a signal that does not exist, which corosync's libsam accepts.
 const fn no_signal(call: &'static str) -> Row {
-    Row { call, codes: "9 7 7 7 7 9", original: "9 1 1 1 1 9" }
+    Row {
+        call,
+        codes: "9 7 7 7 7 9",
+        original: "9 1 1 1 1 9",
+    }
 }
 
 /// Makes a row that is not run with corosync's libsam. The size is larger than the buffer, so the result would depend
 /// on the memory behind the buffer and on how much memory a process may map.
 const fn ours_alone(call: &'static str, codes: &'static str) -> Row {
-    Row { call, codes, original: "" }
+    Row {
+        call,
+        codes,
+        original: "",
+    }
 }
 
 const ANY_INTERVAL: &[Row] = &[
@@ -74,7 +92,10 @@ const ANY_INTERVAL: &[Row] = &[
     row("store_size null 0", "9 1 1 1 1 9"),
     row("store_size null 5", "9 1 1 1 1 9"),
     // A process of 32 bits might find room for 2 GiB.
-    ours_alone("limit self AS 0x40000000; try store_size SSIZE_MAX 1", "9 8 8 8 8 9"),
+    ours_alone(
+        "limit self AS 0x40000000; try store_size SSIZE_MAX 1",
+        "9 8 8 8 8 9",
+    ),
     ours_alone("store_size SSIZE_MAX", "9|26 26 26 26 26 9|26"),
     ours_alone("store_size SIZE_MAX", "9|26 26 26 26 26 9|26"),
     row("warn_signal USR1", "9 1 1 1 1 9"),
@@ -90,7 +111,10 @@ const WITH_INTERVAL: &[Row] = &[
     row("callback", "9 9 1 9 1 9"),
     row("after a callback: callback", "9 9 1 9 1 9"),
     row("after a callback: callback none", "9 9 1 9 1 9"),
-    row("after a callback: callback none; try callback none", "9 9 1 9 1 9"),
+    row(
+        "after a callback: callback none; try callback none",
+        "9 9 1 9 1 9",
+    ),
     row("after a callback: heartbeat", "9 9 9 1 9 9"),
 ];
 
@@ -100,9 +124,19 @@ const WITHOUT_INTERVAL: &[Row] = &[row("callback", "9 9 7 9 7 9")];
 pub fn returned_by(command: &str) -> BTreeSet<i32> {
     let tables = [ANY_INTERVAL, WITH_INTERVAL, WITHOUT_INTERVAL].concat();
     let is_of = |row: &&Row| {
-        row.call.rsplit(": ").next().unwrap().rsplit("try ").next().unwrap().starts_with(command)
+        row.call
+            .rsplit(": ")
+            .next()
+            .unwrap()
+            .rsplit("try ")
+            .next()
+            .unwrap()
+            .starts_with(command)
     };
-    let codes = tables.iter().filter(is_of).flat_map(|row| row.codes.split([' ', '|']));
+    let codes = tables
+        .iter()
+        .filter(is_of)
+        .flat_map(|row| row.codes.split([' ', '|']));
     codes.map(|code| code.parse().expect("a code")).collect()
 }
 
@@ -115,15 +149,29 @@ fn codes(row: &Row, library: Library, initialize: &str) -> Vec<String> {
     let initialize = format!("{initialize}; store keep");
     let register = format!("{initialize}; register quietly{callback}");
     let in_state = |state: &str| {
-        let state = state.replace("INITIALIZE", &initialize).replace("REGISTER", &register);
+        let state = state
+            .replace("INITIALIZE", &initialize)
+            .replace("REGISTER", &register);
         format!("fork {{ {state}; try {call}; any finalize }}; wait; say next")
     };
-    let outcome = Program::steps(&[&STATES.map(in_state).join("; ")]).start_with(library).finish(PATIENCE);
-    assert!(outcome.ended == Exit(0) && outcome.left_behind.is_empty(), "{outcome}");
+    let outcome = Program::steps(&[&STATES.map(in_state).join("; ")])
+        .start_with(library)
+        .finish(PATIENCE);
+    assert!(
+        outcome.ended == Exit(0) && outcome.left_behind.is_empty(),
+        "{outcome}"
+    );
     let says = outcome.says();
-    assert!(library == Library::Original || !outcome.text().contains("the child ended"), "{outcome}");
-    let of_state =
-        |lines: &[&str]| lines.iter().rev().find_map(|line| Some(line.split_once(": ")?.1.to_owned()));
+    assert!(
+        library == Library::Original || !outcome.text().contains("the child ended"),
+        "{outcome}"
+    );
+    let of_state = |lines: &[&str]| {
+        lines
+            .iter()
+            .rev()
+            .find_map(|line| Some(line.split_once(": ")?.1.to_owned()))
+    };
     says.split(|line| *line == "next")
         .take(STATES.len())
         .map(|lines| of_state(lines).unwrap_or_default())
@@ -132,28 +180,43 @@ fn codes(row: &Row, library: Library, initialize: &str) -> Vec<String> {
 
 /// Compares the codes of both libraries with the tables.
 fn check(initialize: &str) {
-    let more = if initialize.starts_with("initialize 0") { WITHOUT_INTERVAL } else { WITH_INTERVAL };
+    let more = if initialize.starts_with("initialize 0") {
+        WITHOUT_INTERVAL
+    } else {
+        WITH_INTERVAL
+    };
     let mut wrong = Vec::new();
     for row in ANY_INTERVAL.iter().chain(more) {
-        let theirs =
-            (has_original() && !row.original.is_empty()).then_some((Library::Original, row.original));
+        let theirs = (has_original() && !row.original.is_empty())
+            .then_some((Library::Original, row.original));
         for (library, expected) in theirs.into_iter().chain([(Library::Ours, row.codes)]) {
             let seen = codes(row, library, initialize);
             let is_expected =
                 |(expected, seen): (&str, &String)| expected.split('|').any(|code| code == seen);
             if !zip(expected.split(' '), &seen).all(is_expected) {
-                wrong.push(format!("{library:?} {}: {}, expected {expected}", row.call, seen.join(" ")));
+                wrong.push(format!(
+                    "{library:?} {}: {}, expected {expected}",
+                    row.call,
+                    seen.join(" ")
+                ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{initialize}, states {STATES:?}:\n{}", wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{initialize}, states {STATES:?}:\n{}",
+        wrong.join("\n")
+    );
 }
 
 pub fn tests() -> Module {
     // A negative interval sets no deadline. A callback is accepted, but never called.
     let tests = ["10000 quit", "0 quit", "-1 quit", "10000", "0"].map(|arguments| -> Test {
         let initialize = format!("initialize {arguments}");
-        (format!("calls_return_listed_codes after {initialize}"), Box::new(move || check(&initialize)))
+        (
+            format!("calls_return_listed_codes after {initialize}"),
+            Box::new(move || check(&initialize)),
+        )
     });
     Module::new(module_path!(), tests.into())
 }

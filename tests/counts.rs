@@ -28,7 +28,14 @@ const PAGES_OF_SUPERVISOR: i64 = 10;
 
 /// The system calls of fork(3) in the C library. Their number differs between versions, so none of these is counted for a
 /// restart.
-const CALLS_OF_FORK: [&str; 6] = ["clone", "clone3", "fork", "rseq", "rt_sigprocmask", "set_robust_list"];
+const CALLS_OF_FORK: [&str; 6] = [
+    "clone",
+    "clone3",
+    "fork",
+    "rseq",
+    "rt_sigprocmask",
+    "set_robust_list",
+];
 
 /// The system calls of the library in the new instance until sam_register returns: 16.
 const CALLS_OF_INSTANCE: usize = 22;
@@ -65,7 +72,10 @@ const STORES: usize = 10;
 /// Prints a count, and fails if it is too large.
 fn at_most<T: PartialOrd + Debug>(what: &str, count: T, most: T, details: impl Debug) {
     println!("{what}: {count:?}");
-    assert!(count <= most, "{what}: {count:?}, expected at most {most:?}: {details:#?}");
+    assert!(
+        count <= most,
+        "{what}: {count:?}, expected at most {most:?}: {details:#?}"
+    );
 }
 
 /// Returns the page faults of the instance and of the supervisor for each restart, and the memory of the supervisor in KiB,
@@ -78,7 +88,9 @@ fn counts(of: &str) -> [i64; 3] {
 
 /// Runs `c-tests/counts.c` once. It prints a line for each restart, of which the medians count, and then the memory.
 fn counts_of_run(of: &str) -> [i64; 3] {
-    let outcome = Program::named(&format!("counts {of} 9 0")).with(&[("SAM_LOG", "off")]).run();
+    let outcome = Program::named(&format!("counts {of} 9 0"))
+        .with(&[("SAM_LOG", "off")])
+        .run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
     let numbers = |line: &&str| line.split(' ').flat_map(str::parse).collect();
     let lines: Vec<Vec<i64>> = outcome.says().iter().map(numbers).collect();
@@ -95,17 +107,39 @@ fn page_faults_and_memory_stay_close_to_least_supervisor() {
     let (floor, sam) = (counts("floor"), counts("sam"));
     // SAFETY: sysconf has no conditions.
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as i64 / 1024;
-    at_most("more page faults of the instance", sam[0] - floor[0], FAULTS_OF_INSTANCE, floor);
-    at_most("more page faults of the supervisor", sam[1] - floor[1], FAULTS_OF_SUPERVISOR, floor);
-    at_most("more pages of the supervisor", (sam[2] - floor[2]) / page, PAGES_OF_SUPERVISOR, floor);
+    at_most(
+        "more page faults of the instance",
+        sam[0] - floor[0],
+        FAULTS_OF_INSTANCE,
+        floor,
+    );
+    at_most(
+        "more page faults of the supervisor",
+        sam[1] - floor[1],
+        FAULTS_OF_SUPERVISOR,
+        floor,
+    );
+    at_most(
+        "more pages of the supervisor",
+        (sam[2] - floor[2]) / page,
+        PAGES_OF_SUPERVISOR,
+        floor,
+    );
 }
 
 /// Lets `run` start strace with the given options. Returns the system calls of each thread, in order.
 fn system_calls(name: &str, run: impl FnOnce(&[&str])) -> Vec<Vec<String>> {
     let scratch = Scratch::new(name);
-    run(&["-ff", "-qq", "-o", scratch.path("calls").to_str().expect("a path in UTF-8")]);
+    run(&[
+        "-ff",
+        "-qq",
+        "-o",
+        scratch.path("calls").to_str().expect("a path in UTF-8"),
+    ]);
     let is_call = |line: &&str| line.starts_with(|c: char| c.is_ascii_lowercase());
-    texts(&scratch).map(|text| text.lines().filter(is_call).map(str::to_owned).collect()).collect()
+    texts(&scratch)
+        .map(|text| text.lines().filter(is_call).map(str::to_owned).collect())
+        .collect()
 }
 
 /// Returns the text of each file in a folder.
@@ -120,12 +154,16 @@ fn find(calls: &[String], start: &str) -> Option<usize> {
 }
 
 fn is_one_of(call: &str, names: &[&str]) -> bool {
-    call.split_once('(').is_some_and(|(name, _)| names.contains(&name))
+    call.split_once('(')
+        .is_some_and(|(name, _)| names.contains(&name))
 }
 
 /// Fails if there are more than `most` calls beside the `ignored` ones.
 fn count(what: &str, calls: &[String], ignored: &[&str], most: usize) {
-    let counted = calls.iter().filter(|call| !is_one_of(call, ignored)).count();
+    let counted = calls
+        .iter()
+        .filter(|call| !is_one_of(call, ignored))
+        .count();
     at_most(&format!("system calls of {what}"), counted, most, calls);
 }
 
@@ -137,19 +175,53 @@ fn system_calls_of_restart_heartbeat_and_store_are_counted() {
         assert_eq!(outcome.ended, Exit(0), "{outcome}");
     });
     let mark = |calls: &[String], step: &str| find(calls, &format!("write(-1, \"{step}\""));
-    let last = threads.iter().find(|calls| mark(calls, "stored").is_some()).expect("the last instance");
+    let last = threads
+        .iter()
+        .find(|calls| mark(calls, "stored").is_some())
+        .expect("the last instance");
     let at = |step| mark(last, step).expect(step);
-    count("the heartbeats", &last[at("heartbeats") + 1..at("heartbeats sent")], &[], 0);
-    count("sam_start", &last[at("registered") + 1..at("started")], &[], CALLS_OF_START);
-    count("the stores", &last[at("stores") + 1..at("stored")], &[], STORES * CALLS_OF_STORE);
+    count(
+        "the heartbeats",
+        &last[at("heartbeats") + 1..at("heartbeats sent")],
+        &[],
+        0,
+    );
+    count(
+        "sam_start",
+        &last[at("registered") + 1..at("started")],
+        &[],
+        CALLS_OF_START,
+    );
+    count(
+        "the stores",
+        &last[at("stores") + 1..at("stored")],
+        &[],
+        STORES * CALLS_OF_STORE,
+    );
     // The program itself calls getrusage.
     let ignored = [&CALLS_OF_FORK[..], &["getrusage"]].concat();
-    count("the instance", &last[..at("registered")], &ignored, CALLS_OF_INSTANCE);
+    count(
+        "the instance",
+        &last[..at("registered")],
+        &ignored,
+        CALLS_OF_INSTANCE,
+    );
 
     let is_fork = |call: &String| is_one_of(call, &["clone", "clone3", "fork"]);
-    let supervisor = threads.iter().max_by_key(|calls| calls.split(is_fork).count()).expect("a process");
-    let last_restart = supervisor.rsplit(is_fork).nth(1).expect("the calls between two forks");
-    count("the supervisor", last_restart, &CALLS_OF_FORK, CALLS_OF_SUPERVISOR);
+    let supervisor = threads
+        .iter()
+        .max_by_key(|calls| calls.split(is_fork).count())
+        .expect("a process");
+    let last_restart = supervisor
+        .rsplit(is_fork)
+        .nth(1)
+        .expect("the calls between two forks");
+    count(
+        "the supervisor",
+        last_restart,
+        &CALLS_OF_FORK,
+        CALLS_OF_SUPERVISOR,
+    );
 }
 
 fn system_calls_of_sam_status_for_a_program_are_few() {
@@ -160,23 +232,43 @@ fn system_calls_of_sam_status_for_a_program_are_few() {
     let sam_status = prefix().join("bin/sam-status");
     // The supervisor writes nothing to its status page once the program is shown as running.
     let is_shown = wait_for(|| {
-        let output = Command::new(&sam_status).arg(&supervisor).output().expect("run sam-status");
-        String::from_utf8_lossy(&output.stdout).contains(" running ").then_some(())
+        let output = Command::new(&sam_status)
+            .arg(&supervisor)
+            .output()
+            .expect("run sam-status");
+        String::from_utf8_lossy(&output.stdout)
+            .contains(" running ")
+            .then_some(())
     });
     is_shown.expect("a running program");
 
     let threads = system_calls("calls-of-sam-status", |options| {
-        let output = Command::new("strace").args(options).arg(&sam_status).arg(&supervisor).output();
-        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+        let output = Command::new("strace")
+            .args(options)
+            .arg(&sam_status)
+            .arg(&supervisor)
+            .output();
+        assert!(
+            output.as_ref().is_ok_and(|output| output.status.success()),
+            "{output:?}"
+        );
     });
     for (process, most) in [supervisor, instance].iter().zip(CALLS_OF_LISTING) {
         // From the call that opens the process's folder in /proc to the one that closes it.
         let opens = format!("openat(AT_FDCWD, \"/proc/{process}\",");
-        let calls = threads.iter().find_map(|calls| calls.get(find(calls, &opens)?..)).expect(&opens);
+        let calls = threads
+            .iter()
+            .find_map(|calls| calls.get(find(calls, &opens)?..))
+            .expect(&opens);
         let folder = calls[0].rsplit(' ').next().expect("a result");
         let last = find(calls, &format!("close({folder})")).expect("the last call");
         // The standard library checks descriptors with fcntl where it is built without optimisation.
-        count("sam-status for a process", &calls[..=last], &["readlinkat", "fcntl"], most);
+        count(
+            "sam-status for a process",
+            &calls[..=last],
+            &["readlinkat", "fcntl"],
+            most,
+        );
     }
 }
 
@@ -187,27 +279,56 @@ fn supervisor_is_found_beside_processes_with_too_many_descriptors() {
     hostile.wait_for("ready");
     let pages = Program::named("many_files 100 9000 pages").start();
     pages.wait_for("ready");
-    let program = Program::steps(&[HANGS]).through(&["c-tests/many_files", "1", "150"]).start();
+    let program = Program::steps(&[HANGS])
+        .through(&["c-tests/many_files", "1", "150"])
+        .start();
     program.wait_for("# pid of 1 ");
 
     let scratch = Scratch::new("looks-of-sam-status");
     let summary = scratch.path("summary");
     let mut strace = Command::new("strace");
-    strace.args(["-f", "--seccomp-bpf", "-c", "-e", "trace=readlinkat,openat", "-o"]).arg(&summary);
-    let output = strace.arg(prefix().join("bin/sam-status")).output().expect("run strace");
+    strace
+        .args([
+            "-f",
+            "--seccomp-bpf",
+            "-c",
+            "-e",
+            "trace=readlinkat,openat",
+            "-o",
+        ])
+        .arg(&summary);
+    let output = strace
+        .arg(prefix().join("bin/sam-status"))
+        .output()
+        .expect("run strace");
     let processes = fs::read_dir("/proc").expect("the processes").count();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(text.contains(&format!(" {} ", program.pid())), "the program is not listed: {output:?}");
+    assert!(
+        text.contains(&format!(" {} ", program.pid())),
+        "the program is not listed: {output:?}"
+    );
     let summary = fs::read_to_string(summary).expect("the summary of strace");
     let [of_each, of_all] = LOOKS_OF_LISTING;
-    for (call, most) in
-        [("readlinkat", of_each * processes + of_all), ("openat", OPENS_OF_LISTING * processes)]
-    {
+    for (call, most) in [
+        ("readlinkat", of_each * processes + of_all),
+        ("openat", OPENS_OF_LISTING * processes),
+    ] {
         // The columns are: share of time, seconds, µs for each call, calls.
-        let line = summary.lines().find(|line| line.ends_with(call)).expect("a line about the call");
-        let calls: usize =
-            line.split_whitespace().nth(3).and_then(|calls| calls.parse().ok()).expect("a number");
-        at_most(&format!("calls of {call} beside {processes} processes"), calls, most, line);
+        let line = summary
+            .lines()
+            .find(|line| line.ends_with(call))
+            .expect("a line about the call");
+        let calls: usize = line
+            .split_whitespace()
+            .nth(3)
+            .and_then(|calls| calls.parse().ok())
+            .expect("a number");
+        at_most(
+            &format!("calls of {call} beside {processes} processes"),
+            calls,
+            most,
+            line,
+        );
     }
 }
 
@@ -216,9 +337,14 @@ fn instructions(heartbeats: &str) -> u64 {
     let scratch = Scratch::new(&format!("instructions-{heartbeats}"));
     let output = format!("--callgrind-out-file={}", scratch.path("%p").display());
     let valgrind = ["valgrind", "--quiet", "--tool=callgrind", &output];
-    let outcome = Program::named(&format!("counts sam 0 {heartbeats}")).through(&valgrind).run();
+    let outcome = Program::named(&format!("counts sam 0 {heartbeats}"))
+        .through(&valgrind)
+        .run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
-    texts(&scratch).map(|text| of_library(&text)).max().unwrap_or(0)
+    texts(&scratch)
+        .map(|text| of_library(&text))
+        .max()
+        .unwrap_or(0)
 }
 
 /// Returns the instructions that were executed in the library itself, from a file in the format of callgrind.
@@ -229,18 +355,27 @@ fn of_library(text: &str) -> u64 {
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         // The object of the lines that follow, or of a function that they call. The name follows the number once.
-        let object = line.strip_prefix("ob=").or_else(|| line.strip_prefix("cob="));
+        let object = line
+            .strip_prefix("ob=")
+            .or_else(|| line.strip_prefix("cob="));
         if let Some(object) = object {
             let (number, name) = object.split_once(' ').unwrap_or((object, ""));
-            let is_ours = *names.entry(number).or_insert_with(|| name.contains("/libsam.so"));
+            let is_ours = *names
+                .entry(number)
+                .or_insert_with(|| name.contains("/libsam.so"));
             if line.starts_with("ob=") {
                 is_library = is_ours;
             }
         } else if line.starts_with("calls=") {
             // The next line has the cost of the callee.
             lines.next();
-        } else if is_library && line.starts_with(|c: char| c.is_ascii_digit() || "+-*".contains(c)) {
-            sum += line.split(' ').nth(1).and_then(|cost| cost.parse::<u64>().ok()).unwrap_or(0);
+        } else if is_library && line.starts_with(|c: char| c.is_ascii_digit() || "+-*".contains(c))
+        {
+            sum += line
+                .split(' ')
+                .nth(1)
+                .and_then(|cost| cost.parse::<u64>().ok())
+                .unwrap_or(0);
         }
     }
     sum
@@ -251,7 +386,12 @@ fn heartbeat_takes_few_instructions() {
     let (few, many) = (instructions("1000"), instructions("3000"));
     let each = (many - few) / 2000;
     assert!(each > 0, "callgrind has not found the library");
-    at_most("instructions of the library per heartbeat", each, INSTRUCTIONS_OF_HEARTBEAT, (few, many));
+    at_most(
+        "instructions of the library per heartbeat",
+        each,
+        INSTRUCTIONS_OF_HEARTBEAT,
+        (few, many),
+    );
 }
 
 crate::common::runner::tests![

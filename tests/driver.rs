@@ -23,7 +23,11 @@ fn process_that_left_group_and_pipe_is_reported_and_ended() {
     let outcome = start(&format!("{LEAVES}; exit 3")).finish(PATIENCE);
     let pid = outcome.says()[0];
     assert_eq!(outcome.ended, Ended::Exit(3), "{outcome}");
-    assert_eq!(outcome.left_behind, [format!("{pid} (sleep) S")], "{outcome}");
+    assert_eq!(
+        outcome.left_behind,
+        [format!("{pid} (sleep) S")],
+        "{outcome}"
+    );
     assert!(!Process::of(pid).lives(), "{outcome}");
 }
 
@@ -36,13 +40,17 @@ fn dropped_program_is_ended_with_its_descendants() {
 
 fn program_that_only_sleeps_is_stuck_and_one_that_runs_is_not() {
     let outcome = start("echo asleep; exec sleep 600").finish_when_stuck();
-    assert!(outcome.is(Ended::Never, &["asleep"]) && outcome.lived < Duration::from_secs(50), "{outcome}");
+    assert!(
+        outcome.is(Ended::Never, &["asleep"]) && outcome.lived < Duration::from_secs(50),
+        "{outcome}"
+    );
     let outcome = start("for i in $(seq 30); do sleep 0.2; done; echo done").finish_when_stuck();
     assert!(outcome.is(Ended::Exit(0), &["done"]), "{outcome}");
 }
 
 fn lines_to_and_from_program_keep_their_order() {
-    let mut program = start("while read -r line; do echo out $line; echo error $line >&2; done; exit 7");
+    let mut program =
+        start("while read -r line; do echo out $line; echo error $line >&2; done; exit 7");
     for word in ["one", "two"] {
         program.tell(word);
         assert_eq!(program.next_line(), Some(format!("out {word}")));
@@ -64,8 +72,16 @@ fn signals_ignored_by_caller_are_reset_in_program() {
     // Signals 32 and 33 are reserved for the C library (signal(7)).
     let reserved = 3_u64 << 31;
     for name in ["SigBlk:\t", "SigIgn:\t"] {
-        let set = outcome.says().into_iter().find_map(|line| line.strip_prefix(name)).unwrap();
-        assert_eq!(u64::from_str_radix(set, 16).unwrap() & !reserved, 0, "{outcome}");
+        let set = outcome
+            .says()
+            .into_iter()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap();
+        assert_eq!(
+            u64::from_str_radix(set, 16).unwrap() & !reserved,
+            0,
+            "{outcome}"
+        );
     }
 }
 

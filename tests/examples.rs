@@ -15,8 +15,11 @@ use crate::common::{Ended, PATIENCE, Running, signal};
 
 /// Compiles an example with clang and gcc. Returns the program of gcc.
 fn compile(scratch: &Scratch, file: &str) -> PathBuf {
-    let [clang, gcc, standard] =
-        if file.ends_with(".c") { ["clang", "gcc", "-std=c11"] } else { ["clang++", "g++", "-std=c++11"] };
+    let [clang, gcc, standard] = if file.ends_with(".c") {
+        ["clang", "gcc", "-std=c11"]
+    } else {
+        ["clang++", "g++", "-std=c++11"]
+    };
     build_example(scratch, &[clang, standard, "-D_GNU_SOURCE"], file);
     build_example(scratch, &[gcc, standard, "-D_GNU_SOURCE"], file)
 }
@@ -24,7 +27,10 @@ fn compile(scratch: &Scratch, file: &str) -> PathBuf {
 /// Runs an example and compares its exit code and its output.
 fn prints(file: &str, arguments: &[&str], exit: i32, lines: &[&str]) {
     let scratch = Scratch::new(file);
-    assert_eq!(exits(exit, cmd!(compile(&scratch, file); arguments)), lines.join("\n") + "\n");
+    assert_eq!(
+        exits(exit, cmd!(compile(&scratch, file); arguments)),
+        lines.join("\n") + "\n"
+    );
 }
 
 /// tests/check-programs tests `alerts.yml`.
@@ -42,7 +48,12 @@ fn server_of_the_quick_start_compiles_without_a_warning() {
 }
 
 fn daemon_that_crashes_is_restarted() {
-    prints("daemon.c", &["3"], 0, &["instance 1 works", "instance 2 works", "instance 2 is done"]);
+    prints(
+        "daemon.c",
+        &["3"],
+        0,
+        &["instance 1 works", "instance 2 works", "instance 2 is done"],
+    );
 }
 
 fn poll_loop_that_hangs_is_restarted() {
@@ -84,7 +95,11 @@ fn quorum_is_waited_for_or_corosync_reported_unreachable() {
     match status.code() {
         // The machine runs corosync.
         Some(0) => assert!(text.lines().eq(works), "{text}"),
-        Some(1) => assert!(text.lines().any(|line| line.starts_with("quorum: corosync")), "{text}"),
+        Some(1) => assert!(
+            text.lines()
+                .any(|line| line.starts_with("quorum: corosync")),
+            "{text}"
+        ),
         _ => panic!("the quorum example ended with {status}:\n{text}"),
     }
 }
@@ -102,7 +117,10 @@ fn exception_that_leaves_cxx_block_stops_health_checking() {
 }
 
 fn python_program_that_crashes_is_restarted_with_its_data() {
-    assert_eq!(output(cmd!("/usr/bin/python3", example("supervised.py"))), "instance 2 has one two three\n");
+    assert_eq!(
+        output(cmd!("/usr/bin/python3", example("supervised.py"))),
+        "instance 2 has one two three\n"
+    );
 }
 
 /// Sends a server one line. Returns the connection and the answer, which is empty if the server closes the connection.
@@ -113,18 +131,28 @@ fn ask(server: SocketAddr, line: &str) -> (TcpStream, String) {
     let mut answer = [0; 64];
     // A server that dies before it reads the line resets the connection.
     let length = client.read(&mut answer).unwrap_or(0);
-    (client, String::from_utf8_lossy(&answer[..length]).into_owned())
+    (
+        client,
+        String::from_utf8_lossy(&answer[..length]).into_owned(),
+    )
 }
 
 fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     require(&[Ability::Loopback]);
     let scratch = Scratch::new("server");
-    build_example(&scratch, &["clang", "-std=c11", "-D_GNU_SOURCE"], "server.c");
+    build_example(
+        &scratch,
+        &["clang", "-std=c11", "-D_GNU_SOURCE"],
+        "server.c",
+    );
     // The command of docs/writing.md selects no standard and no feature macro.
     let mut server = command(build_example(&scratch, &["cc", "-pthread"], "server.c"));
     // Clients come during the delay.
     server.env("SAM_RESTART_DELAY", "3000");
-    server.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    server
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let server = Running::start(server);
     let port: u16 = server.wait_for("port ").trim().parse().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
@@ -134,7 +162,10 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     // The kernel accepts the connection although there is no instance. The next instance answers.
     let waiting = TcpStream::connect(address).expect("connect during the restart delay");
     let said = server.said();
-    assert!(!said.iter().any(|line| line.starts_with("instance 2")), "connected too late: {said:?}");
+    assert!(
+        !said.iter().any(|line| line.starts_with("instance 2")),
+        "connected too late: {said:?}"
+    );
     assert_eq!(ask(address, "add 1\n").1, "6\n");
     drop(waiting);
 
@@ -143,9 +174,16 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     server.wait_for_error("instance 2 hangs");
     assert_eq!(ask(address, "add 1\n").1, "7\n");
     signal(server.pid(), Signal::SIGTERM);
-    let serves = ["instance 1 serves, sum 0", "instance 2 serves, sum 5", "instance 3 serves, sum 6"];
+    let serves = [
+        "instance 1 serves, sum 0",
+        "instance 2 serves, sum 5",
+        "instance 3 serves, sum 6",
+    ];
     let port = format!("port {port}");
-    server.finish(PATIENCE).expect(Ended::Exit(0), &[&[&*port], &serves[..], &["instance 3 stops"]].concat());
+    server.finish(PATIENCE).expect(
+        Ended::Exit(0),
+        &[&[&*port], &serves[..], &["instance 3 stops"]].concat(),
+    );
 }
 
 fn systemd_accepts_the_unit() {
@@ -153,11 +191,23 @@ fn systemd_accepts_the_unit() {
     let unit = scratch.path("supervised.service");
     let verify = |text: &str| {
         fs::write(&unit, text.replace("/usr/local/bin/daemon", "/bin/true")).unwrap();
-        cmd!("systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit)
+        cmd!(
+            "systemd-analyze",
+            "verify",
+            "--man=no",
+            "--recursive-errors=no",
+            unit
+        )
     };
     let text = read(example("supervised.service"));
     assert_contains(&text, &["/usr/local/bin/daemon"]);
-    assert_contains(&run(verify(&text.replace("KillMode=mixed", "KillMode=sometimes"))).1, &["kill mode"]);
+    assert_contains(
+        &run(verify(
+            &text.replace("KillMode=mixed", "KillMode=sometimes"),
+        ))
+        .1,
+        &["kill mode"],
+    );
     assert_eq!(output(verify(&text)), "");
 }
 

@@ -18,15 +18,31 @@ use crate::common::{
 static TABLE: Mutex<BTreeMap<usize, [String; 3]>> = Mutex::new(BTreeMap::new());
 
 pub fn tests() -> Module {
-    let of_program = [heartbeats, calls, callbacks, data, descriptors, listeners, daemons];
+    let of_program = [
+        heartbeats,
+        calls,
+        callbacks,
+        data,
+        descriptors,
+        listeners,
+        daemons,
+    ];
     let of_supervisor = [ends, restarts, signals, orphans, time, real_time, log];
-    let rows = of_program.into_iter().chain(of_supervisor).flat_map(|rows| rows());
-    let test =
-        |(place, row): (usize, Row)| -> Test { (row.name.clone(), Box::new(move || check(place, &row))) };
+    let rows = of_program
+        .into_iter()
+        .chain(of_supervisor)
+        .flat_map(|rows| rows());
+    let test = |(place, row): (usize, Row)| -> Test {
+        (row.name.clone(), Box::new(move || check(place, &row)))
+    };
     // More threads than processors, because the programs sleep most of the time.
     let threads = thread::available_parallelism().map_or(2, |processors| processors.get()) + 6;
     let tests = rows.enumerate().map(test).collect();
-    Module { threads: Some(threads), at_end: print, ..Module::new(module_path!(), tests) }
+    Module {
+        threads: Some(threads),
+        at_end: print,
+        ..Module::new(module_path!(), tests)
+    }
 }
 
 /// Runs a row and adds it to the table.
@@ -35,7 +51,10 @@ fn check(place: usize, row: &Row) {
     let verdict = |outcome| if row.holds(outcome) { "holds" } else { "fails" };
     let cell = |outcome| format!("{}: {}", verdict(outcome), row.describe(outcome));
     let theirs = outcomes.0.as_ref().map_or("not run".to_owned(), cell);
-    TABLE.lock().unwrap().insert(place, [row.name.clone(), theirs, cell(&outcomes.1)]);
+    TABLE
+        .lock()
+        .unwrap()
+        .insert(place, [row.name.clone(), theirs, cell(&outcomes.1)]);
     row.judge(&outcomes);
 }
 
@@ -46,13 +65,21 @@ fn print() {
     }
     let table = TABLE.lock().unwrap();
     let column = |index: usize| table.values().map(move |line| &line[index]);
-    let [names, cells] = [0, 1].map(|index| column(index).map(String::len).max().unwrap_or_default());
+    let [names, cells] =
+        [0, 1].map(|index| column(index).map(String::len).max().unwrap_or_default());
     println!("{:names$}  {:cells$}  ours", "fault", "libsam4");
     for [name, theirs, ours] in table.values() {
         println!("{name:names$}  {theirs:cells$}  {ours}");
     }
-    let [theirs, ours] = [1, 2].map(|index| column(index).filter(|cell| cell.starts_with("fails")).count());
-    println!("\n{} faults; libsam4 fails {theirs}, ours fails {ours}", table.len());
+    let [theirs, ours] = [1, 2].map(|index| {
+        column(index)
+            .filter(|cell| cell.starts_with("fails"))
+            .count()
+    });
+    println!(
+        "\n{} faults; libsam4 fails {theirs}, ours fails {ours}",
+        table.len()
+    );
 }
 
 fn heartbeats() -> Vec<Row> {
@@ -82,11 +109,19 @@ fn heartbeats() -> Vec<Row> {
 /// Calls in signal handlers and in threads.
 fn calls() -> Vec<Row> {
     // Each call does its work in the state in which the calls before it leave the session.
-    let each = "callback; start; heartbeat; store_size 200000; getsize; restore 8; warn_signal 10; stop";
+    let each =
+        "callback; start; heartbeat; store_size 200000; getsize; restore 8; warn_signal 10; stop";
     let cancelled = |before: &str, after: &str| {
-        let initialize = format!("{before}initialize 0 quit{after}; any initialize 0 quit; register");
-        let calls = each.split("; ").chain(["finalize"]).map(|call| format!("; {before}{call}{after}"));
-        format!("{initialize}{}; try store x; exit 3", calls.collect::<String>())
+        let initialize =
+            format!("{before}initialize 0 quit{after}; any initialize 0 quit; register");
+        let calls = each
+            .split("; ")
+            .chain(["finalize"])
+            .map(|call| format!("; {before}{call}{after}"));
+        format!(
+            "{initialize}{}; try store x; exit 3",
+            calls.collect::<String>()
+        )
     };
     let deferred = cancelled("thread { cancel; any ", "; set A }; await A");
     let asynchronous = cancelled(
@@ -236,12 +271,16 @@ fn listeners() -> Vec<Row> {
     let closes = "close_listener; connect";
     let no_log = [("SAM_LOG", "off")]; // a log writer has the socket, too, until it runs for the first time
     let told = |signal: &str| {
-        let instance = format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
+        let instance =
+            format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
         row(format!("the listening socket is closed after SIG{signal}"))
             .steps(&[&format!("{listens}; register"), &instance])
             .with(&no_log)
             .theirs_goes_wrong() // the supervisor dies of the signal, or restarts the program
-            .ours(Exit(6), "instance 1, a client is accepted, a client is refused")
+            .ours(
+                Exit(6),
+                "instance 1, a client is accepted, a client is refused",
+            )
     };
     vec![
         told("TERM"),
@@ -298,9 +337,19 @@ fn ends() -> Vec<Row> {
             .theirs(Exit(0), "instance 1, warned")
             .ours(By(SIGKILL), "instance 1, warned"),
         row("exit handlers, and a last instance that ends by a signal")
-            .steps(&["atexit who; initialize 0; register", "start; exit 1", "raise SEGV"])
-            .theirs(Exit(0), "instance 1, in the instance, instance 2, in the supervisor")
-            .ours(By(SIGSEGV), "instance 1, in the instance, instance 2, in the supervisor"),
+            .steps(&[
+                "atexit who; initialize 0; register",
+                "start; exit 1",
+                "raise SEGV",
+            ])
+            .theirs(
+                Exit(0),
+                "instance 1, in the instance, instance 2, in the supervisor",
+            )
+            .ours(
+                By(SIGSEGV),
+                "instance 1, in the instance, instance 2, in the supervisor",
+            ),
         row("SIGCHLD ignored")
             .steps(&["ignore CHLD; initialize 0 quit; register; start; exit 7"])
             .ours(Exit(7), "instance 1"), // theirs has uninitialised memory as its exit status
@@ -312,22 +361,51 @@ fn restarts() -> Vec<Row> {
     let refused = |name: &str, resource: &str, fault: &str, before: &str| {
         let program = format!("user 65534; {before}; initialize 1500; register");
         let instance = format!("start; settle; limit supervisor {resource} 0; set A; {fault}");
-        row(name).steps(&[&program, &instance, ""]).with(&[("SAM_STANDBY", "0")])
+        row(name)
+            .steps(&[&program, &instance, ""])
+            .with(&[("SAM_STANDBY", "0")])
     };
     let lifts = "fork { await A; sleep 2000; say lifted; limit supervisor NPROC max }";
     let after = |ms: u32| format!("fork {{ await A; sleep {ms}; say time is up }}");
     let at_once = "instance 1, instance 2, time is up";
     vec![
-        refused("fork refused for 2 s at a restart", "NPROC", "raise KILL", lifts)
-            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor, lifted")
-            .ours(Exit(0), "instance 1, lifted, instance 2"),
-        refused("no descriptor available at a restart", "NOFILE", "raise KILL", &after(2000))
-            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor, time is up")
-            .ours(Exit(0), at_once),
-        refused("no descriptor available while an instance hangs", "NOFILE", "hang", &after(5000))
-            .theirs_goes_wrong() // it leaves the hung instance behind
-            .ours(Exit(0), at_once),
-        refused("no memory available at a restart", "AS", "raise KILL", &after(2000)).both(Exit(0), at_once),
+        refused(
+            "fork refused for 2 s at a restart",
+            "NPROC",
+            "raise KILL",
+            lifts,
+        )
+        .theirs(
+            Exit(1),
+            "instance 1, the program's code runs in the supervisor, lifted",
+        )
+        .ours(Exit(0), "instance 1, lifted, instance 2"),
+        refused(
+            "no descriptor available at a restart",
+            "NOFILE",
+            "raise KILL",
+            &after(2000),
+        )
+        .theirs(
+            Exit(1),
+            "instance 1, the program's code runs in the supervisor, time is up",
+        )
+        .ours(Exit(0), at_once),
+        refused(
+            "no descriptor available while an instance hangs",
+            "NOFILE",
+            "hang",
+            &after(5000),
+        )
+        .theirs_goes_wrong() // it leaves the hung instance behind
+        .ours(Exit(0), at_once),
+        refused(
+            "no memory available at a restart",
+            "AS",
+            "raise KILL",
+            &after(2000),
+        )
+        .both(Exit(0), at_once),
         row("heap full, then a crash and a hang")
             .steps(&[
                 "note; initialize 1500; limit self AS more 65536; fill_heap; register; start",
@@ -344,18 +422,23 @@ fn signals() -> Vec<Row> {
     let sent = |signal: &str, ended: i32, says: &str| {
         let program = format!("on {signal} {{ who; set A }}; initialize 0; register");
         let instance = format!("start; kill supervisor {signal}; await A; exit 6");
-        row(format!("SIG{signal} to the supervisor, a handler installed"))
-            .steps(&[&program, &instance, "exit 5"])
-            .theirs(Exit(5), "instance 1, in the supervisor, instance 2")
-            .ours(Exit(ended), says)
+        row(format!(
+            "SIG{signal} to the supervisor, a handler installed"
+        ))
+        .steps(&[&program, &instance, "exit 5"])
+        .theirs(Exit(5), "instance 1, in the supervisor, instance 2")
+        .ours(Exit(ended), says)
     };
     // The job goes on when its handlers have set A.
     let terminal = |name: &str, action: &str, handlers: &str, then: &str| {
         let job = format!("{handlers}; start; kill starter USR1; beat; {then}; exit 3");
-        row(name).steps(&["initialize 1500 quit; register", &job]).through(&["c-tests/terminal", action])
+        row(name)
+            .steps(&["initialize 1500 quit; register", &job])
+            .through(&["c-tests/terminal", action])
     };
     let in_handler = |call: &str| {
-        let program = format!("ignore TERM; on ABRT {{ try {call}; exit 0 }}; initialize 1000; register");
+        let program =
+            format!("ignore TERM; on ABRT {{ try {call}; exit 0 }}; initialize 1000; register");
         row(format!("sam_{call} in the handler of the hang signal"))
             .steps(&[&program, "start; hang", "exit 3"])
             .with(&[("SAM_HANG_SIGNAL", "ABRT")])
@@ -455,9 +538,10 @@ fn orphans() -> Vec<Row> {
              {before}; heartbeat; set A; orphan; sleep 3000; try heartbeat; try store x; \
              try warn_signal USR1; try stop"
         );
-        let says =
-            "instance 1, warned, sam_hc_send: 2, sam_data_store: 2, sam_warn_signal_set: 2, sam_stop: 2";
-        row(format!("the supervisor is killed{name}")).steps(&[&program]).ours(By(SIGKILL), says)
+        let says = "instance 1, warned, sam_hc_send: 2, sam_data_store: 2, sam_warn_signal_set: 2, sam_stop: 2";
+        row(format!("the supervisor is killed{name}"))
+            .steps(&[&program])
+            .ours(By(SIGKILL), says)
     };
     vec![
         // Theirs goes on without a supervisor, and each call raises a SIGPIPE.
@@ -483,27 +567,41 @@ fn daemons() -> Vec<Row> {
     let goes_on = |name: &str, start: String, end: &str| {
         let instance = format!("{start}; beat; sleep 3750; say alive; {end}");
         let program = "on TERM { say warned; set W }; initialize 2500; register";
-        row(name).steps(&[program, &instance, ""]).ours(Exit(0), alive)
+        row(name)
+            .steps(&[program, &instance, ""])
+            .ours(Exit(0), alive)
     };
-    let before = |name: &str, fork: &str, end: &str| goes_on(name, format!("{fork}; sleep 5000; start"), end);
+    let before = |name: &str, fork: &str, end: &str| {
+        goes_on(name, format!("{fork}; sleep 5000; start"), end)
+    };
     let after = |name: &str, fork: &str, end: &str| goes_on(name, format!("start; {fork}"), end);
     let crash = "raise KILL";
     let terminated = "kill supervisor TERM; within 2000 await W; sleep 2000; exit 6";
     let orphaned = |name: &str, fork: &str| {
-        let killed = "silence; kill supervisor KILL; within 3000 await W; sleep 3000; try heartbeat";
-        before(&format!("{name}, then the supervisor is killed"), fork, killed)
-            .ours(By(SIGKILL), "instance 1, alive, warned, sam_hc_send: 2")
+        let killed =
+            "silence; kill supervisor KILL; within 3000 await W; sleep 3000; try heartbeat";
+        before(
+            &format!("{name}, then the supervisor is killed"),
+            fork,
+            killed,
+        )
+        .ours(By(SIGKILL), "instance 1, alive, warned, sam_hc_send: 2")
     };
     let helped = "initialize 1500; register";
     // The process that goes on has called nothing yet when the signal arrives.
     let early_signal = |signal: &str, then: &str| {
         let program = format!("on {signal} {{ say SIG{signal}; set A }}; initialize 0; register");
         let instance = format!("go_on; orphan; kill supervisor {signal}; {then}; exit 6");
-        row(format!("SIG{signal} after the exit of daemon(3)'s caller")).steps(&[&program, &instance, ""])
+        row(format!("SIG{signal} after the exit of daemon(3)'s caller"))
+            .steps(&[&program, &instance, ""])
     };
     vec![
         // Theirs does the same as ours, unless the machine is busy.
-        before("daemon(3) between sam_register and sam_start, then a crash", "daemon", crash),
+        before(
+            "daemon(3) between sam_register and sam_start, then a crash",
+            "daemon",
+            crash,
+        ),
         after("daemon(3) after sam_start, then a crash", "daemon", crash),
         row("daemon(3), and the daemon's first thread ends, then a crash")
             .steps(&[
@@ -512,27 +610,52 @@ fn daemons() -> Vec<Row> {
                 "",
             ])
             .ours(Exit(0), alive),
-        after("daemon(3) with a warm spare, then a crash", "daemon", crash).with(&[("SAM_STANDBY", "1")]),
-        after("daemon(3) with SAM_KILL_GROUP, then a crash", "daemon", crash)
-            .with(&[("SAM_KILL_GROUP", "1")]),
+        after("daemon(3) with a warm spare, then a crash", "daemon", crash)
+            .with(&[("SAM_STANDBY", "1")]),
+        after(
+            "daemon(3) with SAM_KILL_GROUP, then a crash",
+            "daemon",
+            crash,
+        )
+        .with(&[("SAM_KILL_GROUP", "1")]),
         row("daemon(3) with no interval and no further call, then an exit")
-            .steps(&["initialize 0; register", "start; daemon; sleep 500; say alive; exit 0", ""])
+            .steps(&[
+                "initialize 0; register",
+                "start; daemon; sleep 500; say alive; exit 0",
+                "",
+            ])
             .both(Exit(0), alive),
         after("daemon(3), then a hang", "daemon", "hang")
             .theirs_goes_wrong() // it starts a second instance beside the hung one
             .ours(Exit(0), "instance 1, alive, warned, instance 2"),
-        before("daemon(3), then sam_stop and exit 0", "daemon", "stop").both(Exit(0), "instance 1, alive"),
-        before("daemon(3) between a callback's registration and sam_start", "callback; daemon", crash)
-            .theirs_goes_wrong(), // it starts a second instance beside the daemon
+        before("daemon(3), then sam_stop and exit 0", "daemon", "stop")
+            .both(Exit(0), "instance 1, alive"),
+        before(
+            "daemon(3) between a callback's registration and sam_start",
+            "callback; daemon",
+            crash,
+        )
+        .theirs_goes_wrong(), // it starts a second instance beside the daemon
         after("fork and _exit(0) by hand, then a crash", "go_on", crash),
-        before("two forks by hand, then a crash", "go_on; setsid; go_on", crash),
-        before("daemon(3), then SIGTERM to the supervisor", "daemon", terminated)
-            .theirs_goes_wrong() // the supervisor ends alone, or restarts
-            .ours(Exit(6), "instance 1, alive, warned"),
+        before(
+            "two forks by hand, then a crash",
+            "go_on; setsid; go_on",
+            crash,
+        ),
+        before(
+            "daemon(3), then SIGTERM to the supervisor",
+            "daemon",
+            terminated,
+        )
+        .theirs_goes_wrong() // the supervisor ends alone, or restarts
+        .ours(Exit(6), "instance 1, alive, warned"),
         orphaned("daemon(3)", "daemon").theirs_goes_wrong(),
         orphaned("a fork whose parent exits late", "go_on 30").theirs_goes_wrong(),
         orphaned("daemon(3) in callback mode", "callback; daemon").theirs_goes_wrong(),
-        orphaned("a fork that starts callback mode before its parent exits", "callback; go_on 7500"),
+        orphaned(
+            "a fork that starts callback mode before its parent exits",
+            "callback; go_on 7500",
+        ),
         row("a helper that never calls the library outlives an exit with 0")
             .steps(&[helped, "start; fork sleep; exit 0", "kill child KILL"])
             .ours(Exit(0), "instance 1, instance 2"),
@@ -550,9 +673,16 @@ fn daemons() -> Vec<Row> {
                 "set A; await B",
             ])
             .theirs_goes_wrong()
-            .ours(Exit(0), "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2"),
+            .ours(
+                Exit(0),
+                "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2",
+            ),
         row("heartbeats of a helper while the instance is silent")
-            .steps(&[helped, "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop", ""])
+            .steps(&[
+                helped,
+                "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop",
+                "",
+            ])
             .both(Exit(0), "instance 1, alive"),
         early_signal("TERM", "within 2000 await A; sleep 300; say starts; start")
             .theirs_goes_wrong() // the supervisor ends alone
@@ -578,8 +708,14 @@ fn daemons() -> Vec<Row> {
             .ours(By(SIGKILL), "instance 1, instance 2"),
         // No further instance can be forked.
         row("instances in a new PID namespace")
-            .steps(&["unshare pid; initialize 1500; register; start; beat; sleep 6000", "exit 3"])
-            .theirs(Exit(1), "instance 1, the program's code runs in the supervisor")
+            .steps(&[
+                "unshare pid; initialize 1500; register; start; beat; sleep 6000",
+                "exit 3",
+            ])
+            .theirs(
+                Exit(1),
+                "instance 1, the program's code runs in the supervisor",
+            )
             .ours(Exit(3), "instance 1"),
     ]
 }
@@ -663,23 +799,34 @@ fn real_time() -> Vec<Row> {
 fn time() -> Vec<Row> {
     // Another process does something to the healthy instance or to its supervisor.
     let disturbed = |name: &str, disturbance: &str| {
-        let instance = format!("start; fork {{ {disturbance}; set A }}; beat; await A; say alive; stop");
-        row(name).steps(&["note; initialize 2400; register", &instance]).ours(Exit(0), "instance 1, alive")
+        let instance =
+            format!("start; fork {{ {disturbance}; set A }}; beat; await A; say alive; stop");
+        row(name)
+            .steps(&["note; initialize 2400; register", &instance])
+            .ours(Exit(0), "instance 1, alive")
     };
     let alive = "instance 1, alive";
     let stop_both = "repeat 2 { kill instance STOP; sleep 200; kill supervisor STOP; sleep 7200; \
                      kill supervisor CONT; sleep 600; kill instance CONT; sleep 2400 }";
-    let stop_supervisor = "repeat 2 { kill supervisor STOP; sleep 7200; kill supervisor CONT; sleep 2400 }";
-    let stop_instance = "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }";
+    let stop_supervisor =
+        "repeat 2 { kill supervisor STOP; sleep 7200; kill supervisor CONT; sleep 2400 }";
+    let stop_instance =
+        "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }";
     let attach = "repeat 10 { attach instance 200; sleep 200 }; attach supervisor 7200";
     let hangs = |name: &str, fault: &str| {
         let instance = format!("start; beat; sleep 1500; silence; mark; heartbeat; {fault}; hang");
         let says = "instance 1, warned, instance 2, in time";
-        row(name).steps(&["note; initialize 1500; register", &instance, "elapsed 2990"]).ours(Exit(0), says)
+        row(name)
+            .steps(&["note; initialize 1500; register", &instance, "elapsed 2990"])
+            .ours(Exit(0), says)
     };
     vec![
-        disturbed("SIGSTOP, then SIGCONT, of supervisor and instance", stop_both),
-        disturbed("SIGSTOP, then SIGCONT, of the supervisor", stop_supervisor).theirs(Exit(0), alive),
+        disturbed(
+            "SIGSTOP, then SIGCONT, of supervisor and instance",
+            stop_both,
+        ),
+        disturbed("SIGSTOP, then SIGCONT, of the supervisor", stop_supervisor)
+            .theirs(Exit(0), alive),
         disturbed("SIGSTOP, then SIGCONT, of the instance", stop_instance).theirs(Exit(0), alive),
         row("SIGSTOP of the instance without SIGCONT")
             .steps(&["note; initialize 2400; register", "start; raise STOP", ""])
@@ -693,8 +840,14 @@ fn time() -> Vec<Row> {
             "fork hold supervisor 2500",
         ),
         disturbed("a debugger attaches to both processes and detaches", attach),
-        disturbed("the wall clock steps while the instance is healthy", "clock 5; sleep 500; clock -5"),
-        hangs("the wall clock steps while the instance hangs", "sleep 700; clock -3"),
+        disturbed(
+            "the wall clock steps while the instance is healthy",
+            "clock 5; sleep 500; clock -5",
+        ),
+        hangs(
+            "the wall clock steps while the instance hangs",
+            "sleep 700; clock -3",
+        ),
         row("a second silence after a late heartbeat")
             .steps(&[
                 "on TERM { say warned; set A }; initialize 1500; register",

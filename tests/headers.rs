@@ -7,9 +7,13 @@ use crate::common::shell::{cmd, output};
 use crate::common::tools::{Scratch, command};
 
 const GNU: [&str; 4] = ["gnu99", "gnu17", "gnu++11", "gnu++20"];
-const C: [&str; 10] = ["c89", "c99", "c11", "c17", "c2x", "gnu89", "gnu99", "gnu11", "gnu17", "gnu2x"];
-const CXX: [&str; 10] =
-    ["c++98", "c++11", "c++14", "c++17", "c++20", "gnu++98", "gnu++11", "gnu++14", "gnu++17", "gnu++20"];
+const C: [&str; 10] = [
+    "c89", "c99", "c11", "c17", "c2x", "gnu89", "gnu99", "gnu11", "gnu17", "gnu2x",
+];
+const CXX: [&str; 10] = [
+    "c++98", "c++11", "c++14", "c++17", "c++20", "gnu++98", "gnu++11", "gnu++14", "gnu++17",
+    "gnu++20",
+];
 
 /// Headers of corosync that include <corosync/corotypes.h>.
 const NEIGHBOURS: [&str; 5] = ["cpg", "cmap", "quorum", "votequorum", "cfg"];
@@ -23,13 +27,19 @@ fn compile(compiler: &str, standard: &str, include: &Path, options: &[&str], sou
     let language = if standard.contains("++") { "c++" } else { "c" };
     let script = r#"printf %s "$0" | "$@" -Wall -Wextra -Wpedantic -Werror -pedantic-errors -"#;
     let standard = format!("-std={standard}");
-    output(cmd!("sh", "-c", script, source, compiler, "-x", language, standard, "-I", include; options));
+    output(
+        cmd!("sh", "-c", script, source, compiler, "-x", language, standard, "-I", include; options),
+    );
 }
 
 /// Checks that `source` compiles with gcc and clang in these standards.
 fn compiles(standards: &[&str], include: &Path, source: &str) {
     for standard in standards {
-        let compilers = if standard.contains("++") { ["g++", "clang++"] } else { ["gcc", "clang"] };
+        let compilers = if standard.contains("++") {
+            ["g++", "clang++"]
+        } else {
+            ["gcc", "clang"]
+        };
         for compiler in compilers {
             compile(compiler, standard, include, &["-fsyntax-only"], source);
         }
@@ -70,27 +80,49 @@ fn each_header_compiles_alone_in_every_standard() {
     for standards in [C, CXX] {
         for header in ["sam", "corotypes"] {
             let twice = format!("#include <corosync/{header}.h>\n").repeat(2);
-            compiles(&standards, &include_directory(), &format!("{twice}extern int nothing_else;\n"));
+            compiles(
+                &standards,
+                &include_directory(),
+                &format!("{twice}extern int nothing_else;\n"),
+            );
         }
-        compiles(&standards, &include_directory(), &user("#include <corosync/sam.h>"));
+        compiles(
+            &standards,
+            &include_directory(),
+            &user("#include <corosync/sam.h>"),
+        );
     }
 }
 
 fn our_corotypes_compiles_with_corosyncs_headers() {
     let sam = "#include <corosync/sam.h>\n";
     let in_both_orders = |standards: &[&str], others: &str| {
-        compiles(standards, &include_directory(), &user(&format!("{others}{sam}")));
-        compiles(standards, &include_directory(), &user(&format!("{sam}{others}")));
+        compiles(
+            standards,
+            &include_directory(),
+            &user(&format!("{others}{sam}")),
+        );
+        compiles(
+            standards,
+            &include_directory(),
+            &user(&format!("{sam}{others}")),
+        );
     };
     let neighbours = NEIGHBOURS.map(|neighbour| format!("#include <corosync/{neighbour}.h>\n"));
-    neighbours.iter().for_each(|neighbour| in_both_orders(&GNU, neighbour));
+    neighbours
+        .iter()
+        .for_each(|neighbour| in_both_orders(&GNU, neighbour));
     in_both_orders(&[C, CXX].concat(), &neighbours.concat());
 }
 
 fn sam_h_compiles_with_corosyncs_corotypes() {
     let scratch = Scratch::new("headers");
     fs::create_dir(scratch.path("corosync")).unwrap();
-    fs::copy(include_directory().join("corosync/sam.h"), scratch.path("corosync/sam.h")).unwrap();
+    fs::copy(
+        include_directory().join("corosync/sam.h"),
+        scratch.path("corosync/sam.h"),
+    )
+    .unwrap();
     compiles(&GNU, &scratch.path(""), &user("#include <corosync/sam.h>"));
 }
 
@@ -115,15 +147,28 @@ fn values(include: &Path) -> String {
         .split_whitespace()
         .map(|name| format!("  printf(\"%s %lld\\n\", \"{name}\", (long long)({name}));\n"))
         .collect();
-    let texts = ["CS_PRI_NODE_ID", "CS_PRI_NODE_ID_PADDED", "CS_PRI_RING_ID_SEQ", "CS_PRI_RING_ID"];
-    let texts = texts.map(|name| format!("  puts(\"{name}\" {name});\n")).concat();
+    let texts = [
+        "CS_PRI_NODE_ID",
+        "CS_PRI_NODE_ID_PADDED",
+        "CS_PRI_RING_ID_SEQ",
+        "CS_PRI_RING_ID",
+    ];
+    let texts = texts
+        .map(|name| format!("  puts(\"{name}\" {name});\n"))
+        .concat();
     let source = format!(
         "#include <inttypes.h>\n#include <stddef.h>\n#include <stdio.h>\n#include <corosync/sam.h>\nint main(void)\n{{\n{print}{texts}\
          \n  return cs_timestamp_get() == 0;\n}}\n"
     );
     let scratch = Scratch::new("values");
     let program = scratch.path("program");
-    compile("gcc", "gnu99", include, &["-o", program.to_str().unwrap()], &source);
+    compile(
+        "gcc",
+        "gnu99",
+        include,
+        &["-o", program.to_str().unwrap()],
+        &source,
+    );
     output(command(program))
 }
 
@@ -131,7 +176,10 @@ fn values_and_sizes_equal_corosyncs() {
     let ours = values(&include_directory());
     let theirs = values(Path::new("/usr/include"));
     assert_eq!(ours, theirs);
-    assert!(ours.contains("CS_ERR_SECURITY 100\n") && ours.contains("CONFDB 16\n"), "{ours}");
+    assert!(
+        ours.contains("CS_ERR_SECURITY 100\n") && ours.contains("CONFDB 16\n"),
+        "{ours}"
+    );
 }
 
 fn timestamp_is_the_monotonic_clock_in_every_standard() {
@@ -153,12 +201,24 @@ int main(void)
   return before > between || between > after;
 }
 "#;
-    compile("gcc", "gnu99", &include_directory(), &["-D_GNU_SOURCE", "-c", "-o", &path("main.o")], main);
+    compile(
+        "gcc",
+        "gnu99",
+        &include_directory(),
+        &["-D_GNU_SOURCE", "-c", "-o", &path("main.o")],
+        main,
+    );
     let check = |compiler: &str, standard: &str, options: &str, before: &str, after: &str| {
         let stamp = "#ifdef __cplusplus\nextern \"C\"\n#endif\nuint64_t stamp(void);\n\
             uint64_t stamp(void) { return cs_timestamp_get(); }\n";
-        let (object, program) = (path(&format!("{compiler}.o")), path(&format!("{compiler}-{standard}")));
-        let options: Vec<&str> = options.split_whitespace().chain(["-c", "-o", &object]).collect();
+        let (object, program) = (
+            path(&format!("{compiler}.o")),
+            path(&format!("{compiler}-{standard}")),
+        );
+        let options: Vec<&str> = options
+            .split_whitespace()
+            .chain(["-c", "-o", &object])
+            .collect();
         let source = format!("{before}#include <corosync/corotypes.h>\n{after}{stamp}");
         compile(compiler, standard, &include_directory(), &options, &source);
         output(cmd!("cc", path("main.o"), object, "-o", program));
@@ -172,7 +232,13 @@ int main(void)
                 check(compiler, standard, "", "", time);
             }
             check(compiler, standards[1], "", time, "");
-            check(compiler, standards[1], "-D_POSIX_C_SOURCE=200809L -O2", "", time);
+            check(
+                compiler,
+                standards[1],
+                "-D_POSIX_C_SOURCE=200809L -O2",
+                "",
+                time,
+            );
             let late = "#define _GNU_SOURCE\n#include <time.h>\n#include <pthread.h>\n";
             check(compiler, standards[1], "-U_GNU_SOURCE -O2", "", late);
         }
@@ -181,10 +247,14 @@ int main(void)
 
 fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
     let macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
-    let is_public = |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");
+    let is_public =
+        |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");
     let theirs: Vec<&str> = macros.lines().filter(is_public).collect();
     assert!(theirs.contains(&"#define CS_TRUE !CS_FALSE"), "{theirs:#?}");
-    let source = format!("#include <corosync/sam.h>\n{}\nextern int nothing_else;\n", theirs.join("\n"));
+    let source = format!(
+        "#include <corosync/sam.h>\n{}\nextern int nothing_else;\n",
+        theirs.join("\n")
+    );
     compiles(&["gnu99", "c2x", "gnu++17"], &include_directory(), &source);
 }
 

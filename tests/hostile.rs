@@ -30,7 +30,10 @@ fn was_replaced(seed: u64, outcome: &Outcome) -> bool {
         return false;
     }
     // Before its hang the instance restores the page as it was after sam_start: started and silent.
-    assert!(said == expected && outcome.ended == Exit(0), "seed {seed}: {outcome}");
+    assert!(
+        said == expected && outcome.ended == Exit(0),
+        "seed {seed}: {outcome}"
+    );
     true
 }
 
@@ -40,7 +43,10 @@ fn garbage_from_unprivileged_instances_does_not_stop_root_supervisor() {
     let outcomes: Vec<_> = thread::scope(|scope| {
         let start = |seed| scope.spawn(move || (seed, run("words", seed, HARM)));
         let running: Vec<_> = (1..=SEEDS).map(start).collect();
-        running.into_iter().map(|one| one.join().expect("no thread panics")).collect()
+        running
+            .into_iter()
+            .map(|one| one.join().expect("no thread panics"))
+            .collect()
     });
     let mut replaced = 0;
     for (seed, outcome) in outcomes {
@@ -50,7 +56,10 @@ fn garbage_from_unprivileged_instances_does_not_stop_root_supervisor() {
             // The garbage ended the recovery: the instance exited or was killed, or was warned by a deadly signal that the
             // garbage named, while its page said that health checking was stopped.
             let is_end = matches!(outcome.ended, Exit(0) | By(_) | ByRealTime(_));
-            assert!(is_end && outcome.says().is_empty(), "seed {seed}: {outcome}");
+            assert!(
+                is_end && outcome.says().is_empty(),
+                "seed {seed}: {outcome}"
+            );
         }
         let (busy, lived) = (outcome.note("processor"), outcome.lived.as_millis() as i64);
         assert!(
@@ -72,7 +81,9 @@ fn instance_as_nobody_reaches_no_other_page_of_its_supervisor() {
     require(&[Ability::OtherUser]);
     // The children of the supervisor are the instance, the writer of the log, and a spare.
     for (standby, command) in [("0", "reach_pages 2"), ("1", "reach_pages 3")] {
-        let outcome = Program::named(command).with(&[("SAM_STANDBY", standby)]).run();
+        let outcome = Program::named(command)
+            .with(&[("SAM_STANDBY", standby)])
+            .run();
         outcome.expect(Exit(0), &["looked everywhere"]);
     }
 }
@@ -85,7 +96,10 @@ fn process_left_by_an_instance_cannot_send_heartbeats_for_a_hung_successor() {
         "start; kill child USR1; hang",
         "kill child KILL",
     ]);
-    program.with(&[("SAM_STANDBY", "0")]).run().expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+    program
+        .with(&[("SAM_STANDBY", "0")])
+        .run()
+        .expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
 }
 
 crate::common::runner::tests![

@@ -9,38 +9,62 @@ use crate::common::{
 };
 
 pub fn tests() -> Module {
-    let rows = [sessions(), silence(), warnings(), callbacks(), data(), processes()];
+    let rows = [
+        sessions(),
+        silence(),
+        warnings(),
+        callbacks(),
+        data(),
+        processes(),
+    ];
     let test = |row: Row| -> Test { (row.name.clone(), Box::new(move || row.judge(&row.run()))) };
     // They sleep most of the time.
     let tests = rows.into_iter().flatten().map(test).collect();
-    Module { threads: Some(8), ..Module::new(module_path!(), tests) }
+    Module {
+        threads: Some(8),
+        ..Module::new(module_path!(), tests)
+    }
 }
 
 /// `register` of `c-tests/steps.c` checks the id of each instance, its parent, and its memory.
 fn sessions() -> Vec<Row> {
     let ended = |program: &str, code: i32| {
-        row(format!("exit_is_final after {program}")).steps(&[program]).both(Exit(code), "instance 1")
+        row(format!("exit_is_final after {program}"))
+            .steps(&[program])
+            .both(Exit(code), "instance 1")
     };
     let restarted = |interval: &str, end: &str| {
         let instance = format!("start; {end}");
-        row(format!("end_of_started_instance_restarts_it by {end}, interval {interval}"))
-            .steps(&[&format!("initialize {interval}; register"), &instance, &instance, "exit 5"])
-            .both(Exit(5), "instance 1, instance 2, instance 3")
+        row(format!(
+            "end_of_started_instance_restarts_it by {end}, interval {interval}"
+        ))
+        .steps(&[
+            &format!("initialize {interval}; register"),
+            &instance,
+            &instance,
+            "exit 5",
+        ])
+        .both(Exit(5), "instance 1, instance 2, instance 3")
     };
     vec![
         row("register_with_null_id_returns_in_a_new_process")
             .steps(&["initialize 1000; register null"])
             .both(Exit(0), "instance 1"),
         row("failed_register_can_be_retried")
-            .steps(&["user 65534; initialize 1000 quit; store x; limit self NPROC 0; any register; \
-                      limit self NPROC max; try start; register; exit 3"])
+            .steps(&[
+                "user 65534; initialize 1000 quit; store x; limit self NPROC 0; any register; \
+                      limit self NPROC max; try start; register; exit 3",
+            ])
             .both(Exit(3), "sam_start: 9, instance 1"),
         ended("initialize 10000; register; exit 7", 7),
         ended("initialize 0; register; start; stop; exit 8", 8),
         ended("initialize 10000 quit; register; start; stop; exit 0", 0),
         ended("initialize 0 quit; register; start; exit 255", 255),
         ended("initialize 1500; register; finalize; sleep 4500; exit 7", 7),
-        ended("initialize 1500; register; start; finalize; sleep 4500; exit 7", 7),
+        ended(
+            "initialize 1500; register; start; finalize; sleep 4500; exit 7",
+            7,
+        ),
         restarted("0", "exit 0"),
         restarted("0", "raise SEGV"),
         restarted("10000", "exit 7"),
@@ -52,35 +76,67 @@ fn silence() -> Vec<Row> {
     let timed = "on TERM { say warned; elapsed 1490 }; initialize 1500; register";
     let without_deadline = |name: &str, program: &str| {
         row(name)
-            .steps(&[program, "start; sleep 1000; raise KILL", "start; heartbeat; stop"])
+            .steps(&[
+                program,
+                "start; sleep 1000; raise KILL",
+                "start; heartbeat; stop",
+            ])
             .both(Exit(0), "instance 1, instance 2")
     };
     vec![
         row("hang_is_warned_then_killed_then_restarted")
-            .steps(&[timed, "start; beat; sleep 750; mark; heartbeat; hang", "elapsed 2980"])
+            .steps(&[
+                timed,
+                "start; beat; sleep 750; mark; heartbeat; hang",
+                "elapsed 2980",
+            ])
             .both(Exit(0), "instance 1, warned, in time, instance 2, in time"),
         row("heartbeats_in_time_keep_the_instance")
             .steps(&["note; initialize 2500; register; start; beat; sleep 7500; stop; exit 4"])
             .both(Exit(4), "instance 1"),
         row("silence_counts_only_between_start_and_stop")
-            .steps(&[timed, "sleep 4500; start; stop; sleep 4500; mark; start; hang", ""])
+            .steps(&[
+                timed,
+                "sleep 4500; start; stop; sleep 4500; mark; start; hang",
+                "",
+            ])
             .both(Exit(0), "instance 1, warned, in time, instance 2"),
-        without_deadline("interval_of_0_sets_no_deadline", "note; initialize 0; register"),
-        without_deadline("negative_interval_sets_no_deadline", "note; initialize -1; register"),
+        without_deadline(
+            "interval_of_0_sets_no_deadline",
+            "note; initialize 0; register",
+        ),
+        without_deadline(
+            "negative_interval_sets_no_deadline",
+            "note; initialize -1; register",
+        ),
         row("stopped_supervisor_does_not_kill_healthy_instance")
-            .steps(&["note; initialize 2000; register; start; fork { kill supervisor STOP; sleep 6000; \
-                      kill supervisor CONT; sleep 2000; set A }; beat; await A; stop"])
+            .steps(&[
+                "note; initialize 2000; register; start; fork { kill supervisor STOP; sleep 6000; \
+                      kill supervisor CONT; sleep 2000; set A }; beat; await A; stop",
+            ])
             .both(Exit(0), "instance 1"),
     ]
 }
 
 fn warnings() -> Vec<Row> {
     let warned_by = |signal: &str, says: &str, before: &str, by_instance: &str| {
-        let program = format!("on TERM say TERM; on USR1 say USR1; initialize 1200; {before}; register");
-        let by = if before.is_empty() { "instance" } else { "program" };
-        row(format!("warning_signal_{signal}_of_the_{by}_is_kept_for_all_instances"))
-            .steps(&[&program, &format!("{by_instance}; start; hang"), "start; hang", ""])
-            .both(Exit(0), says)
+        let program =
+            format!("on TERM say TERM; on USR1 say USR1; initialize 1200; {before}; register");
+        let by = if before.is_empty() {
+            "instance"
+        } else {
+            "program"
+        };
+        row(format!(
+            "warning_signal_{signal}_of_the_{by}_is_kept_for_all_instances"
+        ))
+        .steps(&[
+            &program,
+            &format!("{by_instance}; start; hang"),
+            "start; hang",
+            "",
+        ])
+        .both(Exit(0), says)
     };
     let killed = |name: &str, how: &str| {
         row(name)
@@ -103,8 +159,10 @@ fn warnings() -> Vec<Row> {
             ])
             .both(Exit(0), "instance 1, warned"),
         row("stop_in_warning_handler_cancels_recovery")
-            .steps(&["on TERM { say warned; stop; set A }; initialize 1500; register; start; \
-                      within 6000 await A; sleep 4500; exit 3"])
+            .steps(&[
+                "on TERM { say warned; stop; set A }; initialize 1500; register; start; \
+                      within 6000 await A; sleep 4500; exit 3",
+            ])
             .both(Exit(3), "instance 1, warned"),
     ]
 }

@@ -12,12 +12,19 @@ use crate::common::tools::Scratch;
 fn section(title: &str) -> String {
     let readme = read("README.md");
     let start = format!("{title}\n");
-    readme.split("\n## ").find_map(|part| part.strip_prefix(&start)).expect(title).to_owned()
+    readme
+        .split("\n## ")
+        .find_map(|part| part.strip_prefix(&start))
+        .expect(title)
+        .to_owned()
 }
 
 /// Returns the shell blocks of a text, also those in lists.
 fn blocks(text: &str) -> Vec<String> {
-    text.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap().to_owned()).collect()
+    text.split("```sh\n")
+        .skip(1)
+        .map(|block| block.split("```").next().unwrap().to_owned())
+        .collect()
 }
 
 /// Shell functions that replace commands in the scripts. `git` makes a link to the sources in place of a clone. `kill`
@@ -44,7 +51,12 @@ started() { sam-status --pid "$PROGRAM" >/dev/null; }
 /// Runs a script, whose home and working folder is the private folder. `program` is the program that it starts. Returns the
 /// output.
 fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let port = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port()
+        .to_string();
     let script = script
         .replace("&\n", "&\nstarted\n")
         .replace("7000", &port)
@@ -53,15 +65,24 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
     let home = scratch.path("");
     let mut shell = cmd!("bash", "-euc", format!("{WORLD}{script}"));
     shell.current_dir(&home).env("HOME", &home);
-    shell.env("SOURCES", sources()).env("PROGRAM", program).env_remove("LD_LIBRARY_PATH");
+    shell
+        .env("SOURCES", sources())
+        .env("PROGRAM", program)
+        .env_remove("LD_LIBRARY_PATH");
     shell.env("SAM_NAME", format!("{program}-{}", std::process::id()));
     // The compiler and the crates of this machine may be in the real home.
     let home_of_user = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
     for (variable, folder) in [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")] {
-        shell.env(variable, std::env::var_os(variable).unwrap_or_else(|| home_of_user.join(folder).into()));
+        shell.env(
+            variable,
+            std::env::var_os(variable).unwrap_or_else(|| home_of_user.join(folder).into()),
+        );
     }
     // These come from the make and the cargo that run the tests.
-    shell.env_remove("MAKEFLAGS").env_remove("MFLAGS").env_remove("CARGO_MAKEFLAGS");
+    shell
+        .env_remove("MAKEFLAGS")
+        .env_remove("MFLAGS")
+        .env_remove("CARGO_MAKEFLAGS");
     output(shell)
 }
 
@@ -72,29 +93,48 @@ fn commands_of_quick_start_and_guides_work() {
     let clone = blocks(&readme)[0].replace("make ", "true ");
     let quick_start = section("Quick start");
     let steps = blocks(&quick_start);
-    let [install, variables, start, visits, end, sam_run] = &steps[..] else { panic!("{steps:#?}") };
+    let [install, variables, start, visits, end, sam_run] = &steps[..] else {
+        panic!("{steps:#?}")
+    };
 
-    let script = [&clone, install, variables, start, visits, end].map(String::as_str).concat();
+    let script = [&clone, install, variables, start, visits, end]
+        .map(String::as_str)
+        .concat();
     let text = follow(&scratch, "visitors", &script);
     assert_contains(&text, &["PROGRAM", "running"]);
-    let answers: Vec<&str> = visits.lines().filter_map(|line| Some(line.split_once("# ")?.1)).collect();
+    let answers: Vec<&str> = visits
+        .lines()
+        .filter_map(|line| Some(line.split_once("# ")?.1))
+        .collect();
     assert_eq!(answers.len(), 3, "{visits}");
     assert_contains(&text, &answers);
 
     // A new terminal, in the folder of the sources.
     let begin = format!("cd libsam-rs\n{variables}");
-    assert_contains(&follow(&scratch, "ready.py", &format!("{begin}{sam_run}")), &["served by process "]);
+    assert_contains(
+        &follow(&scratch, "ready.py", &format!("{begin}{sam_run}")),
+        &["served by process "],
+    );
 
     let writing = blocks(&read("docs/writing.md")).concat();
     let text = follow(&scratch, "server", &format!("{begin}{writing}"));
     assert_contains(&text, &["died of SIGSEGV", "sent SIGKILL"]);
-    assert_contains(&text, &["instance 3 stops", "exited 0, the supervisor ends"]);
-    let sums: Vec<&str> = text.lines().filter(|line| ["5", "10", "15"].contains(line)).collect();
+    assert_contains(
+        &text,
+        &["instance 3 stops", "exited 0, the supervisor ends"],
+    );
+    let sums: Vec<&str> = text
+        .lines()
+        .filter(|line| ["5", "10", "15"].contains(line))
+        .collect();
     assert_eq!(sums, ["5", "10", "15"], "{text}");
 
-    let begin =
-        format!("{begin}cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon\ncd ~\n");
-    let migrating = blocks(&read("docs/migrating.md")).concat().replace("/opt/libsam", "~/libsam");
+    let begin = format!(
+        "{begin}cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon\ncd ~\n"
+    );
+    let migrating = blocks(&read("docs/migrating.md"))
+        .concat()
+        .replace("/opt/libsam", "~/libsam");
     let text = follow(&scratch, "daemon", &format!("{begin}{migrating}"));
     assert_contains(&text, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
 
@@ -108,7 +148,11 @@ fn commands_of_quick_start_and_guides_work() {
     assert_contains(&read(scratch.path("sam.prom")), &["sam_failing"]);
 
     let troubleshooting = blocks(&read("docs/troubleshooting.md")).concat();
-    follow(&scratch, "daemon", &format!("{begin}./daemon &\n{troubleshooting}kill $!\n"));
+    follow(
+        &scratch,
+        "daemon",
+        &format!("{begin}./daemon &\n{troubleshooting}kill $!\n"),
+    );
 }
 
 /// `sudo` is a function here that installs below a private folder.
@@ -119,7 +163,11 @@ fn commands_to_install_for_all_users_and_to_uninstall_work() {
     let begin = r#"cd "$SOURCES"; sudo() { "$@" DESTDIR="$HOME/root"; }"#;
     let as_printed = |script: &str| follow(&scratch, "", &format!("{begin}\n{script}"));
     as_printed(&blocks(&section("Install")).concat());
-    assert!(stage.join("opt/libsam/include/corosync/sam.h").exists(), "{:?}", files(&stage));
+    assert!(
+        stage.join("opt/libsam/include/corosync/sam.h").exists(),
+        "{:?}",
+        files(&stage)
+    );
     let uninstall = "sudo make uninstall prefix=/opt/libsam";
     assert!(section("Install").contains(&format!("`{uninstall}`")));
     as_printed(uninstall);
@@ -130,52 +178,101 @@ fn commands_to_install_for_all_users_and_to_uninstall_work() {
 fn anchors(text: &str) -> Vec<String> {
     let headings = text.lines().filter(|line| line.starts_with('#'));
     let is_dropped = |c: char| !c.is_alphanumeric() && !" -_".contains(c);
-    headings.map(|line| line.replace(is_dropped, "").trim().to_lowercase().replace(' ', "-")).collect()
+    headings
+        .map(|line| {
+            line.replace(is_dropped, "")
+                .trim()
+                .to_lowercase()
+                .replace(' ', "-")
+        })
+        .collect()
 }
 
 fn relative_links_lead_to_existing_files_and_headings() {
     let mut seen = 0;
-    let documents = ["", "docs"].into_iter().flat_map(|folder| sources().join(folder).read_dir().unwrap());
+    let documents = ["", "docs"]
+        .into_iter()
+        .flat_map(|folder| sources().join(folder).read_dir().unwrap());
     let documents = documents.map(|entry| entry.unwrap().path());
     for document in documents.filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
         let text = read(&document);
-        let targets = text.split("](").skip(1).map(|rest| rest.split(')').next().unwrap());
+        let targets = text
+            .split("](")
+            .skip(1)
+            .map(|rest| rest.split(')').next().unwrap());
         for target in targets.filter(|target| !target.contains("://")) {
             let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let path = if file.is_empty() { document.clone() } else { document.parent().unwrap().join(file) };
-            let is_there =
-                path.exists() && (anchor.is_empty() || anchors(&read(path)).contains(&anchor.into()));
-            assert!(is_there, "{} has a link to {target}, which does not exist", document.display());
+            let path = if file.is_empty() {
+                document.clone()
+            } else {
+                document.parent().unwrap().join(file)
+            };
+            let is_there = path.exists()
+                && (anchor.is_empty() || anchors(&read(path)).contains(&anchor.into()));
+            assert!(
+                is_there,
+                "{} has a link to {target}, which does not exist",
+                document.display()
+            );
             seen += 1;
         }
     }
-    assert!(seen > 5, "found only {seen} links; does the search still work?");
+    assert!(
+        seen > 5,
+        "found only {seen} links; does the search still work?"
+    );
 }
 
 /// A file may be named by the end of its path, such as `machine/health.rs`.
 fn files_that_the_documents_name_exist() {
-    let folders =
-        ["src", "libsam", "tools", "tests", "c-tests", "docs", "fuzz", "packaging", "examples", "benches"];
-    let paths =
-        |folder| files(&sources().join(folder)).into_iter().map(move |file| Path::new(folder).join(file));
+    let folders = [
+        "src",
+        "libsam",
+        "tools",
+        "tests",
+        "c-tests",
+        "docs",
+        "fuzz",
+        "packaging",
+        "examples",
+        "benches",
+    ];
+    let paths = |folder| {
+        files(&sources().join(folder))
+            .into_iter()
+            .map(move |file| Path::new(folder).join(file))
+    };
     let known: Vec<PathBuf> = folders.into_iter().flat_map(paths).collect();
     for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"] {
         let mut seen = 0;
         let text = read(document);
-        let words = text.split('`').skip(1).step_by(2).filter(|code| !code.contains(char::is_whitespace));
+        let words = text
+            .split('`')
+            .skip(1)
+            .step_by(2)
+            .filter(|code| !code.contains(char::is_whitespace));
         for name in words.filter(|word| word.ends_with(".rs") || word.starts_with("src/")) {
-            let is_there = sources().join(name).exists() || known.iter().any(|path| path.ends_with(name));
+            let is_there =
+                sources().join(name).exists() || known.iter().any(|path| path.ends_with(name));
             assert!(is_there, "{document} names {name}, which does not exist");
             seen += 1;
         }
-        assert!(seen > 0, "found no name in {document}; does the search still work?");
+        assert!(
+            seen > 0,
+            "found no name in {document}; does the search still work?"
+        );
     }
 }
 
 fn measured_times_are_those_of_the_benchmarks() {
     let benchmarks = read("docs/benchmarks.md");
     let mut seen = 0;
-    for page in ["README.md", "docs/writing.md", "docs/operations.md", "docs/migrating.md"] {
+    for page in [
+        "README.md",
+        "docs/writing.md",
+        "docs/operations.md",
+        "docs/migrating.md",
+    ] {
         let text = read(page);
         // Without the code blocks, whose times are examples.
         let prose: String = text.split("```").step_by(2).collect();
@@ -184,12 +281,18 @@ fn measured_times_are_those_of_the_benchmarks() {
             let unit = pair[1].trim_matches(|c: char| !c.is_alphabetic());
             if matches!(unit, "ns" | "µs") || unit == "ms" && pair[0].contains('.') {
                 let figure = format!("{} {unit}", pair[0]);
-                assert!(benchmarks.contains(&figure), "{page} says {figure}, docs/benchmarks.md does not");
+                assert!(
+                    benchmarks.contains(&figure),
+                    "{page} says {figure}, docs/benchmarks.md does not"
+                );
                 seen += 1;
             }
         }
     }
-    assert!(seen > 1, "found only {seen} times; does the search still work?");
+    assert!(
+        seen > 1,
+        "found only {seen} times; does the search still work?"
+    );
 }
 
 crate::common::runner::tests![

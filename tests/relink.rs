@@ -14,17 +14,25 @@ fn unchanged_program_behaves_the_same() {
         "callback { unhealthy; say unhealthy }; start; hang",
         "exit 5",
     ]);
-    let says = "instance 1, before--, instance 2, warned, instance 3, unhealthy, warned, instance 4";
+    let says =
+        "instance 1, before--, instance 2, warned, instance 3, unhealthy, warned, instance 4";
     for library in [Library::Original, Library::Ours, Library::OursPreloaded] {
-        let outcome = program.clone().built(Built::WithOriginal).start_with(library).finish(PATIENCE);
+        let outcome = program
+            .clone()
+            .built(Built::WithOriginal)
+            .start_with(library)
+            .finish(PATIENCE);
         outcome.expect(Exit(5), &says.split(", ").collect::<Vec<_>>());
     }
 }
 
 /// Returns the files named libsam or libqb that a process has mapped.
 fn mapped(pid: &str) -> BTreeSet<PathBuf> {
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps")).expect("the maps of a living process");
-    let paths = maps.lines().filter_map(|line| line.find('/').map(|at| &line[at..]));
+    let maps =
+        fs::read_to_string(format!("/proc/{pid}/maps")).expect("the maps of a living process");
+    let paths = maps
+        .lines()
+        .filter_map(|line| line.find('/').map(|at| &line[at..]));
     let is_library = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("libsam.") || name.starts_with("libqb.")
@@ -33,8 +41,8 @@ fn mapped(pid: &str) -> BTreeSet<PathBuf> {
 }
 
 fn corosyncs_libsam_is_not_mapped() {
-    let program =
-        Program::steps(&["initialize 0 quit; register; start; pid; hang"]).built(Built::WithOriginal);
+    let program = Program::steps(&["initialize 0 quit; register; start; pid; hang"])
+        .built(Built::WithOriginal);
     let ours = BTreeSet::from([prefix().join("lib/libsam.so.4").canonicalize().unwrap()]);
     for library in [Library::Original, Library::Ours, Library::OursPreloaded] {
         let running = program.start_with(library);
@@ -42,11 +50,16 @@ fn corosyncs_libsam_is_not_mapped() {
         for pid in [instance, running.pid().to_string()] {
             let mapped = mapped(&pid);
             match library {
-                Library::Original => assert!(mapped.is_disjoint(&ours), "pid {pid} has mapped {mapped:?}"),
+                Library::Original => {
+                    assert!(mapped.is_disjoint(&ours), "pid {pid} has mapped {mapped:?}")
+                }
                 _ => assert_eq!(mapped, ours, "files mapped by pid {pid} with {library:?}"),
             }
         }
     }
 }
 
-crate::common::runner::tests![unchanged_program_behaves_the_same, corosyncs_libsam_is_not_mapped];
+crate::common::runner::tests![
+    unchanged_program_behaves_the_same,
+    corosyncs_libsam_is_not_mapped
+];

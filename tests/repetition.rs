@@ -7,7 +7,9 @@ use std::{env, iter, process::Command, thread};
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP, SIGTERM};
 
 use crate::common::runner::{Module, Test, allow_lateness};
-use crate::common::{Ended, Ended::Exit, PATIENCE, Process, Program, Running, canary, signal, wait_until};
+use crate::common::{
+    Ended, Ended::Exit, PATIENCE, Process, Program, Running, canary, signal, wait_until,
+};
 
 /// The variable that names the inner test.
 const INNER: &str = "LIBSAM_TEST_INNER";
@@ -32,7 +34,9 @@ fn fault_is_there() {
     allow_lateness(ALLOWED_WITHOUT);
     let begin = Instant::now();
     println!("attempt");
-    wait_until("a late machine", || canary::lateness_since(begin) > ALLOWED_WITHOUT);
+    wait_until("a late machine", || {
+        canary::lateness_since(begin) > ALLOWED_WITHOUT
+    });
     panic!("a fault");
 }
 
@@ -45,8 +49,8 @@ fn start(inner: &str) -> Running {
 
 /// Waits for a line that begins with `start`, and returns the rest.
 fn next(inner: &mut Running, start: &str) -> String {
-    let rest =
-        iter::from_fn(|| inner.next_line()).find_map(|line| Some(line.strip_prefix(start)?.to_owned()));
+    let rest = iter::from_fn(|| inner.next_line())
+        .find_map(|line| Some(line.strip_prefix(start)?.to_owned()));
     rest.unwrap_or_else(|| panic!("the inner test ended without a line {start:?}"))
 }
 
@@ -55,13 +59,19 @@ fn stall_instance(supervisor: &str) {
     // The process that writes the log is younger.
     let instance = Process::of(supervisor).first_child();
     signal(instance, SIGSTOP);
-    wait_until("the kill of the stopped instance", || Process::of(instance).read("stat").is_empty());
+    wait_until("the kill of the stopped instance", || {
+        Process::of(instance).read("stat").is_empty()
+    });
 }
 
 /// Fails unless the inner test ended like this, after so many repetitions.
 fn expect(inner: Running, ended: Ended, repeated: usize) {
     let outcome = inner.finish(PATIENCE);
-    let seen = outcome.says().iter().filter(|line| line.starts_with("repeated ")).count();
+    let seen = outcome
+        .says()
+        .iter()
+        .filter(|line| line.starts_with("repeated "))
+        .count();
     assert_eq!((outcome.ended, seen), (ended, repeated), "{outcome}");
 }
 
@@ -111,15 +121,32 @@ fn fault_is_found_on_a_late_machine() {
 
 pub fn tests() -> Module {
     let tests: &[(&str, fn())] = match env::var(INNER).as_deref() {
-        Ok("healthy") => &[("healthy_program_is_left_alone", healthy_program_is_left_alone)],
+        Ok("healthy") => &[(
+            "healthy_program_is_left_alone",
+            healthy_program_is_left_alone,
+        )],
         Ok(_) => &[("fault_is_there", fault_is_there)],
         Err(_) => &[
-            ("stall_of_instance_alone_is_a_failure", stall_of_instance_alone_is_a_failure),
-            ("stall_of_the_session_repeats_the_test", stall_of_the_session_repeats_the_test),
-            ("stall_of_another_session_repeats_the_test", stall_of_another_session_repeats_the_test),
-            ("fault_is_found_on_a_late_machine", fault_is_found_on_a_late_machine),
+            (
+                "stall_of_instance_alone_is_a_failure",
+                stall_of_instance_alone_is_a_failure,
+            ),
+            (
+                "stall_of_the_session_repeats_the_test",
+                stall_of_the_session_repeats_the_test,
+            ),
+            (
+                "stall_of_another_session_repeats_the_test",
+                stall_of_another_session_repeats_the_test,
+            ),
+            (
+                "fault_is_found_on_a_late_machine",
+                fault_is_found_on_a_late_machine,
+            ),
         ],
     };
-    let tests = tests.iter().map(|(name, body)| -> Test { ((*name).to_owned(), Box::new(body)) });
+    let tests = tests
+        .iter()
+        .map(|(name, body)| -> Test { ((*name).to_owned(), Box::new(body)) });
     Module::new(module_path!(), tests.collect())
 }

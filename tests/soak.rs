@@ -99,7 +99,10 @@ impl Supervised {
             instance: Instance::default(),
             seen: [None, None, None],
         };
-        supervised.ask(&format!("initialize {interval_ms} {}", if restarts { 2 } else { 1 }), 1);
+        supervised.ask(
+            &format!("initialize {interval_ms} {}", if restarts { 2 } else { 1 }),
+            1,
+        );
         supervised.ask("warn_signal USR2", 1);
         for signal in ["TERM", "HUP", "USR1", "WINCH"] {
             supervised.ask(&format!("on {signal} say got"), 1);
@@ -114,7 +117,8 @@ impl Supervised {
 
     /// Sends a signal to a process of the program, and notes that in the transcript.
     fn signal(&self, process: impl ToString, signal: Signal) {
-        self.running.note(format!("{signal} to {}", process.to_string()));
+        self.running
+            .note(format!("{signal} to {}", process.to_string()));
         common::signal(process, signal);
     }
 
@@ -147,7 +151,11 @@ impl Supervised {
         }
         assert_eq!(self.listen(), None, "expected the end of the program");
         assert_eq!(self.running.end(), ended, "end of the supervisor");
-        assert_eq!(self.running.left_behind(PATIENCE), [""; 0], "processes left behind by the supervisor");
+        assert_eq!(
+            self.running.left_behind(PATIENCE),
+            [""; 0],
+            "processes left behind by the supervisor"
+        );
         self.instance.was_last = true;
         count("supervisors that ended as expected");
         None
@@ -156,7 +164,11 @@ impl Supervised {
     /// Expects the next instance with the right id and whole data, and returns the time of its start in ms.
     fn expect_instance(&mut self) -> u64 {
         let born = self.hear("register", 1);
-        self.instance = Instance { id: self.instance.id + 1, pid: born.pid, ..Instance::default() };
+        self.instance = Instance {
+            id: self.instance.id + 1,
+            pid: born.pid,
+            ..Instance::default()
+        };
         self.hear("instance", self.instance.id);
         self.hear("supervisor", self.running.pid().into());
         self.ask("whole", 1);
@@ -180,18 +192,29 @@ impl Supervised {
         let lives = |child| Process::of(child).lives();
         // The instance, the writer of the log, and a spare.
         let number = 2 + usize::from(self.restarts && number_from("SAM_STANDBY") == Some(1));
-        if !children.contains(&instance) || children.len() != number || !children.iter().all(lives) {
-            return Err(format!("children are {children:?}, expected {number} living ones with {instance}"));
+        if !children.contains(&instance) || children.len() != number || !children.iter().all(lives)
+        {
+            return Err(format!(
+                "children are {children:?}, expected {number} living ones with {instance}"
+            ));
         }
         let state = Process::of(supervisor).status("State");
         if !state.starts_with('S') {
-            return Err(format!("the supervisor is in state {state:?}, expected S (sleeping)"));
+            return Err(format!(
+                "the supervisor is in state {state:?}, expected S (sleeping)"
+            ));
         }
         // The first restarts may allocate memory, which the supervisor keeps for later restarts.
         let maps = (self.instance.id > 2).then(|| maps(supervisor));
-        for (seen, now) in self.seen.iter_mut().zip([Some(files(supervisor)), Some(files(instance)), maps]) {
+        for (seen, now) in
+            self.seen
+                .iter_mut()
+                .zip([Some(files(supervisor)), Some(files(instance)), maps])
+        {
             if seen.is_some() && *seen != now {
-                return Err(format!("descriptors or mappings were {seen:#?} and are {now:#?}"));
+                return Err(format!(
+                    "descriptors or mappings were {seen:#?} and are {now:#?}"
+                ));
             }
             *seen = now;
         }
@@ -211,7 +234,9 @@ impl Supervised {
         }
         match random.below(22) {
             0 | 1 => self.ends(Exit(random.below(256) as i32)),
-            2 | 3 => self.ends(By(random.pick(&[SIGKILL, SIGSEGV, SIGABRT, SIGALRM, SIGTERM]))),
+            2 | 3 => self.ends(By(
+                random.pick(&[SIGKILL, SIGSEGV, SIGABRT, SIGALRM, SIGTERM])
+            )),
             4 | 5 => {
                 self.signal(self.instance.pid, SIGKILL);
                 self.expect_next(By(SIGKILL));
@@ -221,7 +246,9 @@ impl Supervised {
             8 | 9 => self.store(random),
             10..=12 => {
                 let size = random.pick(&SIZES);
-                self.running.tell(&format!("any {{ die_within 400; repeat 1000000 fill {size} }}"));
+                self.running.tell(&format!(
+                    "any {{ die_within 400; repeat 1000000 fill {size} }}"
+                ));
                 self.expect_next(By(SIGKILL));
                 "deaths around a store"
             }
@@ -246,10 +273,18 @@ impl Supervised {
 
     fn start_checking(&mut self, has_callback: bool) -> &'static str {
         let beat = format!("beat {}", self.interval_ms / 8);
-        for command in if has_callback { ["callback", "start"] } else { ["start", &beat] } {
+        for command in if has_callback {
+            ["callback", "start"]
+        } else {
+            ["start", &beat]
+        } {
             self.ask(command, 1);
         }
-        self.instance = Instance { started: true, has_callback, ..self.instance };
+        self.instance = Instance {
+            started: true,
+            has_callback,
+            ..self.instance
+        };
         "starts"
     }
 
@@ -301,7 +336,12 @@ impl Supervised {
         let silent = self.ask("silence", 1).at_ms;
         let warned = self.hear("warned", SIGUSR2 as i64).at_ms;
         // The last heartbeat may have been an eighth of the interval before.
-        in_time("warning", warned - silent, self.interval_ms * 7 / 8 - 20, self.interval_ms);
+        in_time(
+            "warning",
+            warned - silent,
+            self.interval_ms * 7 / 8 - 20,
+            self.interval_ms,
+        );
         match reaction {
             "" => self.expect_kill(silent, self.interval_ms * 15 / 8 - 20),
             "exit 3" => _ = self.expect_next(Exit(3)),
@@ -366,20 +406,37 @@ fn count(what: &'static str) {
 /// Checks that an event came neither before its time nor much later.
 fn in_time(what: &str, took_ms: u64, least_ms: u64, most_ms: u64) {
     let expected = least_ms..=most_ms + TOLERANCE_MS;
-    assert!(expected.contains(&took_ms), "{what} after {took_ms} ms, expected {expected:?}");
+    assert!(
+        expected.contains(&took_ms),
+        "{what} after {took_ms} ms, expected {expected:?}"
+    );
 }
 
 /// Returns the targets of the descriptors of a process.
 fn files(process: i32) -> Vec<String> {
-    let name = |(_, name): (_, String)| if name.contains("pidfd") { "pidfd".to_owned() } else { name };
-    let mut files: Vec<String> = Process::of(process).descriptors().into_iter().map(name).collect();
+    let name = |(_, name): (_, String)| {
+        if name.contains("pidfd") {
+            "pidfd".to_owned()
+        } else {
+            name
+        }
+    };
+    let mut files: Vec<String> = Process::of(process)
+        .descriptors()
+        .into_iter()
+        .map(name)
+        .collect();
     files.sort();
     files
 }
 
 /// Returns the mappings of a process, each as its size in bytes, its permissions and its file.
 fn maps(process: i32) -> Vec<String> {
-    let mut maps: Vec<String> = Process::of(process).read("maps").lines().filter_map(mapping).collect();
+    let mut maps: Vec<String> = Process::of(process)
+        .read("maps")
+        .lines()
+        .filter_map(mapping)
+        .collect();
     maps.sort();
     maps
 }
@@ -390,7 +447,11 @@ fn mapping(line: &str) -> Option<String> {
     let (from, to) = words.next()?.split_once('-')?;
     let number = |text| u64::from_str_radix(text, 16).ok();
     let size = number(to)? - number(from)?;
-    Some(format!("{size} {} {}", words.next()?, words.nth(3).unwrap_or("anonymous")))
+    Some(format!(
+        "{size} {} {}",
+        words.next()?,
+        words.nth(3).unwrap_or("anonymous")
+    ))
 }
 
 /// Runs a program until it ends or the soak is over.
@@ -440,12 +501,21 @@ fn random_attacks() {
     thread::scope(|scope| {
         for slot in slots {
             let thread = thread::Builder::new().name(format!("slot {slot}"));
-            thread.spawn_scoped(scope, move || run_slot(seed, slot, until)).expect("start a thread");
+            thread
+                .spawn_scoped(scope, move || run_slot(seed, slot, until))
+                .expect("start a thread");
         }
     });
-    TOTALS.lock().unwrap().iter().for_each(|(what, count)| println!("{count:>10} {what}"));
+    TOTALS
+        .lock()
+        .unwrap()
+        .iter()
+        .for_each(|(what, count)| println!("{count:>10} {what}"));
     if let Some(slot) = FAILED.get() {
-        panic!("replay: make soak SECONDS={} SEED={seed} SOAK_SLOT={slot}", seconds());
+        panic!(
+            "replay: make soak SECONDS={} SEED={seed} SOAK_SLOT={slot}",
+            seconds()
+        );
     }
     // Orphans are reparented to this process, which is a subreaper.
     let mut left = Process::of(std::process::id()).children();
@@ -457,8 +527,9 @@ fn random_attacks() {
 /// one `death`. `register` checks that the instances are counted one by one.
 fn restart(per_second: u64, first: &str, check: &str, death: &str) {
     let last = per_second * seconds() / AT_ONCE + 1;
-    let script =
-        format!("initialize 0; {first}; register quietly; {check}; at {last} exit 0; start; {death}");
+    let script = format!(
+        "initialize 0; {first}; register quietly; {check}; at {last} exit 0; start; {death}"
+    );
     let program = program(&[&script]).with(&[("SAM_LOG", "off"), ("SAM_RESTART_DELAY", "0")]);
     for running in [(); AT_ONCE as usize].map(|()| program.start()) {
         let outcome = running.finish(10 * PATIENCE + Duration::from_secs(seconds()));
@@ -471,12 +542,20 @@ fn no_restart_is_lost() {
 }
 
 fn no_death_in_a_store_tears_data() {
-    restart(KILLS, "fill 131072", "whole", "die_within 400; repeat 1000000 fill 131072");
+    restart(
+        KILLS,
+        "fill 131072",
+        "whole",
+        "die_within 400; repeat 1000000 fill 131072",
+    );
 }
 
 /// Returns a program that has a warm spare if the caller of the tests has set SAM_STANDBY=1.
 fn program(scripts: &[&str]) -> Program {
-    Program::steps(scripts).with(&[("SAM_STANDBY", &number_from("SAM_STANDBY").unwrap_or(0).to_string())])
+    Program::steps(scripts).with(&[(
+        "SAM_STANDBY",
+        &number_from("SAM_STANDBY").unwrap_or(0).to_string(),
+    )])
 }
 
 /// Returns the time in s for which the programs are attacked.
@@ -486,7 +565,10 @@ fn seconds() -> u64 {
 
 fn number_from(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("invalid {variable}={text:?}: expected a number")))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("invalid {variable}={text:?}: expected a number")),
+    )
 }
 
 runner::tests![threads: Some(1), random_attacks, no_restart_is_lost, no_death_in_a_store_tears_data];

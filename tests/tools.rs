@@ -55,7 +55,11 @@ fn compare(programs: Vec<Program>, watched: impl Fn(Program) -> Outcome + Sync) 
 
 fn valgrind_finds_no_error_and_no_leak_in_either_process() {
     require(&[Ability::Valgrind]);
-    let leaks = ["--leak-check=full", "--show-leak-kinds=definite", "--errors-for-leak-kinds=definite"];
+    let leaks = [
+        "--leak-check=full",
+        "--show-leak-kinds=definite",
+        "--errors-for-leak-kinds=definite",
+    ];
     let valgrind = [&["valgrind", "--quiet"], &leaks[..]].concat();
     compare(programs(), |program| program.through(&valgrind).run());
 }
@@ -63,8 +67,12 @@ fn valgrind_finds_no_error_and_no_leak_in_either_process() {
 fn sanitizers_find_no_error_in_the_programs() {
     require(&[Ability::Sanitizers]);
     // Leaks are Valgrind's part.
-    let sanitized =
-        |program: Program| program.built(Built::Sanitized).with(&[("ASAN_OPTIONS", "detect_leaks=0")]).run();
+    let sanitized = |program: Program| {
+        program
+            .built(Built::Sanitized)
+            .with(&[("ASAN_OPTIONS", "detect_leaks=0")])
+            .run()
+    };
     compare([programs(), fast_programs()].concat(), sanitized);
 }
 

@@ -21,7 +21,9 @@ pub fn main() -> libsam::Result<()> {
     for client in alive.incoming(&listener) {
         let mut client = client?;
         client.set_read_timeout(Some(Duration::from_secs(1)))?;
-        let Some(Ok(line)) = BufReader::new(&client).lines().next() else { continue };
+        let Some(Ok(line)) = BufReader::new(&client).lines().next() else {
+            continue;
+        };
         match line.as_str() {
             "crash" => panic!("asked to crash"),
             "hang" => std::thread::sleep(Duration::MAX),

@@ -22,16 +22,28 @@ pub fn main() -> Result<()> {
     println!("listening on {}", listener.local_addr()?);
 
     let instance = Supervisor::new(INTERVAL).register()?;
-    let visitors = instance.restore()?.unwrap_or_default().try_into().map_or(0, u64::from_le_bytes);
+    let visitors = instance
+        .restore()?
+        .unwrap_or_default()
+        .try_into()
+        .map_or(0, u64::from_le_bytes);
     println!("instance {} begins at {visitors}", instance.id());
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let server =
-        Arc::new(Server { alive: instance.start()?, visitors: visitors.into(), quit: Default::default() });
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let server = Arc::new(Server {
+        alive: instance.start()?,
+        visitors: visitors.into(),
+        quit: Default::default(),
+    });
     runtime.spawn(accept(Arc::clone(&server), listener));
     runtime.block_on(server.quit.notified());
     drop(runtime);
-    Arc::into_inner(server).expect("the tasks have ended with the runtime").alive.end()
+    Arc::into_inner(server)
+        .expect("the tasks have ended with the runtime")
+        .alive
+        .end()
 }
 
 /// Accepts clients and sends the heartbeats. They stop if this task fails, or if another one blocks the runtime.
@@ -46,14 +58,19 @@ async fn accept(server: Arc<Server>, listener: std::net::TcpListener) -> Result<
 }
 
 async fn serve(server: Arc<Server>, mut client: TcpStream) -> Result<()> {
-    let Some(line) = BufReader::new(&mut client).lines().next_line().await? else { return Ok(()) };
+    let Some(line) = BufReader::new(&mut client).lines().next_line().await? else {
+        return Ok(());
+    };
     match line.as_str() {
         "crash" => std::process::abort(), // a panic would end only this task
         "hang" => std::thread::sleep(Duration::MAX),
         "quit" => server.quit.notify_one(),
         _ => {
             let answer = {
-                let mut visitors = server.visitors.lock().expect("no task panics with the lock");
+                let mut visitors = server
+                    .visitors
+                    .lock()
+                    .expect("no task panics with the lock");
                 *visitors += 1;
                 server.alive.store(visitors.to_le_bytes())?;
                 format!("visitor {visitors}\n")

@@ -15,7 +15,11 @@ pub fn main() -> Result<()> {
     println!("listening on {}", listener.local_addr()?);
 
     let instance = Supervisor::new(Duration::from_secs(2)).register()?;
-    let visitors = instance.restore()?.unwrap_or_default().try_into().map_or(0, u64::from_le_bytes);
+    let visitors = instance
+        .restore()?
+        .unwrap_or_default()
+        .try_into()
+        .map_or(0, u64::from_le_bytes);
     println!("instance {} begins at {visitors}", instance.id());
 
     let alive = instance.start()?;
@@ -35,7 +39,9 @@ fn serve(worker: &Worker, listener: &TcpListener, visitors: &Mutex<u64>) -> Resu
     for client in worker.incoming(listener) {
         let mut client = client?;
         client.set_read_timeout(Some(Duration::from_secs(1)))?;
-        let Some(Ok(line)) = BufReader::new(&client).lines().next() else { continue };
+        let Some(Ok(line)) = BufReader::new(&client).lines().next() else {
+            continue;
+        };
         match line.as_str() {
             "crash" => panic!("asked to crash"),
             "hang" => thread::sleep(Duration::MAX),

@@ -1,6 +1,10 @@
 //! The safe interface for Rust programs. Like the C functions, it is a thin layer above [`crate::instance::session`].
 
-#![warn(missing_docs, missing_debug_implementations, clippy::missing_errors_doc)]
+#![warn(
+    missing_docs,
+    missing_debug_implementations,
+    clippy::missing_errors_doc
+)]
 
 mod error;
 mod instance;

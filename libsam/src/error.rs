@@ -69,18 +69,33 @@ impl fmt::Display for Error {
 /// Returns the name of an error code of corosync, such as `CS_ERR_TIMEOUT`, and advice for the administrator.
 fn cs_error(code: i32) -> (&'static str, &'static str) {
     match code {
-        2 => ("CS_ERR_LIBRARY", ": it is not running, or refuses this user"),
+        2 => (
+            "CS_ERR_LIBRARY",
+            ": it is not running, or refuses this user",
+        ),
         3 => ("CS_ERR_VERSION", ": its client library has another version"),
         4 => ("CS_ERR_INIT", ""),
         5 => ("CS_ERR_TIMEOUT", ": it is running, but does not answer"),
         6 => ("CS_ERR_TRY_AGAIN", ": it is starting, or not running"),
         8 => ("CS_ERR_NO_MEMORY", ": this machine has too little memory"),
         10 => ("CS_ERR_BUSY", ""),
-        11 => ("CS_ERR_ACCESS", ": allow this user in uidgid of corosync.conf(5)"),
-        12 => ("CS_ERR_NOT_EXIST", ": it is not running, or runs without this service"),
-        18 => ("CS_ERR_NO_RESOURCES", ": a limit of this process or of corosync is too low"),
+        11 => (
+            "CS_ERR_ACCESS",
+            ": allow this user in uidgid of corosync.conf(5)",
+        ),
+        12 => (
+            "CS_ERR_NOT_EXIST",
+            ": it is not running, or runs without this service",
+        ),
+        18 => (
+            "CS_ERR_NO_RESOURCES",
+            ": a limit of this process or of corosync is too low",
+        ),
         19 => ("CS_ERR_NOT_SUPPORTED", ": it runs without this service"),
-        100 => ("CS_ERR_SECURITY", ": allow this user in uidgid of corosync.conf(5)"),
+        100 => (
+            "CS_ERR_SECURITY",
+            ": allow this user in uidgid of corosync.conf(5)",
+        ),
         _ => ("an error that has no name in <corosync/corotypes.h>", ""),
     }
 }
@@ -117,8 +132,14 @@ mod tests {
         );
         for code in (0..=30).chain([100]) {
             let text = Error::Corosync(code).to_string();
-            assert!(text.contains("CS_ERR_") || text.contains("no name"), "{code}: {text}");
-            assert!(!text.contains(&format!(" {code} ")) && text.len() < 160, "{code}: {text}");
+            assert!(
+                text.contains("CS_ERR_") || text.contains("no name"),
+                "{code}: {text}"
+            );
+            assert!(
+                !text.contains(&format!(" {code} ")) && text.len() < 160,
+                "{code}: {text}"
+            );
         }
     }
 }

@@ -28,7 +28,9 @@ struct Input<'a>(&'a [u8]);
 
 impl Input<'_> {
     fn byte(&mut self) -> u8 {
-        let Some((&first, rest)) = self.0.split_first() else { return 0 };
+        let Some((&first, rest)) = self.0.split_first() else {
+            return 0;
+        };
         self.0 = rest;
         first
     }
@@ -70,19 +72,40 @@ pub fn page(bytes: &[u8]) {
 
 fn any_rules(input: &mut Input<'_>) -> Rules {
     let ms = Duration::from_millis;
-    let intervals =
-        [None, Some(Duration::from_nanos(1)), Some(ms(1)), Some(ms(100)), Some(ms(i32::MAX as u64))];
+    let intervals = [
+        None,
+        Some(Duration::from_nanos(1)),
+        Some(ms(1)),
+        Some(ms(100)),
+        Some(ms(i32::MAX as u64)),
+    ];
     let interval = intervals[usize::from(input.byte() % 5)];
     let mut is = |one_of| input.byte() % one_of == 0;
     let settings = Settings {
-        restart_delay: if is(4) { RestartDelay::between(ms(1), ms(9)) } else { RestartDelay::default() },
+        restart_delay: if is(4) {
+            RestartDelay::between(ms(1), ms(9))
+        } else {
+            RestartDelay::default()
+        },
         standby: is(2).then_some(true),
         debug_hold: is(4),
         withhold_signals: is(4),
         ..Settings::default()
     };
-    let recovery = if is(4) { Recovery::Quit } else { Recovery::Restart };
-    Rules { policy: Policy { recovery, quorum: is(4), cmap: is(4) }, interval, settings }
+    let recovery = if is(4) {
+        Recovery::Quit
+    } else {
+        Recovery::Restart
+    };
+    Rules {
+        policy: Policy {
+            recovery,
+            quorum: is(4),
+            cmap: is(4),
+        },
+        interval,
+        settings,
+    }
 }
 
 fn any_act(input: &mut Input<'_>, now: u64) -> Act {
@@ -95,7 +118,8 @@ fn any_act(input: &mut Input<'_>, now: u64) -> Act {
         }
         4 => {
             let now = Duration::ZERO;
-            let phases = [Phase::Started, Phase::Stopped, Phase::Waiting].map(|phase| Act::Enter(phase, now));
+            let phases = [Phase::Started, Phase::Stopped, Phase::Waiting]
+                .map(|phase| Act::Enter(phase, now));
             let others = [Act::Heartbeat(now), Act::Unhealthy(now), Act::MarkFailed];
             [phases, others].concat()[input.pick(6)]
         }
@@ -104,15 +128,39 @@ fn any_act(input: &mut Input<'_>, now: u64) -> Act {
         8 => Act::Sleep(Duration::from_micros(input.word(1000) % 1_000_000)),
         9 => Act::Event(Event::Died(match input.byte() {
             code if code % 2 == 0 => ExitStatus::Exited(i32::from(code / 16)),
-            code => ExitStatus::Killed { signal: any_signal(code), core: code > 128 },
+            code => ExitStatus::Killed {
+                signal: any_signal(code),
+                core: code > 128,
+            },
         })),
         10 => {
             let received = Received::by_supervisor(any_signal(input.byte()));
-            Act::Event(Event::Signal { received, shared: input.byte() % 2 == 0 })
+            Act::Event(Event::Signal {
+                received,
+                shared: input.byte() % 2 == 0,
+            })
         }
-        11 => Act::Event([Event::Aborted, Event::SpareLost, Event::Stopped(Signal::STOP)][input.pick(3)]),
-        12 => Act::Leave([DaemonizedChild::None, Caller(pid), Silent(Some(pid)), OutOfReach][input.pick(4)]),
-        13 => [Act::Fork(true), Act::Fork(false), Act::Trace(true), Act::Trace(false)][input.pick(4)],
+        11 => Act::Event(
+            [
+                Event::Aborted,
+                Event::SpareLost,
+                Event::Stopped(Signal::STOP),
+            ][input.pick(3)],
+        ),
+        12 => Act::Leave(
+            [
+                DaemonizedChild::None,
+                Caller(pid),
+                Silent(Some(pid)),
+                OutOfReach,
+            ][input.pick(4)],
+        ),
+        13 => [
+            Act::Fork(true),
+            Act::Fork(false),
+            Act::Trace(true),
+            Act::Trace(false),
+        ][input.pick(4)],
         14 => Act::Quorum([QuorumState::Yes, QuorumState::No, QuorumState::Gone][input.pick(3)]),
         _ => Act::CmapShows,
     }
@@ -127,11 +175,16 @@ pub fn store(bytes: &[u8]) {
     let slots = || store.lock().expect("no supervisor");
     slots().adopt(&mut Slots::shared().expect("memory"));
     let open = |memory: &MemoryFile| memory.file().ok()??.0.try_clone_to_owned().ok();
-    let files = slots().files.each_ref().map(|memory| open(memory).expect("a file"));
+    let files = slots()
+        .files
+        .each_ref()
+        .map(|memory| open(memory).expect("a file"));
     let bytes = |file| large_file::stat(file).expect("a file").st_blocks as usize * 512;
     let allocated = || bytes(&files[0]).max(bytes(&files[1]));
     // Data that can be damaged.
-    store.store([7; 5000][..].into()).expect("room for a little");
+    store
+        .store([7; 5000][..].into())
+        .expect("room for a little");
     // The largest size that a mapping may have seen.
     let mut most = crate::shared::data_store::SMALL.max(allocated());
     while !input.0.is_empty() {
@@ -140,11 +193,13 @@ pub fn store(bytes: &[u8]) {
             0 | 1 => {
                 let place = if input.byte() % 8 == 0 { 1 } else { 0 };
                 let word = input.word(10_000);
-                slots().header.as_ref().expect("a page").words()[place].store(word, Ordering::Relaxed);
+                slots().header.as_ref().expect("a page").words()[place]
+                    .store(word, Ordering::Relaxed);
             }
             2 => _ = large_file::set_length(file, input.word(ROOM as u64)),
             3 => {
-                let how = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+                let how =
+                    FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
                 let start = u64::from(input.byte()) * 512;
                 let _ = large_file::allocate(&file, how, start..start + ROOM as u64);
             }
@@ -177,8 +232,13 @@ pub fn settings(bytes: &[u8]) {
     // In the order of the variables. 0xff: the variable is not set.
     let values: Vec<&[u8]> = bytes.split(|&byte| byte == 0).collect();
     let read = Settings::read(|name| {
-        let place = variables().position(|known| known == name).expect("a variable of the list");
-        values.get(place).filter(|value| **value != [0xff]).map(|value| value.to_vec())
+        let place = variables()
+            .position(|known| known == name)
+            .expect("a variable of the list");
+        values
+            .get(place)
+            .filter(|value| **value != [0xff])
+            .map(|value| value.to_vec())
     });
     match read {
         Ok(settings) => {
@@ -194,7 +254,10 @@ pub fn settings(bytes: &[u8]) {
         }
         Err(malformed) => {
             let text = malformed.to_string();
-            assert!(!text.contains(char::is_control) && text.len() < 2000, "{text:?}");
+            assert!(
+                !text.contains(char::is_control) && text.len() < 2000,
+                "{text:?}"
+            );
         }
     }
 }
@@ -210,7 +273,12 @@ mod tests {
     fn same_each_time(most: u32) -> ProptestConfig {
         let config = ProptestConfig::default();
         let cases = config.cases.min(if cfg!(miri) { 20 } else { most });
-        ProptestConfig { cases, failure_persistence: None, rng_seed: RngSeed::Fixed(4), ..config }
+        ProptestConfig {
+            cases,
+            failure_persistence: None,
+            rng_seed: RngSeed::Fixed(4),
+            ..config
+        }
     }
 
     fn bytes() -> impl Strategy<Value = Vec<u8>> {

@@ -69,7 +69,10 @@
 
 #![deny(unsafe_code)]
 #![cfg_attr(loom, allow(dead_code, missing_docs, unused_imports))] // the models use a part of the crate
-#![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+#![cfg_attr(
+    not(test),
+    warn(clippy::unwrap_used, clippy::expect_used, clippy::panic)
+)]
 
 #[cfg(not(loom))]
 mod api;

@@ -78,7 +78,10 @@ pub struct Log {
 impl Log {
     /// Opens the log of a supervisor. Another process writes to standard error, so that the supervisor never waits.
     pub fn open(target: LogTarget) -> Log {
-        Log { uses_writer: true, ..Log::of_program(target) }
+        Log {
+            uses_writer: true,
+            ..Log::of_program(target)
+        }
     }
 
     /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
@@ -90,7 +93,15 @@ impl Log {
         let shows_time = application::setting("SAM_LOG_TIME")
             .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok());
         let (program, pid) = (program::name(), process::own_pid().as_raw());
-        Log { target, stderr_is_journal, shows_time, program, pid, socket, ..Log::default() }
+        Log {
+            target,
+            stderr_is_journal,
+            shows_time,
+            program,
+            pid,
+            socket,
+            ..Log::default()
+        }
     }
 
     /// Waits at the end of the supervisor until all lines are taken, for two seconds at most.
@@ -106,7 +117,12 @@ impl Log {
     /// Writes a line for a process that may end at once. If the journal reads standard error, the line goes there:
     /// journald cannot find the systemd unit of a sender that has ended, but it knows the unit of standard error.
     pub fn say(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
-        let entry = Entry { priority, id, text: text.to_string(), fields: vec![] };
+        let entry = Entry {
+            priority,
+            id,
+            text: text.to_string(),
+            fields: vec![],
+        };
         if !(self.stderr_is_journal && self.write_to_journal_stream(&entry).is_ok()) {
             self.write(&entry);
         }
@@ -128,13 +144,25 @@ impl Log {
             return;
         }
         if self.lost > 0 {
-            let lines_were = if self.lost == 1 { "line of this log was" } else { "lines of this log were" };
+            let lines_were = if self.lost == 1 {
+                "line of this log was"
+            } else {
+                "lines of this log were"
+            };
             let text = format!(
                 "{} {lines_were} lost before this line: the log took no lines, supervision went on",
                 self.lost
             );
             let (priority, id) = (Priority::Warning, LogId::LinesLost);
-            if self.send(&Entry { priority, id, text, fields: vec![] }).is_ok() {
+            if self
+                .send(&Entry {
+                    priority,
+                    id,
+                    text,
+                    fields: vec![],
+                })
+                .is_ok()
+            {
                 self.lost = 0;
             }
         }
@@ -149,9 +177,9 @@ impl Log {
             LogTarget::Stderr => self.write_to_stderr(&entry.text),
             LogTarget::Syslog => self.write_to_syslog(entry),
             // A sandbox may hide the socket of the journal, but it leaves standard error.
-            LogTarget::Journal | LogTarget::Auto if self.stderr_is_journal => {
-                self.write_to_journal(entry).or_else(unless_full(|| self.write_to_journal_stream(entry)))
-            }
+            LogTarget::Journal | LogTarget::Auto if self.stderr_is_journal => self
+                .write_to_journal(entry)
+                .or_else(unless_full(|| self.write_to_journal_stream(entry))),
             LogTarget::Journal => self.write_to_journal(entry),
             // In a container, standard error often is the only log. It belongs to the program, which may print something
             // there that others read. So it gets only what went wrong and whether that is over, and nothing if the program
@@ -179,7 +207,9 @@ impl Log {
         }
         let (date, priority) = (clock::local_date(), (DAEMON << 3) | entry.priority as u8);
         let (program, pid, text) = (&self.program, self.pid, &entry.text);
-        self.send_to_syslog(format!("<{priority}>{date} {program}[{pid}]: sam: {text}\0").as_bytes())
+        self.send_to_syslog(
+            format!("<{priority}>{date} {program}[{pid}]: sam: {text}\0").as_bytes(),
+        )
     }
 
     /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a datagram.
@@ -191,7 +221,10 @@ impl Log {
         }
         let sent = self.send_to(SYSLOG, &record[..record.len() - 1]);
         // EPROTOTYPE: the socket is not for datagrams (connect(2)).
-        if !sent.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EPROTOTYPE)) {
+        if !sent
+            .as_ref()
+            .is_err_and(|error| error.raw_os_error() == Some(libc::EPROTOTYPE))
+        {
             return sent;
         }
         let stream = Stream::connect(SYSLOG)?;
@@ -199,8 +232,14 @@ impl Log {
     }
 
     fn write_to_stderr(&mut self, text: &str) -> io::Result<()> {
-        let shows_time = *self.shows_time.get_or_insert_with(|| io::stderr().is_terminal());
-        let time = if shows_time { clock::local_date() + " " } else { String::new() };
+        let shows_time = *self
+            .shows_time
+            .get_or_insert_with(|| io::stderr().is_terminal());
+        let time = if shows_time {
+            clock::local_date() + " "
+        } else {
+            String::new()
+        };
         self.write_line(&format!("{time}sam[{}]: {text}\n", self.pid))
     }
 
@@ -212,25 +251,41 @@ impl Log {
 
     fn write_line(&mut self, line: &str) -> io::Result<()> {
         let line = line.as_bytes();
-        Ok(if self.uses_writer { self.writer.send(line) } else { stderr::write(line, PollTimeout::ZERO) }?)
+        Ok(if self.uses_writer {
+            self.writer.send(line)
+        } else {
+            stderr::write(line, PollTimeout::ZERO)
+        }?)
     }
 
     fn send_to(&mut self, address: &str, datagram: &[u8]) -> io::Result<()> {
         let socket = self.socket.take().map_or_else(datagram_socket, Ok)?;
-        self.socket.insert(socket).send_to(datagram, address).map(drop)
+        self.socket
+            .insert(socket)
+            .send_to(datagram, address)
+            .map(drop)
     }
 }
 
 /// Returns a function that handles a failed write by `otherwise`. If the log daemon is there and has no room, the
 /// function returns the error instead.
-fn unless_full(otherwise: impl FnOnce() -> io::Result<()>) -> impl FnOnce(io::Error) -> io::Result<()> {
-    |error| if error.kind() == io::ErrorKind::WouldBlock { Err(error) } else { otherwise() }
+fn unless_full(
+    otherwise: impl FnOnce() -> io::Result<()>,
+) -> impl FnOnce(io::Error) -> io::Result<()> {
+    |error| {
+        if error.kind() == io::ErrorKind::WouldBlock {
+            Err(error)
+        } else {
+            otherwise()
+        }
+    }
 }
 
 /// Returns the message of a panic.
 pub fn text_of_panic(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("panic")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("panic")
 }
 
 /// Returns a new datagram socket whose calls never wait.
@@ -268,7 +323,10 @@ mod tests {
             priority: Priority::Warning,
             id: LogId::Warned,
             text: "instance 4 (pid 456) silent".to_owned(),
-            fields: vec![("INSTANCE", "4".to_owned()), ("REASON", "silent".to_owned())],
+            fields: vec![
+                ("INSTANCE", "4".to_owned()),
+                ("REASON", "silent".to_owned()),
+            ],
         };
         assert_eq!(
             journal_entry("prog", &entry),
@@ -291,8 +349,12 @@ mod tests {
     fn steps_have_distinct_names_and_message_ids() {
         let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         for id in LogId::ALL {
-            assert!(id.message_id().len() == 32 && id.message_id().bytes().all(is_hex), "{id:?}");
-            let alike = |other: &&LogId| id.name() == other.name() || id.message_id() == other.message_id();
+            assert!(
+                id.message_id().len() == 32 && id.message_id().bytes().all(is_hex),
+                "{id:?}"
+            );
+            let alike =
+                |other: &&LogId| id.name() == other.name() || id.message_id() == other.message_id();
             assert_eq!(LogId::ALL.iter().filter(alike).count(), 1, "{id:?}");
         }
     }
@@ -301,7 +363,11 @@ mod tests {
     fn journal_stream_is_a_device_and_an_inode_number() {
         let (device, inode) = stderr::identity().unwrap();
         assert!(stderr::is(format!("{device}:{inode}").as_bytes()));
-        for other in [String::new(), format!("{device}:"), format!("{device}:{inode}:2")] {
+        for other in [
+            String::new(),
+            format!("{device}:"),
+            format!("{device}:{inode}:2"),
+        ] {
             assert!(!stderr::is(other.as_bytes()), "{other:?}");
         }
     }

@@ -38,14 +38,22 @@ impl Policy {
             RESTART => Recovery::Restart,
             _ => return Err(Error::InvalidArgument),
         };
-        Ok(Policy { recovery, quorum: value & QUORUM != 0, cmap: value & CMAP != 0 })
+        Ok(Policy {
+            recovery,
+            quorum: value & QUORUM != 0,
+            cmap: value & CMAP != 0,
+        })
     }
 }
 
 /// Writes the policy as sam-status and the log show it, such as `restart+quorum`.
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.recovery == Recovery::Quit { "quit" } else { "restart" })?;
+        f.write_str(if self.recovery == Recovery::Quit {
+            "quit"
+        } else {
+            "restart"
+        })?;
         f.write_str(if self.quorum { "+quorum" } else { "" })?;
         f.write_str(if self.cmap { "+cmap" } else { "" })
     }
@@ -57,7 +65,9 @@ mod tests {
 
     #[test]
     fn value_other_than_quit_or_restart_with_flags_is_refused() {
-        let good: Vec<u32> = (0..=0xffff).filter(|&bits| Policy::from_bits(bits).is_ok()).collect();
+        let good: Vec<u32> = (0..=0xffff)
+            .filter(|&bits| Policy::from_bits(bits).is_ok())
+            .collect();
         assert_eq!(good, [0x01, 0x02, 0x09, 0x0a, 0x11, 0x12, 0x19, 0x1a]);
         assert!(Policy::from_bits(u32::MAX).is_err());
     }
@@ -65,6 +75,13 @@ mod tests {
     #[test]
     fn bits_set_the_fields_of_the_policy() {
         let policy = Policy::from_bits(RESTART | CMAP).unwrap();
-        assert_eq!(policy, Policy { recovery: Recovery::Restart, quorum: false, cmap: true });
+        assert_eq!(
+            policy,
+            Policy {
+                recovery: Recovery::Restart,
+                quorum: false,
+                cmap: true
+            }
+        );
     }
 }

@@ -47,18 +47,30 @@ pub struct RestartDelay {
 const RESET: Duration = Duration::from_secs(10);
 
 impl RestartDelay {
-    pub const NONE: RestartDelay =
-        RestartDelay { first: Duration::ZERO, last: Duration::ZERO, reset: RESET, only_loops: false };
+    pub const NONE: RestartDelay = RestartDelay {
+        first: Duration::ZERO,
+        last: Duration::ZERO,
+        reset: RESET,
+        only_loops: false,
+    };
 
     pub fn between(first: Duration, last: Duration) -> RestartDelay {
-        RestartDelay { first, last, reset: last.max(RESET), only_loops: false }
+        RestartDelay {
+            first,
+            last,
+            reset: last.max(RESET),
+            only_loops: false,
+        }
     }
 }
 
 impl Default for RestartDelay {
     fn default() -> RestartDelay {
         let between = RestartDelay::between(Duration::from_millis(10), Duration::from_secs(1));
-        RestartDelay { only_loops: true, ..between }
+        RestartDelay {
+            only_loops: true,
+            ..between
+        }
     }
 }
 
@@ -142,7 +154,11 @@ pub struct Malformed {
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is {:?}, {}", self.variable, self.value, self.expected)
+        write!(
+            f,
+            "{} is {:?}, {}",
+            self.variable, self.value, self.expected
+        )
     }
 }
 
@@ -152,44 +168,101 @@ struct Variable(&'static str, fn(Settings, &str) -> Parsed<Settings>);
 /// All variables, in the order in which they are read. A variable that refines another one has to follow it, as
 /// SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
 const TABLE: [Variable; 16] = [
-    Variable("SAM_LOG", |to, text| Ok(Settings { log: target(text)?, ..to })),
+    Variable("SAM_LOG", |to, text| {
+        Ok(Settings {
+            log: target(text)?,
+            ..to
+        })
+    }),
     Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // read by log
     Variable("SAM_NAME", |to, _| Ok(to)),                                  // read by sys::program
     Variable("SAM_RESTART_LIMIT", |to, text| {
         let (restarts, window) = values::restart_limit(text)?;
         let restart_limit = Some(RestartLimit { restarts, window });
         // The limit ends a crash loop, and the sooner the better.
-        Ok(Settings { restart_limit, restart_delay: RestartDelay::NONE, ..to })
+        Ok(Settings {
+            restart_limit,
+            restart_delay: RestartDelay::NONE,
+            ..to
+        })
     }),
     Variable("SAM_RESTART_DELAY", |to, text| {
         let (first, last) = values::restart_delay(text)?;
-        Ok(Settings { restart_delay: RestartDelay::between(first, last), ..to })
+        Ok(Settings {
+            restart_delay: RestartDelay::between(first, last),
+            ..to
+        })
     }),
     Variable("SAM_RESTART_RESET", |mut to, text| {
         to.restart_delay.reset = values::time_or_ms(text)?.max(to.restart_delay.last);
         Ok(to)
     }),
-    Variable("SAM_RESTART_EARLY", |to, text| Ok(Settings { restart_early: values::switch(text)?, ..to })),
-    Variable("SAM_STANDBY", |to, text| Ok(Settings { standby: Some(values::switch(text)?), ..to })),
-    Variable("SAM_KILL_GROUP", |to, text| Ok(Settings { kill_group: values::switch(text)?, ..to })),
+    Variable("SAM_RESTART_EARLY", |to, text| {
+        Ok(Settings {
+            restart_early: values::switch(text)?,
+            ..to
+        })
+    }),
+    Variable("SAM_STANDBY", |to, text| {
+        Ok(Settings {
+            standby: Some(values::switch(text)?),
+            ..to
+        })
+    }),
+    Variable("SAM_KILL_GROUP", |to, text| {
+        Ok(Settings {
+            kill_group: values::switch(text)?,
+            ..to
+        })
+    }),
     Variable("SAM_WARN_SIGNAL", |to, text| {
         let number = values::signal_or_none(text)?.map_or(0, Signal::number);
-        Ok(Settings { warn_signal: Some(number), ..to })
+        Ok(Settings {
+            warn_signal: Some(number),
+            ..to
+        })
     }),
     Variable("SAM_HANG_SIGNAL", |to, text| {
-        let hang_signal = HangSignal { signal: values::signal(text)?, timeout: HANG_GRACE };
-        Ok(Settings { hang_signal: Some(hang_signal), ..to })
+        let hang_signal = HangSignal {
+            signal: values::signal(text)?,
+            timeout: HANG_GRACE,
+        };
+        Ok(Settings {
+            hang_signal: Some(hang_signal),
+            ..to
+        })
     }),
     Variable("SAM_HANG_GRACE", |to, text| {
         let timeout = values::time_or_ms(text)?;
-        Ok(Settings { hang_signal: to.hang_signal.map(|hang| HangSignal { timeout, ..hang }), ..to })
+        Ok(Settings {
+            hang_signal: to.hang_signal.map(|hang| HangSignal { timeout, ..hang }),
+            ..to
+        })
     }),
-    Variable("SAM_CORE_GRACE", |to, text| Ok(Settings { core_grace: Some(values::time_or_ms(text)?), ..to })),
-    Variable("SAM_DEBUG_HOLD", |to, text| Ok(Settings { debug_hold: values::switch(text)?, ..to })),
+    Variable("SAM_CORE_GRACE", |to, text| {
+        Ok(Settings {
+            core_grace: Some(values::time_or_ms(text)?),
+            ..to
+        })
+    }),
+    Variable("SAM_DEBUG_HOLD", |to, text| {
+        Ok(Settings {
+            debug_hold: values::switch(text)?,
+            ..to
+        })
+    }),
     Variable("SAM_FORWARD_SIGNALS", |to, text| {
-        Ok(Settings { withhold_signals: !values::switch(text)?, ..to })
+        Ok(Settings {
+            withhold_signals: !values::switch(text)?,
+            ..to
+        })
     }),
-    Variable("SAM_NOTIFY", |to, text| Ok(Settings { notify: notify(text)?, ..to })),
+    Variable("SAM_NOTIFY", |to, text| {
+        Ok(Settings {
+            notify: notify(text)?,
+            ..to
+        })
+    }),
 ];
 
 pub fn variables() -> impl Iterator<Item = &'static str> {
@@ -198,12 +271,24 @@ pub fn variables() -> impl Iterator<Item = &'static str> {
 
 /// Returns a flag and a log line for an unknown variable SAM_... The flag is `true` if the name looks misspelt.
 pub fn remark_on(name: &str) -> Option<(bool, String)> {
-    let letters = name.strip_prefix("SAM_").filter(|_| variables().all(|known| known != name))?.len();
-    let (distance, nearest) = variables().map(|known| (strsim::levenshtein(name, known), known)).min()?;
+    let letters = name
+        .strip_prefix("SAM_")
+        .filter(|_| variables().all(|known| known != name))?
+        .len();
+    let (distance, nearest) = variables()
+        .map(|known| (strsim::levenshtein(name, known), known))
+        .min()?;
     // A third of the letters: SAM_HOME and the like belong to other programs.
     let is_near = 3 * distance <= letters;
-    let hint = if is_near { format!(", {nearest} may be meant") } else { String::new() };
-    Some((is_near, format!("{name} is no variable of libsam-rs and has no effect{hint}")))
+    let hint = if is_near {
+        format!(", {nearest} may be meant")
+    } else {
+        String::new()
+    };
+    Some((
+        is_near,
+        format!("{name} is no variable of libsam-rs and has no effect{hint}"),
+    ))
 }
 
 impl Settings {
@@ -211,12 +296,19 @@ impl Settings {
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
         let mut settings = Settings::default();
         for Variable(variable, set) in TABLE {
-            let Some(value) = environment(variable) else { continue };
+            let Some(value) = environment(variable) else {
+                continue;
+            };
             // Where this replaces something, no row accepts the replacement.
             let text = String::from_utf8_lossy(&value);
             settings = set(settings, &text).map_err(|expected| {
                 let value = text.chars().take(100).collect();
-                Malformed { variable, value, expected, log: settings.log }
+                Malformed {
+                    variable,
+                    value,
+                    expected,
+                    log: settings.log,
+                }
             })?;
         }
         Ok(settings)
@@ -224,14 +316,18 @@ impl Settings {
 }
 
 fn target(text: &str) -> Parsed<LogTarget> {
-    values::parse(text, "expected auto, syslog, journal, stderr or off", |text| match text {
-        "auto" => Some(LogTarget::Auto),
-        "syslog" => Some(LogTarget::Syslog),
-        "journal" => Some(LogTarget::Journal),
-        "stderr" => Some(LogTarget::Stderr),
-        "off" => Some(LogTarget::Off),
-        _ => None,
-    })
+    values::parse(
+        text,
+        "expected auto, syslog, journal, stderr or off",
+        |text| match text {
+            "auto" => Some(LogTarget::Auto),
+            "syslog" => Some(LogTarget::Syslog),
+            "journal" => Some(LogTarget::Journal),
+            "stderr" => Some(LogTarget::Stderr),
+            "off" => Some(LogTarget::Off),
+            _ => None,
+        },
+    )
 }
 
 fn notify(text: &str) -> Parsed<Notify> {
@@ -247,38 +343,178 @@ mod tests {
 
     /// Reads an environment such as `SAM_LOG=off SAM_NOTIFY=1`.
     fn read(environment: &str) -> Result<Settings, Malformed> {
-        let variables = || environment.split(' ').filter_map(|variable| variable.split_once('='));
-        Settings::read(|name| variables().find(|variable| variable.0 == name).map(|(_, value)| value.into()))
+        let variables = || {
+            environment
+                .split(' ')
+                .filter_map(|variable| variable.split_once('='))
+        };
+        Settings::read(|name| {
+            variables()
+                .find(|variable| variable.0 == name)
+                .map(|(_, value)| value.into())
+        })
     }
 
     #[test]
     fn variable_changes_its_setting_and_no_other() {
         let unset = Settings::default();
         let ms = Duration::from_millis;
-        let abort = |timeout| Some(HangSignal { signal: Signal::ABRT, timeout });
+        let abort = |timeout| {
+            Some(HangSignal {
+                signal: Signal::ABRT,
+                timeout,
+            })
+        };
         for (environment, expected) in [
-            ("", Settings { log: LogTarget::Auto, notify: Notify::Nothing, ..unset }),
-            ("SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250", unset),
-            ("SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0", unset),
-            ("SAM_LOG=syslog", Settings { log: LogTarget::Syslog, ..unset }),
-            ("SAM_LOG=journal", Settings { log: LogTarget::Journal, ..unset }),
-            ("SAM_LOG=stderr", Settings { log: LogTarget::Stderr, ..unset }),
-            ("SAM_LOG=off", Settings { log: LogTarget::Off, ..unset }),
-            ("SAM_HANG_SIGNAL=6", Settings { hang_signal: abort(ms(10_000)), ..unset }),
-            ("SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250", Settings { hang_signal: abort(ms(250)), ..unset }),
-            ("SAM_CORE_GRACE=2s", Settings { core_grace: Some(ms(2000)), ..unset }),
-            ("SAM_DEBUG_HOLD=1", Settings { debug_hold: true, ..unset }),
-            ("SAM_KILL_GROUP=1", Settings { kill_group: true, ..unset }),
-            ("SAM_RESTART_EARLY=1", Settings { restart_early: true, ..unset }),
-            ("SAM_STANDBY=0", Settings { standby: Some(false), ..unset }),
-            ("SAM_STANDBY=1", Settings { standby: Some(true), ..unset }),
-            ("SAM_WARN_SIGNAL=KILL", Settings { warn_signal: Some(9), ..unset }),
-            ("SAM_WARN_SIGNAL=64", Settings { warn_signal: Some(64), ..unset }),
-            ("SAM_WARN_SIGNAL=0", Settings { warn_signal: Some(0), ..unset }),
-            ("SAM_WARN_SIGNAL=none", Settings { warn_signal: Some(0), ..unset }),
-            ("SAM_NOTIFY=on", Settings { notify: Notify::State, ..unset }),
-            ("SAM_NOTIFY=Ready", Settings { notify: Notify::Readiness, ..unset }),
-            ("SAM_FORWARD_SIGNALS=0", Settings { withhold_signals: true, ..unset }),
+            (
+                "",
+                Settings {
+                    log: LogTarget::Auto,
+                    notify: Notify::Nothing,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250",
+                unset,
+            ),
+            (
+                "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0",
+                unset,
+            ),
+            (
+                "SAM_LOG=syslog",
+                Settings {
+                    log: LogTarget::Syslog,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_LOG=journal",
+                Settings {
+                    log: LogTarget::Journal,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_LOG=stderr",
+                Settings {
+                    log: LogTarget::Stderr,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_LOG=off",
+                Settings {
+                    log: LogTarget::Off,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_HANG_SIGNAL=6",
+                Settings {
+                    hang_signal: abort(ms(10_000)),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250",
+                Settings {
+                    hang_signal: abort(ms(250)),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_CORE_GRACE=2s",
+                Settings {
+                    core_grace: Some(ms(2000)),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_DEBUG_HOLD=1",
+                Settings {
+                    debug_hold: true,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_KILL_GROUP=1",
+                Settings {
+                    kill_group: true,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_RESTART_EARLY=1",
+                Settings {
+                    restart_early: true,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_STANDBY=0",
+                Settings {
+                    standby: Some(false),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_STANDBY=1",
+                Settings {
+                    standby: Some(true),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_WARN_SIGNAL=KILL",
+                Settings {
+                    warn_signal: Some(9),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_WARN_SIGNAL=64",
+                Settings {
+                    warn_signal: Some(64),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_WARN_SIGNAL=0",
+                Settings {
+                    warn_signal: Some(0),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_WARN_SIGNAL=none",
+                Settings {
+                    warn_signal: Some(0),
+                    ..unset
+                },
+            ),
+            (
+                "SAM_NOTIFY=on",
+                Settings {
+                    notify: Notify::State,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_NOTIFY=Ready",
+                Settings {
+                    notify: Notify::Readiness,
+                    ..unset
+                },
+            ),
+            (
+                "SAM_FORWARD_SIGNALS=0",
+                Settings {
+                    withhold_signals: true,
+                    ..unset
+                },
+            ),
         ] {
             assert_eq!(read(environment), Ok(expected), "{environment}");
         }
@@ -290,13 +526,27 @@ mod tests {
             ("", ([10, 1000, 10_000], true)),
             ("SAM_RESTART_RESET=60000", ([10, 1000, 60_000], true)),
             ("SAM_RESTART_LIMIT=5/60", ([0, 0, 10_000], false)),
-            ("SAM_RESTART_LIMIT=5/60 SAM_RESTART_DELAY=100", ([100, 100, 10_000], false)),
+            (
+                "SAM_RESTART_LIMIT=5/60 SAM_RESTART_DELAY=100",
+                ([100, 100, 10_000], false),
+            ),
             ("SAM_RESTART_DELAY=0", ([0, 0, 10_000], false)),
             ("SAM_RESTART_DELAY=1..60000", ([1, 60_000, 60_000], false)),
-            ("SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=2000", ([1, 500, 2000], false)),
-            ("SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100", ([1, 500, 500], false)),
+            (
+                "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=2000",
+                ([1, 500, 2000], false),
+            ),
+            (
+                "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100",
+                ([1, 500, 500], false),
+            ),
         ] {
-            let RestartDelay { first, last, reset, only_loops } = read(environment).unwrap().restart_delay;
+            let RestartDelay {
+                first,
+                last,
+                reset,
+                only_loops,
+            } = read(environment).unwrap().restart_delay;
             let times_ms = [first, last, reset].map(|time| time.as_millis());
             assert_eq!((times_ms, only_loops), expected, "{environment}");
         }
@@ -311,12 +561,24 @@ mod tests {
             ("SAM_LOGS", "SAM_LOG"),
         ] {
             let (is_near, text) = remark_on(name).unwrap();
-            assert!(is_near && text.ends_with(&format!(", {nearest} may be meant")), "{text}");
+            assert!(
+                is_near && text.ends_with(&format!(", {nearest} may be meant")),
+                "{text}"
+            );
         }
-        for of_others in ["SAM_CLI_TELEMETRY", "SAM_HOME", "SAM_DIR", "SAM_PORT", "SAM_MODE"] {
+        for of_others in [
+            "SAM_CLI_TELEMETRY",
+            "SAM_HOME",
+            "SAM_DIR",
+            "SAM_PORT",
+            "SAM_MODE",
+        ] {
             assert!(!remark_on(of_others).unwrap().0, "{of_others}");
         }
-        assert_eq!([remark_on("SAM_LOG"), remark_on("SAMBA"), remark_on("LOG")], [None, None, None]);
+        assert_eq!(
+            [remark_on("SAM_LOG"), remark_on("SAMBA"), remark_on("LOG")],
+            [None, None, None]
+        );
     }
 
     #[test]
@@ -324,7 +586,11 @@ mod tests {
         for (variable, value, accepted) in [
             ("SAM_LOG", "stdout", "auto, syslog, journal, stderr or off"),
             ("SAM_RESTART_LIMIT", "5", "N/TIME, such as 5/60"),
-            ("SAM_RESTART_DELAY", "20..10", "TIME or MIN..MAX, such as 500"),
+            (
+                "SAM_RESTART_DELAY",
+                "20..10",
+                "TIME or MIN..MAX, such as 500",
+            ),
             ("SAM_RESTART_RESET", "0", "or a number of ms"),
             ("SAM_HANG_SIGNAL", "0", "such as USR1, SIGRTMIN+3 or 10"),
             ("SAM_WARN_SIGNAL", "65", "or 0 or none for no signal"),

@@ -53,7 +53,9 @@ impl Signal {
 
     /// Returns the signal with this number, or `None` if the system has no such signal.
     pub fn from_number(number: i32) -> Option<Signal> {
-        (1..=libc::SIGRTMAX()).contains(&number).then_some(Signal(number))
+        (1..=libc::SIGRTMAX())
+            .contains(&number)
+            .then_some(Signal(number))
     }
 
     /// Returns the signal with a name such as `SIGTERM`, `term` or `RTMIN+3`.
@@ -67,7 +69,9 @@ impl Signal {
             name => name,
         };
         let signal = format!("SIG{name}").parse::<signal::Signal>().ok();
-        signal.map(|signal| Signal(signal as i32)).or_else(|| Signal::from_real_time_name(name))
+        signal
+            .map(|signal| Signal(signal as i32))
+            .or_else(|| Signal::from_real_time_name(name))
     }
 
     fn from_real_time_name(name: &str) -> Option<Signal> {
@@ -94,7 +98,9 @@ impl fmt::Display for Signal {
         match signal::Signal::try_from(self.0) {
             Ok(signal) => f.write_str(signal.as_str()),
             Err(_) if self.0 == libc::SIGRTMIN() => f.write_str("SIGRTMIN"),
-            Err(_) if self.0 > libc::SIGRTMIN() => write!(f, "SIGRTMIN+{}", self.0 - libc::SIGRTMIN()),
+            Err(_) if self.0 > libc::SIGRTMIN() => {
+                write!(f, "SIGRTMIN+{}", self.0 - libc::SIGRTMIN())
+            }
             Err(_) => write!(f, "signal {}", self.0),
         }
     }
@@ -122,7 +128,13 @@ impl Received {
 
     pub fn by_supervisor(signal: Signal) -> Received {
         let ends_program = Signal::TERMINATION.contains(&signal);
-        Received { signal, value: None, by_kernel: false, sender: None, ends_program }
+        Received {
+            signal,
+            value: None,
+            by_kernel: false,
+            sender: None,
+            ends_program,
+        }
     }
 }
 
@@ -141,7 +153,11 @@ pub enum ExitStatus {
 
 impl ExitStatus {
     pub fn signal(self) -> Option<Signal> {
-        if let ExitStatus::Killed { signal, .. } = self { Some(signal) } else { None }
+        if let ExitStatus::Killed { signal, .. } = self {
+            Some(signal)
+        } else {
+            None
+        }
     }
 }
 
@@ -150,7 +166,11 @@ impl fmt::Display for ExitStatus {
         match *self {
             ExitStatus::Exited(code) => write!(f, "exited {code}"),
             ExitStatus::Killed { signal, core } => {
-                write!(f, "died of {signal}{}", if core { " (core requested)" } else { "" })
+                write!(
+                    f,
+                    "died of {signal}{}",
+                    if core { " (core requested)" } else { "" }
+                )
             }
             ExitStatus::Unknown => f.write_str("ended with an unknown exit status"),
         }
@@ -163,14 +183,31 @@ mod tests {
 
     #[test]
     fn number_from_1_to_the_last_real_time_signal_is_a_signal() {
-        assert!((1..=64).all(|number| Signal::from_number(number).is_some_and(|signal| signal.0 == number)));
-        assert!([i32::MIN, -1, 0, 65, i32::MAX].iter().all(|&number| Signal::from_number(number).is_none()));
+        assert!(
+            (1..=64)
+                .all(|number| Signal::from_number(number).is_some_and(|signal| signal.0 == number))
+        );
+        assert!(
+            [i32::MIN, -1, 0, 65, i32::MAX]
+                .iter()
+                .all(|&number| Signal::from_number(number).is_none())
+        );
     }
 
     #[test]
     fn signal_is_shown_by_its_name() {
         let names = [15, 9, 34, 36, 64, 32].map(|number| Signal(number).to_string());
-        assert_eq!(names, ["SIGTERM", "SIGKILL", "SIGRTMIN", "SIGRTMIN+2", "SIGRTMIN+30", "signal 32"]);
+        assert_eq!(
+            names,
+            [
+                "SIGTERM",
+                "SIGKILL",
+                "SIGRTMIN",
+                "SIGRTMIN+2",
+                "SIGRTMIN+30",
+                "signal 32"
+            ]
+        );
         assert_eq!(
             ["TERM", "SIGTERM", "term", "SigIot"].map(Signal::from_name),
             [Signal::TERM, Signal::TERM, Signal::TERM, Signal::ABRT].map(Some)
@@ -180,14 +217,26 @@ mod tests {
     #[test]
     fn real_time_signal_is_named_by_its_distance_from_the_first_or_the_last() {
         let number = |name| Signal::from_name(name).map(Signal::number);
-        for (name, expected) in
-            [("RTMIN", 34), ("SIGRTMIN+3", 37), ("rtmin+30", 64), ("SIGRTMAX", 64), ("RTMAX-14", 50)]
-        {
+        for (name, expected) in [
+            ("RTMIN", 34),
+            ("SIGRTMIN+3", 37),
+            ("rtmin+30", 64),
+            ("SIGRTMAX", 64),
+            ("RTMAX-14", 50),
+        ] {
             assert_eq!(number(name), Some(expected), "{name}");
         }
-        for name in
-            ["RTMIN3", "RTMIN-1", "RTMIN+31", "RTMIN+", "RTMIN+127", "RTMIN+1000", "RTMAX+1", "RT", ""]
-        {
+        for name in [
+            "RTMIN3",
+            "RTMIN-1",
+            "RTMIN+31",
+            "RTMIN+",
+            "RTMIN+127",
+            "RTMIN+1000",
+            "RTMAX+1",
+            "RT",
+            "",
+        ] {
             assert_eq!(number(name), None, "{name}");
         }
         for signal in (1..=31).chain(34..=64).map(Signal) {

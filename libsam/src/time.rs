@@ -54,7 +54,13 @@ mod tests {
         let time = MonotonicTime::from_ns(10);
         assert_eq!(time + Duration::from_nanos(5), MonotonicTime::from_ns(15));
         assert_eq!(time + Duration::MAX, MonotonicTime::from_ns(u64::MAX));
-        assert_eq!((time + Duration::from_secs(2)).saturating_since(time), Duration::from_secs(2));
-        assert_eq!(time.saturating_since(time + Duration::from_secs(2)), Duration::ZERO);
+        assert_eq!(
+            (time + Duration::from_secs(2)).saturating_since(time),
+            Duration::from_secs(2)
+        );
+        assert_eq!(
+            time.saturating_since(time + Duration::from_secs(2)),
+            Duration::ZERO
+        );
     }
 }

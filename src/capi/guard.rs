@@ -54,8 +54,14 @@ mod tests {
 
     #[test]
     fn an_error_of_the_system_is_told_in_errno() {
-        assert_eq!(guarded(|| Err(Error::System(libc::EMFILE))), cs_error_t::CS_ERR_LIBRARY);
-        assert_eq!(std::io::Error::last_os_error().raw_os_error(), Some(libc::EMFILE));
+        assert_eq!(
+            guarded(|| Err(Error::System(libc::EMFILE))),
+            cs_error_t::CS_ERR_LIBRARY
+        );
+        assert_eq!(
+            std::io::Error::last_os_error().raw_os_error(),
+            Some(libc::EMFILE)
+        );
     }
 
     #[test]
@@ -67,7 +73,10 @@ mod tests {
             let settings = Settings::read(variable).unwrap();
             session::initialize(0, Policy::from_bits(1).unwrap(), settings).unwrap();
             for number in 1..=2 {
-                assert_eq!(guarded(|| panic!("number {number}")), cs_error_t::CS_ERR_LIBRARY);
+                assert_eq!(
+                    guarded(|| panic!("number {number}")),
+                    cs_error_t::CS_ERR_LIBRARY
+                );
             }
             return;
         }
@@ -82,8 +91,16 @@ mod tests {
         assert!(child.status.success(), "{child:?}");
         let printed = String::from_utf8(child.stderr).unwrap();
         let lines: Vec<&str> = printed.lines().collect();
-        let [line] = lines[..] else { panic!("{lines:#?}") };
-        assert!(line.starts_with("sam[") && line.contains(": number 1 (a bug "), "{line}");
-        assert!(line.contains("]: internal error at src/capi/guard.rs:"), "{line}");
+        let [line] = lines[..] else {
+            panic!("{lines:#?}")
+        };
+        assert!(
+            line.starts_with("sam[") && line.contains(": number 1 (a bug "),
+            "{line}"
+        );
+        assert!(
+            line.contains("]: internal error at src/capi/guard.rs:"),
+            "{line}"
+        );
     }
 }

@@ -19,5 +19,9 @@ pub(super) fn explain(mut log: Log, function: &str, error: Error) {
         Error::NewNamespace(_) => LogId::Namespace,
         _ => return,
     };
-    log.say(Priority::Error, id, &format_args!("{function} failed: {error}"));
+    log.say(
+        Priority::Error,
+        id,
+        &format_args!("{function} failed: {error}"),
+    );
 }

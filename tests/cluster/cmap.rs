@@ -2,19 +2,30 @@
 
 use nix::sys::signal::Signal::SIGTERM;
 
-use super::{CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, now_ms, program::Program};
+use super::{
+    CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, now_ms, program::Program,
+};
 use crate::common::{Built, build, wait_until};
 
 /// Returns the value of `last_updated`, which cmap has in ns.
 fn last_updated_ms(node: &Node, program: &Program) -> u64 {
     let value = &node.keys_of(program)["last_updated"];
-    value.strip_prefix("(u64) = ").expect("last_updated is a u64").parse::<u64>().unwrap() / 1_000_000
+    value
+        .strip_prefix("(u64) = ")
+        .expect("last_updated is a u64")
+        .parse::<u64>()
+        .unwrap()
+        / 1_000_000
 }
 
 /// Lets the program execute commands. The state must be readable as soon as they return.
 fn assert_state_after(node: &Node, program: &mut Program, commands: &[&str], state: &str) {
     program.do_all(commands);
-    assert_eq!(node.keys_of(program)["state"], format!("(str) = {state}"), "after {commands:?}");
+    assert_eq!(
+        node.keys_of(program)["state"],
+        format!("(str) = {state}"),
+        "after {commands:?}"
+    );
 }
 
 pub fn keys_follow_every_call_and_restart() {
@@ -24,12 +35,21 @@ pub fn keys_follow_every_call_and_restart() {
     assert_eq!(node.keys_of(&program)["state"], "(str) = stopped");
     assert_eq!(node.keys_of(&program)["poll_period"], "(u64) = 4000");
     assert_eq!(node.keys_of(&program)["recovery"], "(str) = restart");
-    assert_eq!(last_updated_ms(&node, &program), 0, "last_updated before sam_start");
+    assert_eq!(
+        last_updated_ms(&node, &program),
+        0,
+        "last_updated before sam_start"
+    );
 
     assert_state_after(&node, &mut program, &["callback", "start"], "running");
     let first = last_updated_ms(&node, &program);
-    assert!((before..=now_ms()).contains(&first), "{first} ms, sam_start was called after {before} ms");
-    wait_until("a later heartbeat", || last_updated_ms(&node, &program) > first + 500);
+    assert!(
+        (before..=now_ms()).contains(&first),
+        "{first} ms, sam_start was called after {before} ms"
+    );
+    wait_until("a later heartbeat", || {
+        last_updated_ms(&node, &program) > first + 500
+    });
     let later = last_updated_ms(&node, &program);
     assert!(later <= now_ms(), "last_updated must not be in the future");
 
@@ -50,7 +70,10 @@ pub fn program_built_for_corosyncs_libsam_runs_unchanged() {
     let program = Program::start(&node.namespace, &[], build(Built::WithOriginal, "steps"));
     let mut program = program.register(1500, RESTART | QUORUM | CMAP);
     let maps = node.namespace.process(program.supervisor).read("maps");
-    assert!(maps.contains("/lib/libsam.so.4.4.0") && !maps.contains("libcorosync_common"), "{maps}");
+    assert!(
+        maps.contains("/lib/libsam.so.4.4.0") && !maps.contains("libcorosync_common"),
+        "{maps}"
+    );
     assert_state_after(&node, &mut program, &["start", "note", "beat"], "running");
     node.lose_quorum();
     program.hear("warned");
@@ -73,7 +96,10 @@ pub fn last_updated_is_time_of_heartbeat_not_of_publication() {
     while now_ms() < end + 3500 {
         assert_eq!(node.keys_of(&program)["state"], "(str) = running");
         let shown = last_updated_ms(&node, &program);
-        assert!((begin..=end).contains(&shown), "last_updated is {shown} ms, expected {begin} to {end} ms");
+        assert!(
+            (begin..=end).contains(&shown),
+            "last_updated is {shown} ms, expected {begin} to {end} ms"
+        );
     }
 }
 
@@ -93,7 +119,11 @@ pub fn instance_lost_without_restart_leaves_state_failed() {
         program.ends_with(status);
         node.wait_for_state(&program, "failed");
         assert!(last_updated_ms(&node, &program) >= before);
-        let recovery = if policy == QUIT { "(str) = quit" } else { "(str) = restart" };
+        let recovery = if policy == QUIT {
+            "(str) = quit"
+        } else {
+            "(str) = restart"
+        };
         assert_eq!(node.keys_of(&program)["recovery"], recovery);
     }
 }
@@ -117,8 +147,11 @@ pub fn orderly_end_removes_keys() {
 
 pub fn end_after_sigterm_to_supervisor_removes_keys() {
     let node = Node::alone();
-    for (policy, handler, status) in [(QUIT, "leave", 0), (RESTART, "leave", 0), (RESTART, "beat", 128 + 15)]
-    {
+    for (policy, handler, status) in [
+        (QUIT, "leave", 0),
+        (RESTART, "leave", 0),
+        (RESTART, "beat", 128 + 15),
+    ] {
         let mut program = node.register(2000, policy | CMAP);
         program.do_all(&["start", "beat", handler]);
         node.namespace.signal(program.supervisor, SIGTERM);
@@ -131,13 +164,28 @@ pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
     let node = Node::alone();
     let mut program = Program::steps(&node.namespace, &[]);
     assert_eq!(program.initialize(4000, RESTART | CMAP), 1);
-    for key in ["recovery str quit", "last_updated u64 5", "state str failed"] {
-        node.namespace.must(&format!("corosync-cmapctl -s resources.process.{}.{key}", program.supervisor));
+    for key in [
+        "recovery str quit",
+        "last_updated u64 5",
+        "state str failed",
+    ] {
+        node.namespace.must(&format!(
+            "corosync-cmapctl -s resources.process.{}.{key}",
+            program.supervisor
+        ));
     }
-    assert_state_after(&node, &mut program, &["register", "callback", "start"], "running");
+    assert_state_after(
+        &node,
+        &mut program,
+        &["register", "callback", "start"],
+        "running",
+    );
     assert_eq!(node.keys_of(&program)["recovery"], "(str) = restart");
     // The watchdog service tracks the state as a new resource only if the old key was deleted.
-    node.logs(&format!("resource \"{}\" deleted from cmap!", program.supervisor));
+    node.logs(&format!(
+        "resource \"{}\" deleted from cmap!",
+        program.supervisor
+    ));
 }
 
 /// Checks that `sam_register` with CMAP returns `code` in the calling process.
@@ -152,13 +200,19 @@ pub fn policies_that_need_corosync_are_refused_without_it() {
     let mut program = Program::steps(&machine, &[]);
     // A failed sam_initialize leaves no session open, so the next call may succeed.
     for policy in [QUIT | QUORUM, RESTART | QUORUM, QUIT | QUORUM | CMAP] {
-        assert_eq!(program.initialize(1000, policy), 2, "CS_ERR_LIBRARY from libquorum");
+        assert_eq!(
+            program.initialize(1000, policy),
+            2,
+            "CS_ERR_LIBRARY from libquorum"
+        );
     }
     assert_register_fails(&mut program, 9);
     assert_eq!(program.does("start").pid, program.supervisor);
     assert_eq!(machine.process(program.supervisor).children(), [0; 0]);
     for policy in [QUIT, RESTART] {
-        Program::steps(&machine, &[]).register(10_000, policy).do_all(&["start", "stop"]);
+        Program::steps(&machine, &[])
+            .register(10_000, policy)
+            .do_all(&["start", "stop"]);
     }
 }
 
@@ -170,7 +224,10 @@ pub fn failed_fork_of_first_instance_leaves_no_key_and_no_process() {
     let mut program = Program::steps(&node.namespace, &strace);
     assert_register_fails(&mut program, 2);
     node.wait_for_no_keys();
-    assert_eq!(node.namespace.process(program.supervisor).children(), [0; 0]);
+    assert_eq!(
+        node.namespace.process(program.supervisor).children(),
+        [0; 0]
+    );
     assert_state_after(&node, &mut program, &["register"], "stopped");
 }
 
@@ -178,8 +235,12 @@ pub fn policies_that_need_client_libraries_are_not_supported_without_them() {
     let node = Node::alone();
     let cache = node.namespace.run("ldconfig -p");
     for library in ["/libquorum.so.5", "/libcmap.so.4"] {
-        let file = cache.split_whitespace().find(|word| word.ends_with(library)).expect(library);
-        node.namespace.must(&format!("mount --bind /dev/null {file}"));
+        let file = cache
+            .split_whitespace()
+            .find(|word| word.ends_with(library))
+            .expect(library);
+        node.namespace
+            .must(&format!("mount --bind /dev/null {file}"));
     }
     let mut program = Program::steps(&node.namespace, &[]);
     assert_eq!(program.initialize(1000, RESTART | QUORUM), 19);
@@ -198,7 +259,10 @@ pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
         let maps = node.namespace.process(pid).read("maps");
         assert!(maps.contains("libsam.so.4"), "{maps}");
         for library in ["libcmap", "libquorum", "libqb"] {
-            assert!(!maps.contains(library), "pid {pid} has mapped {library}:\n{maps}");
+            assert!(
+                !maps.contains(library),
+                "pid {pid} has mapped {library}:\n{maps}"
+            );
         }
     }
 }
@@ -219,9 +283,15 @@ pub fn start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_seco
             let end = program.does(call);
             let took = end.at_ms - begin;
             assert_eq!(end.number, 1, "{call}");
-            assert!((ACK_TIMEOUT_MS..ACK_TIMEOUT_MS + 5000).contains(&took), "{call} took {took} ms");
+            assert!(
+                (ACK_TIMEOUT_MS..ACK_TIMEOUT_MS + 5000).contains(&took),
+                "{call} took {took} ms"
+            );
         }
-        assert!(!program.text().contains("warned"), "warned while a call waited for corosync");
+        assert!(
+            !program.text().contains("warned"),
+            "warned while a call waited for corosync"
+        );
         node.thaw();
         node.wait_for_state(&program, "stopped");
         program.exit(0);

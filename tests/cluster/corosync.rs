@@ -39,14 +39,19 @@ impl Node {
 
     /// Makes a namespace in which corosync is configured and not started.
     fn prepare(addresses: &[&str]) -> Node {
-        let node = Node { daemon: None, namespace: Namespace::new() };
+        let node = Node {
+            daemon: None,
+            namespace: Namespace::new(),
+        };
         fs::write(node.namespace.path(CONFIG), config(addresses)).unwrap();
         node
     }
 
     fn spawn(&mut self) {
         // Started by a shell, because nsenter itself would stop together with a frozen child, and never reap it.
-        let shell = self.namespace.command(&["sh", "-c", "corosync -f -c \"$0\" & wait", CONFIG]);
+        let shell = self
+            .namespace
+            .command(&["sh", "-c", "corosync -f -c \"$0\" & wait", CONFIG]);
         self.daemon = Some(Running::start_with_one_pipe(shell));
     }
 
@@ -75,7 +80,9 @@ impl Node {
     /// Stops corosync by SIGSTOP, so that it does not answer.
     pub fn freeze(&self) {
         signal(self.pid(), SIGSTOP);
-        wait_until("corosync to stop", || Process::of(self.pid()).status("State").starts_with('T'));
+        wait_until("corosync to stop", || {
+            Process::of(self.pid()).status("State").starts_with('T')
+        });
     }
 
     /// Continues a frozen corosync.
@@ -85,13 +92,15 @@ impl Node {
 
     /// Makes the node, which has one vote, lose quorum.
     pub fn lose_quorum(&self) {
-        self.namespace.must("corosync-cmapctl -s quorum.expected_votes u32 3");
+        self.namespace
+            .must("corosync-cmapctl -s quorum.expected_votes u32 3");
         self.wait_for_status(&["Quorate:          No"]);
     }
 
     /// Makes the node quorate again.
     pub fn regain_quorum(&self) {
-        self.namespace.must("corosync-cmapctl -s quorum.expected_votes u32 1");
+        self.namespace
+            .must("corosync-cmapctl -s quorum.expected_votes u32 1");
         self.wait_for_status(&[QUORATE]);
     }
 
@@ -106,8 +115,11 @@ impl Node {
     pub fn keys(&self, below: &str) -> BTreeMap<String, String> {
         let prefix = format!("resources.process.{below}");
         let shown = self.namespace.run(&format!("corosync-cmapctl -b {prefix}"));
-        let keys = shown.lines().filter_map(|line| line.strip_prefix(&prefix)?.split_once(' '));
-        keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        let keys = shown
+            .lines()
+            .filter_map(|line| line.strip_prefix(&prefix)?.split_once(' '));
+        keys.map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     }
 
     pub fn keys_of(&self, program: &Program) -> BTreeMap<String, String> {
@@ -118,7 +130,9 @@ impl Node {
     pub fn wait_for_state(&self, program: &Program, state: &str) {
         wait_until(&format!("the state {state:?}"), || {
             let keys = self.keys_of(program);
-            let is_whole = keys.keys().eq(["last_updated", "poll_period", "recovery", "state"]);
+            let is_whole = keys
+                .keys()
+                .eq(["last_updated", "poll_period", "recovery", "state"]);
             is_whole && keys["state"] == format!("(str) = {state}")
         });
     }
@@ -141,14 +155,23 @@ impl Node {
     /// Fails if corosync's watchdog service has logged a failure.
     pub fn assert_no_failure(&self) {
         let is_failure = |line: &str| line.contains("failed!") || line.contains("too late");
-        assert_eq!(self.log().lines().find(|line| line.contains("[WD ") && is_failure(line)), None);
+        assert_eq!(
+            self.log()
+                .lines()
+                .find(|line| line.contains("[WD ") && is_failure(line)),
+            None
+        );
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         if thread::panicking() {
-            explain_failure(&format!("keys: {:#?}\ncorosync: {}", self.keys(""), self.log()));
+            explain_failure(&format!(
+                "keys: {:#?}\ncorosync: {}",
+                self.keys(""),
+                self.log()
+            ));
         }
     }
 }
@@ -157,7 +180,9 @@ impl Drop for Node {
 fn config(addresses: &[&str]) -> String {
     let nodes: String = (1..)
         .zip(addresses)
-        .map(|(id, address)| format!("node {{\nring0_addr: {address}\nnodeid: {id}\nname: node{id}\n}}\n"))
+        .map(|(id, address)| {
+            format!("node {{\nring0_addr: {address}\nnodeid: {id}\nname: node{id}\n}}\n")
+        })
         .collect();
     format!(
         "totem {{\nversion: 2\ncluster_name: libsam\ntransport: knet\ncrypto_cipher: none\ncrypto_hash: none\n\
@@ -189,12 +214,21 @@ impl Cluster {
         for (index, address) in ADDRESSES.iter().enumerate() {
             let mut node = Node::prepare(&ADDRESSES);
             // Runs in the network namespace of the bridge, but with the pids of the test's namespace.
-            let mut enter = command_of(&["nsenter", "--net", "--target", &bridge.first.to_string(), "--"]);
-            let link =
-                format!("ip link add port{index} type veth peer name eth0 netns {}", node.namespace.first);
+            let mut enter = command_of(&[
+                "nsenter",
+                "--net",
+                "--target",
+                &bridge.first.to_string(),
+                "--",
+            ]);
+            let link = format!(
+                "ip link add port{index} type veth peer name eth0 netns {}",
+                node.namespace.first
+            );
             output_of(enter.args(link.split(' ')));
             bridge.must(&format!("ip link set port{index} master bridge up"));
-            node.namespace.must(&format!("ip address add {address}/24 dev eth0"));
+            node.namespace
+                .must(&format!("ip address add {address}/24 dev eth0"));
             node.namespace.must("ip link set eth0 up");
             node.spawn();
             nodes.push(node);
@@ -217,6 +251,8 @@ impl Cluster {
 
     /// Waits until every node sees three votes and is quorate.
     fn wait_whole(&self) {
-        self.nodes.iter().for_each(|node| node.wait_for_status(&[QUORATE, "Total votes:      3"]));
+        self.nodes
+            .iter()
+            .for_each(|node| node.wait_for_status(&[QUORATE, "Total votes:      3"]));
     }
 }

@@ -34,24 +34,43 @@ impl Namespace {
     pub fn new() -> Namespace {
         require(&[Ability::Cluster]);
         let mut unshare = Command::new("unshare");
-        unshare.args(["--mount", "--net", "--pid", "--fork", "--", "bash", "-c", FIRST_PROCESS]);
+        unshare.args([
+            "--mount",
+            "--net",
+            "--pid",
+            "--fork",
+            "--",
+            "bash",
+            "-c",
+            FIRST_PROCESS,
+        ]);
         unshare.stdin(Stdio::piped());
         let outside = Running::start_with_one_pipe(unshare);
         outside.wait_for("ready");
         let first = Process::of(outside.pid()).first_child();
-        Namespace { _outside: outside, first }
+        Namespace {
+            _outside: outside,
+            first,
+        }
     }
 
     /// Returns a command that runs a program in the namespace.
     pub fn command(&self, words: &[&str]) -> Command {
-        let mut command = command_of(&["nsenter", "--mount", "--net", "--pid", "--root", "--target"]);
-        with_corosync(&mut command).args([&self.first.to_string(), "--"]).args(words);
+        let mut command =
+            command_of(&["nsenter", "--mount", "--net", "--pid", "--root", "--target"]);
+        with_corosync(&mut command)
+            .args([&self.first.to_string(), "--"])
+            .args(words);
         command
     }
 
     /// Runs a command in the namespace, at most for 40 s. Returns its output, also if it fails.
     pub fn run(&self, line: &str) -> String {
-        let output = self.command(&["timeout", "40"]).args(line.split(' ')).output().expect("run nsenter");
+        let output = self
+            .command(&["timeout", "40"])
+            .args(line.split(' '))
+            .output()
+            .expect("run nsenter");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -62,7 +81,10 @@ impl Namespace {
 
     /// Sends a signal to a process, given by its pid in the namespace.
     pub fn signal(&self, pid: i32, signal: Signal) {
-        self.must(&format!("kill -s {} {pid}", signal.as_str().trim_start_matches("SIG")));
+        self.must(&format!(
+            "kill -s {} {pid}",
+            signal.as_str().trim_start_matches("SIG")
+        ));
     }
 
     /// Returns a process, given by its pid in the namespace.

@@ -15,14 +15,23 @@ fn assert_supervised(program: &mut Program) {
         let begin = program.does("time").at_ms;
         program.tell("raise 11");
         let next = program.hear("register");
-        assert!(next.at_ms < begin + LATE_MS, "the restart after a crash was late");
+        assert!(
+            next.at_ms < begin + LATE_MS,
+            "the restart after a crash was late"
+        );
         program.do_all(&["note"]);
         // With CMAP, sam_start may wait up to 1 s for corosync.
         let start = program.does("start");
-        assert!(start.number == 1 && start.at_ms < next.at_ms + 1000 + LATE_MS, "{start:?}");
+        assert!(
+            start.number == 1 && start.at_ms < next.at_ms + 1000 + LATE_MS,
+            "{start:?}"
+        );
         let (warned, _) = program.is_warned_and_replaced(INTERVAL_MS);
         // The interval begins within sam_start, which may have waited for corosync after that.
-        assert!(warned.at_ms < start.at_ms + INTERVAL_MS + LATE_MS, "the warning was late");
+        assert!(
+            warned.at_ms < start.at_ms + INTERVAL_MS + LATE_MS,
+            "the warning was late"
+        );
         program.do_all(&["start", "beat"]);
     }
 }
@@ -36,7 +45,10 @@ fn supervision_goes_on(begin: fn(&mut Node), end: fn(&mut Node), logged: &[&str]
     assert_supervised(&mut program);
     let stop = program.does("time").at_ms;
     program.do_all(&["stop"]);
-    assert!(program.does("time").at_ms < stop + 1000 + LATE_MS, "sam_stop returned late");
+    assert!(
+        program.does("time").at_ms < stop + 1000 + LATE_MS,
+        "sam_stop returned late"
+    );
     end(&mut node);
     node.wait_for_state(&program, "stopped");
     logged.iter().for_each(|text| program.logs(text));
@@ -52,7 +64,10 @@ pub fn frozen_corosync_delays_no_recovery() {
 }
 
 pub fn dead_corosync_delays_no_recovery() {
-    let logged = ["connection to corosync lost", "connection to corosync regained"];
+    let logged = [
+        "connection to corosync lost",
+        "connection to corosync regained",
+    ];
     supervision_goes_on(Node::kill, Node::start, &logged);
 }
 
@@ -91,7 +106,9 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     program.do_all(&["start", "beat"]);
     let helper = cluster_helper(&node, &program);
     node.freeze();
-    wait_until("another cluster helper", || cluster_helper(&node, &program) != helper);
+    wait_until("another cluster helper", || {
+        cluster_helper(&node, &program) != helper
+    });
     program.logs("no answer from corosync for ");
     node.thaw();
     program.do_all(&["stop"]);
@@ -118,14 +135,19 @@ pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
     clean.do_all(&["silence", "stop"]);
     clean.exit(0);
     let took = now_ms() - begin;
-    assert!(took < 1000 + INTERVAL_MS + LATE_MS, "the end took {took} ms while corosync was frozen");
+    assert!(
+        took < 1000 + INTERVAL_MS + LATE_MS,
+        "the end took {took} ms while corosync was frozen"
+    );
     failed.tell("raise 11");
     failed.ends_with(128 + 11);
     node.thaw();
     node.wait_for_state(&failed, "failed");
     wait_until("the keys to go", || node.keys("").len() == 4);
     for helper in helpers {
-        wait_until("the end of the cluster helper", || !node.namespace.process(helper).lives());
+        wait_until("the end of the cluster helper", || {
+            !node.namespace.process(helper).lives()
+        });
     }
 }
 
@@ -133,7 +155,9 @@ pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
 fn cluster_helper(node: &Node, program: &Program) -> i32 {
     let supervisor = node.namespace.process(program.supervisor);
     let is_helper = |pid: &i32| node.namespace.process(*pid).status("Name") == "sam-corosync";
-    eventually("a cluster helper", || supervisor.children().into_iter().find(is_helper))
+    eventually("a cluster helper", || {
+        supervisor.children().into_iter().find(is_helper)
+    })
 }
 
 pub fn cluster_helper_holds_no_pipe_of_application_and_ends_with_supervisor() {
@@ -141,9 +165,16 @@ pub fn cluster_helper_holds_no_pipe_of_application_and_ends_with_supervisor() {
     let program = node.register(INTERVAL_MS, RESTART | CMAP | QUORUM);
     let helper = cluster_helper(&node, &program);
     let descriptors = node.namespace.process(helper).descriptors();
-    assert!(!descriptors.iter().any(|(_, file)| file.starts_with("pipe:")), "{descriptors:#?}");
+    assert!(
+        !descriptors
+            .iter()
+            .any(|(_, file)| file.starts_with("pipe:")),
+        "{descriptors:#?}"
+    );
     node.namespace.signal(program.supervisor, Signal::SIGKILL);
-    wait_until("the end of the cluster helper", || !node.namespace.process(helper).lives());
+    wait_until("the end of the cluster helper", || {
+        !node.namespace.process(helper).lives()
+    });
 }
 
 pub fn frozen_corosync_makes_quorum_initialize_and_cmap_register_fail() {

@@ -10,19 +10,31 @@ const INTERVAL_MS: u64 = 2000;
 pub fn node_cut_off_loses_its_instance_in_time_and_others_keep_running() {
     super::measures_time();
     let cluster = Cluster::of_three();
-    let mut programs = [0, 1, 2].map(|node| cluster.nodes[node].register(INTERVAL_MS, RESTART | QUORUM));
-    programs.iter_mut().for_each(|program| program.do_all(&["start", "note", "beat"]));
+    let mut programs =
+        [0, 1, 2].map(|node| cluster.nodes[node].register(INTERVAL_MS, RESTART | QUORUM));
+    programs
+        .iter_mut()
+        .for_each(|program| program.do_all(&["start", "note", "beat"]));
     for cut in 0..3 {
         let begin = now_ms();
         cluster.cut_off(cut);
         let (_, next) = programs[cut].is_warned_and_replaced(INTERVAL_MS);
         let took = next.at_ms - begin;
-        assert!(took < TOKEN_MS + 2 * INTERVAL_MS + LATE_MS, "replaced {took} ms after the cut");
+        assert!(
+            took < TOKEN_MS + 2 * INTERVAL_MS + LATE_MS,
+            "replaced {took} ms after the cut"
+        );
         programs[cut].tell_all(&["start", "note", "beat"]);
         watch_for(INTERVAL_MS);
         assert!(!programs[cut].has_said("start"));
-        for other in (0..3).filter(|&node| node != cut).map(|node| &programs[node]) {
-            assert!(!other.has_said("warned") && !other.has_said("instance"), "the majority was disturbed");
+        for other in (0..3)
+            .filter(|&node| node != cut)
+            .map(|node| &programs[node])
+        {
+            assert!(
+                !other.has_said("warned") && !other.has_said("instance"),
+                "the majority was disturbed"
+            );
         }
         cluster.heal(cut);
         let start = programs[cut].hear("start");
@@ -42,7 +54,9 @@ pub fn hung_group_member_is_restarted_and_joins_again() {
     let mut member = Program::start(&cluster.nodes[1].namespace, &[], &program);
     let first = member.hear("joined").pid;
     assert_eq!(watcher.hear("members").number, 2);
-    cluster.nodes[1].namespace.signal(first, nix::sys::signal::Signal::SIGUSR1);
+    cluster.nodes[1]
+        .namespace
+        .signal(first, nix::sys::signal::Signal::SIGUSR1);
     member.hear("hangs");
     assert_eq!(watcher.hear("members").number, 1);
     let second = member.hear("joined").pid;

@@ -20,7 +20,12 @@ impl Said {
         let mut words = line.split(' ');
         let (at_ms, pid) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let (what, number) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
-        Some(Said { at_ms, pid, what, number })
+        Some(Said {
+            at_ms,
+            pid,
+            what,
+            number,
+        })
     }
 }
 
@@ -36,7 +41,10 @@ impl Program {
     pub fn start(namespace: &Namespace, before: &[&str], program: impl AsRef<OsStr>) -> Program {
         let mut command = namespace.command(&["env", "SAM_LOG=stderr"]);
         command.args(before).arg(program).stdin(Stdio::piped());
-        Program { running: Running::start_with_one_pipe(command), supervisor: 0 }
+        Program {
+            running: Running::start_with_one_pipe(command),
+            supervisor: 0,
+        }
     }
 
     /// Starts `c-tests/steps.c` in the same way.
@@ -72,8 +80,11 @@ impl Program {
 
     /// Waits for the next line about `what`, and skips other lines.
     pub fn hear(&mut self, what: &str) -> Said {
-        let mut lines = iter::from_fn(|| self.running.next_line()).filter_map(|line| Said::parse(&line));
-        lines.find(|said| said.what == what).unwrap_or_else(|| panic!("the program ended without {what:?}"))
+        let mut lines =
+            iter::from_fn(|| self.running.next_line()).filter_map(|line| Said::parse(&line));
+        lines
+            .find(|said| said.what == what)
+            .unwrap_or_else(|| panic!("the program ended without {what:?}"))
     }
 
     /// Writes a command, waits for the line about it, and returns the line.
@@ -90,13 +101,21 @@ impl Program {
     pub fn do_all(&mut self, commands: &[&str]) {
         self.tell_all(commands);
         for command in commands {
-            assert_eq!(self.hear_about(command).number, 1, "return code of {command:?}");
+            assert_eq!(
+                self.hear_about(command).number,
+                1,
+                "return code of {command:?}"
+            );
         }
     }
 
     /// Returns `true` if the unread lines contain one about `what`.
     pub fn has_said(&self, what: &str) -> bool {
-        self.running.unread().iter().filter_map(|line| Said::parse(line)).any(|said| said.what == what)
+        self.running
+            .unread()
+            .iter()
+            .filter_map(|line| Said::parse(line))
+            .any(|said| said.what == what)
     }
 
     /// Waits until the program or the library's log has written a line that contains `text`.
@@ -115,7 +134,10 @@ impl Program {
         let (warned, next) = (self.hear("warned"), self.hear("register"));
         // The program may report the warning late.
         let took = next.at_ms - warned.at_ms;
-        assert!((grace_ms / 2..grace_ms + LATE_MS).contains(&took), "killed {took} ms after the warning");
+        assert!(
+            (grace_ms / 2..grace_ms + LATE_MS).contains(&took),
+            "killed {took} ms after the warning"
+        );
         (warned, next)
     }
 

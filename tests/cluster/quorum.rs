@@ -2,7 +2,9 @@
 
 use nix::sys::signal::Signal::{SIGTERM, SIGUSR1};
 
-use super::{CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, program::Program, watch_for};
+use super::{
+    CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, program::Program, watch_for,
+};
 use crate::common::tools::{Scratch, build_example};
 use crate::common::{Process, daemon::Daemon};
 
@@ -31,16 +33,30 @@ pub fn wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start
     let node = Node::without_quorum();
     let folder = Scratch::new("quorum-notify");
     let manager = Daemon::at(&folder.path("notify"));
-    let variables = ["SAM_NOTIFY=ready", &format!("NOTIFY_SOCKET={}", manager.name)];
+    let variables = [
+        "SAM_NOTIFY=ready",
+        &format!("NOTIFY_SOCKET={}", manager.name),
+    ];
     let mut program = Program::steps(&node.namespace, &variables).register(1000, RESTART | QUORUM);
     // As seen from outside, the supervisor is the child of nsenter(1).
     let supervisor = Process::of(program.running.pid()).first_child() as u32;
     program.tell("start");
     let waiting = manager.receive_until(supervisor, "EXTEND_TIMEOUT_USEC=30000000");
-    assert!(waiting.last().unwrap().starts_with("STATUS=waiting for quorum: instance 1"), "{waiting:#?}");
+    assert!(
+        waiting
+            .last()
+            .unwrap()
+            .starts_with("STATUS=waiting for quorum: instance 1"),
+        "{waiting:#?}"
+    );
     program.starts_only_with_quorum(&node, 0);
     let ready = manager.receive_until(supervisor, "READY=1");
-    assert!(waiting.iter().chain(&ready[..ready.len() - 1]).all(|message| !message.contains("READY")));
+    assert!(
+        waiting
+            .iter()
+            .chain(&ready[..ready.len() - 1])
+            .all(|message| !message.contains("READY"))
+    );
 }
 
 pub fn quorum_loss_without_interval_kills_instance_after_a_second() {
@@ -81,7 +97,10 @@ pub fn stop_in_handler_of_quorum_warning_cancels_kill() {
     let stopped = program.hear("stop");
     assert_eq!(stopped.number, 1);
     program.tell("start");
-    assert_eq!(program.starts_only_with_quorum(&node, 1200).pid, stopped.pid);
+    assert_eq!(
+        program.starts_only_with_quorum(&node, 1200).pid,
+        stopped.pid
+    );
 }
 
 pub fn quorum_loss_does_not_affect_instance_that_is_not_started() {

@@ -20,7 +20,11 @@ fn start(node: &Node, options: &[&str]) -> Program {
 
 /// Waits until cmap shows this state, and returns the pid of the supervisor.
 fn supervisor_that_is(node: &Node, state: &str) -> i32 {
-    let shown = || node.keys("").into_iter().find(|(_, value)| *value == format!("(str) = {state}"));
+    let shown = || {
+        node.keys("")
+            .into_iter()
+            .find(|(_, value)| *value == format!("(str) = {state}"))
+    };
     let (key, _) = eventually("the state in cmap", shown);
     key.trim_end_matches(".state").parse().expect("a pid")
 }
@@ -28,15 +32,27 @@ fn supervisor_that_is(node: &Node, state: &str) -> i32 {
 pub fn sam_run_runs_program_on_the_quorate_side_only() {
     let cluster = Cluster::of_three();
     let options = ["--quorum", "--interval", "2s"];
-    let mut programs: Vec<Program> = cluster.nodes.iter().map(|node| start(node, &options)).collect();
-    let pids: Vec<i32> = programs.iter_mut().map(|program| program.hear("began").pid).collect();
+    let mut programs: Vec<Program> = cluster
+        .nodes
+        .iter()
+        .map(|node| start(node, &options))
+        .collect();
+    let pids: Vec<i32> = programs
+        .iter_mut()
+        .map(|program| program.hear("began").pid)
+        .collect();
     for cut in 0..3 {
         let node = &cluster.nodes[cut];
         cluster.cut_off(cut);
         programs[cut].logs("must not run without quorum, sent SIGTERM");
-        wait_until("the end of the program without quorum", || !node.namespace.process(pids[cut]).lives());
+        wait_until("the end of the program without quorum", || {
+            !node.namespace.process(pids[cut]).lives()
+        });
         watch_for(2000);
-        assert!(!programs.iter().any(|program| program.has_said("began")), "a node started the program");
+        assert!(
+            !programs.iter().any(|program| program.has_said("began")),
+            "a node started the program"
+        );
         cluster.heal(cut);
         assert_ne!(programs[cut].hear("began").pid, pids[cut]);
     }

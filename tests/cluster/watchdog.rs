@@ -11,7 +11,11 @@ pub fn programs_that_owe_no_heartbeat_are_not_reported() {
     let mut without_quorum = minority.register(1000, QUIT | CMAP | QUORUM);
     without_quorum.tell("start");
     watch_for(15_000);
-    for (node, program) in [(&node, &not_started), (&node, &without_interval), (&minority, &without_quorum)] {
+    for (node, program) in [
+        (&node, &not_started),
+        (&node, &without_interval),
+        (&minority, &without_quorum),
+    ] {
         node.assert_no_failure();
         assert!(node.namespace.process(program.supervisor).lives());
         assert!(node.keys_of(program).contains_key("state"));

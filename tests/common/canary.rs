@@ -40,7 +40,10 @@ static ELSEWHERE: Mutex<Option<Child>> = Mutex::new(None);
 pub fn start() {
     let ours = sched_getaffinity(Pid::from_raw(0)).expect("the processors of this process");
     for processor in (0..CpuSet::count()).filter(|&processor| ours.is_set(processor) == Ok(true)) {
-        let canary = &*Box::leak(Box::new(Mutex::new(Canary { due: Instant::now() + TICK, late: vec![] })));
+        let canary = &*Box::leak(Box::new(Mutex::new(Canary {
+            due: Instant::now() + TICK,
+            late: vec![],
+        })));
         lock(&CANARIES).push(canary);
         thread::spawn(move || watch(canary, processor));
     }
@@ -54,7 +57,10 @@ pub fn start() {
         exit(0);
     }
     let mut command = Command::new(env::current_exe().expect("the path of this program"));
-    command.env(OWN_SESSION, "").stdin(Stdio::piped()).stdout(Stdio::piped());
+    command
+        .env(OWN_SESSION, "")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped());
     *lock(&ELSEWHERE) = Some(command.spawn().expect("start a process for canaries"));
 }
 
@@ -81,19 +87,35 @@ fn watch(canary: &Mutex<Canary>, processor: usize) {
 
 /// Returns the greatest lateness of the canaries from `begin` until now, in both sessions.
 pub fn lateness_since(begin: Instant) -> Duration {
-    let Some(Child { stdin: Some(questions), stdout: Some(answers), .. }) = &mut *lock(&ELSEWHERE) else {
+    let Some(Child {
+        stdin: Some(questions),
+        stdout: Some(answers),
+        ..
+    }) = &mut *lock(&ELSEWHERE)
+    else {
         panic!("the canaries were not started");
     };
     writeln!(questions, "{}", begin.elapsed().as_nanos()).expect("ask for the lateness");
-    let answer = BufReader::new(answers).lines().next().and_then(|line| line.ok()?.parse().ok());
-    lateness_here(begin).max(Duration::from_nanos(answer.expect("an answer about the lateness")))
+    let answer = BufReader::new(answers)
+        .lines()
+        .next()
+        .and_then(|line| line.ok()?.parse().ok());
+    lateness_here(begin).max(Duration::from_nanos(
+        answer.expect("an answer about the lateness"),
+    ))
 }
 
 fn lateness_here(begin: Instant) -> Duration {
     let greatest = |canary: &Canary| {
         let noted = canary.late.iter().rev().take_while(|(at, _)| *at >= begin);
         // The canary may be late at this moment, too.
-        noted.map(|(_, lateness)| *lateness).fold(canary.due.elapsed(), Duration::max)
+        noted
+            .map(|(_, lateness)| *lateness)
+            .fold(canary.due.elapsed(), Duration::max)
     };
-    lock(&CANARIES).iter().map(|canary| greatest(&lock(canary))).max().unwrap_or_default()
+    lock(&CANARIES)
+        .iter()
+        .map(|canary| greatest(&lock(canary)))
+        .max()
+        .unwrap_or_default()
 }

@@ -3,7 +3,9 @@
 use std::os::{fd::AsRawFd, linux::net::SocketAddrExt, unix::net::UnixDatagram};
 use std::{io::IoSliceMut, iter, path::Path, time::Duration};
 
-use nix::sys::socket::{self, ControlMessageOwned, MsgFlags, UnixAddr, UnixCredentials, recvmsg, sockopt};
+use nix::sys::socket::{
+    self, ControlMessageOwned, MsgFlags, UnixAddr, UnixCredentials, recvmsg, sockopt,
+};
 
 use super::{PATIENCE, lines_until};
 
@@ -16,7 +18,10 @@ pub struct Daemon {
 
 impl Daemon {
     pub fn at(path: &Path) -> Daemon {
-        Daemon::on(UnixDatagram::bind(path).unwrap(), path.display().to_string())
+        Daemon::on(
+            UnixDatagram::bind(path).unwrap(),
+            path.display().to_string(),
+        )
     }
 
     /// Listens on an abstract name that the kernel chooses. A name that this process has used before can still be taken,
@@ -25,7 +30,10 @@ impl Daemon {
         let socket = UnixDatagram::unbound().unwrap();
         socket::bind(socket.as_raw_fd(), &UnixAddr::new_unnamed()).unwrap();
         let address = socket.local_addr().unwrap();
-        Daemon::on(socket, format!("@{}", address.as_abstract_name().unwrap().escape_ascii()))
+        Daemon::on(
+            socket,
+            format!("@{}", address.as_abstract_name().unwrap().escape_ascii()),
+        )
     }
 
     fn on(socket: UnixDatagram, name: String) -> Daemon {
@@ -39,24 +47,36 @@ impl Daemon {
         let mut buffer = [0; 8192];
         let mut parts = [IoSliceMut::new(&mut buffer)];
         let mut space = nix::cmsg_space!(UnixCredentials);
-        let message =
-            recvmsg::<()>(self.socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::empty()).ok()?;
-        let Some(ControlMessageOwned::ScmCredentials(sender)) = message.cmsgs().unwrap().next() else {
+        let message = recvmsg::<()>(
+            self.socket.as_raw_fd(),
+            &mut parts,
+            Some(&mut space),
+            MsgFlags::empty(),
+        )
+        .ok()?;
+        let Some(ControlMessageOwned::ScmCredentials(sender)) = message.cmsgs().unwrap().next()
+        else {
             panic!("a message without a sender");
         };
         let length = message.bytes;
-        Some((String::from_utf8(buffer[..length].to_vec()).unwrap(), sender.pid() as u32))
+        Some((
+            String::from_utf8(buffer[..length].to_vec()).unwrap(),
+            sender.pid() as u32,
+        ))
     }
 
     /// Returns the messages that have arrived and are unread.
     pub fn unread(&self) -> Vec<String> {
-        iter::from_fn(|| self.receive(Duration::from_millis(1))).map(|(message, _)| message).collect()
+        iter::from_fn(|| self.receive(Duration::from_millis(1)))
+            .map(|(message, _)| message)
+            .collect()
     }
 
     /// Returns the messages up to one that contains `text`. All must come from the supervisor: systemd ignores others.
     pub fn receive_until(&self, supervisor: u32, text: &str) -> Vec<String> {
         let messages = iter::from_fn(|| self.receive(PATIENCE));
-        let messages = messages.inspect(|(message, sender)| assert_eq!(*sender, supervisor, "{message:?}"));
+        let messages =
+            messages.inspect(|(message, sender)| assert_eq!(*sender, supervisor, "{message:?}"));
         lines_until(messages.map(|(message, _)| message), text)
     }
 }

@@ -44,5 +44,7 @@ const PHRASES: [(&str, &str); 36] = [
 /// Returns the step of a log line.
 pub fn step(line: &str) -> &'static str {
     let phrase = PHRASES.iter().find(|(phrase, _)| line.contains(phrase));
-    phrase.unwrap_or_else(|| panic!("a log line of no known step: {line:?}")).1
+    phrase
+        .unwrap_or_else(|| panic!("a log line of no known step: {line:?}"))
+        .1
 }

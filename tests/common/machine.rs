@@ -3,7 +3,9 @@
 //! prints a line `left out: REASON` itself.
 
 use std::net::{TcpListener, TcpStream};
-use std::{collections::BTreeMap, env, os::unix::process::CommandExt, process::Command, sync::Mutex};
+use std::{
+    collections::BTreeMap, env, os::unix::process::CommandExt, process::Command, sync::Mutex,
+};
 
 use nix::unistd::Uid;
 
@@ -53,7 +55,10 @@ pub enum Ability {
 pub fn require(abilities: &[Ability]) {
     static ANSWERS: Mutex<BTreeMap<Ability, Answer>> = Mutex::new(BTreeMap::new());
     for ability in abilities {
-        let answer = lock(&ANSWERS).entry(*ability).or_insert_with(|| ability.attempt()).clone();
+        let answer = lock(&ANSWERS)
+            .entry(*ability)
+            .or_insert_with(|| ability.attempt())
+            .clone();
         answer.unwrap_or_else(|reason| skip(reason));
     }
 }
@@ -69,7 +74,8 @@ const TRACING: &str = "sleep 1000 & target=$!
     kill $target; wait $target; wait $!";
 const CORE_FILE: &str = "echo core_pattern is $(cat /proc/sys/kernel/core_pattern) >&2
     ulimit -c unlimited && sh -c 'kill -SEGV $$'; ls core*";
-const SANITIZED: &str = r#"echo 'int main(void) { return 0; }' | "${CC:-cc}" "$@" -x c - && ./a.out"#;
+const SANITIZED: &str =
+    r#"echo 'int main(void) { return 0; }' | "${CC:-cc}" "$@" -x c - && ./a.out"#;
 
 impl Ability {
     /// Tries the operation.
@@ -81,24 +87,38 @@ impl Ability {
             Ability::OtherUser if Uid::effective() == NOBODY.into() => {
                 Err("cannot become another user: this is nobody".into())
             }
-            Ability::OtherUser => {
-                attempt("become another user", as_nobody(Command::new("true").current_dir("/")))
+            Ability::OtherUser => attempt(
+                "become another user",
+                as_nobody(Command::new("true").current_dir("/")),
+            ),
+            Ability::Chroot => attempt(
+                "change the root folder",
+                command_of(&chroot("/")).arg("true"),
+            ),
+            Ability::PidNamespace => {
+                attempt("make a PID namespace", unshared(PID_NAMESPACE).arg("true"))
             }
-            Ability::Chroot => attempt("change the root folder", command_of(&chroot("/")).arg("true")),
-            Ability::PidNamespace => attempt("make a PID namespace", unshared(PID_NAMESPACE).arg("true")),
-            Ability::TimeNamespace => {
-                attempt("make a time namespace", unshared("--time --fork --monotonic 1").arg("true"))
-            }
+            Ability::TimeNamespace => attempt(
+                "make a time namespace",
+                unshared("--time --fork --monotonic 1").arg("true"),
+            ),
             Ability::Container => attempt("start a container", unshared(CONTAINER).arg("true")),
-            Ability::Cluster => attempt("run corosync in namespaces", with_corosync(&mut shell(CLUSTER))),
+            Ability::Cluster => attempt(
+                "run corosync in namespaces",
+                with_corosync(&mut shell(CLUSTER)),
+            ),
             Ability::Tracing => attempt("trace a process", &mut shell(TRACING)),
-            Ability::CoreFiles => attempt("get a core file into the working folder", &mut shell(CORE_FILE)),
+            Ability::CoreFiles => attempt(
+                "get a core file into the working folder",
+                &mut shell(CORE_FILE),
+            ),
             Ability::Valgrind => attempt("run valgrind", &mut shell("valgrind --quiet true")),
             Ability::Sanitizers => attempt("use sanitizers", shell(SANITIZED).args(SANITIZERS)),
             Ability::Python => attempt("run python3", &mut shell("python3 -c ''")),
-            Ability::OomScore => {
-                attempt("lower an OOM score", &mut shell("echo -999 >/proc/self/oom_score_adj"))
-            }
+            Ability::OomScore => attempt(
+                "lower an OOM score",
+                &mut shell("echo -999 >/proc/self/oom_score_adj"),
+            ),
             Ability::Loopback => TcpListener::bind("127.0.0.1:0")
                 .and_then(|listener| TcpStream::connect(listener.local_addr()?))
                 .map(drop)
@@ -113,25 +133,48 @@ fn attempt(what: &str, command: &mut Command) -> Answer {
     if command.get_current_dir().is_none() {
         command.current_dir(&scratch.0);
     }
-    let output = command.output().map_err(|error| format!("cannot {what}: {error}"))?;
-    let errors = format!("{}\n{}", String::from_utf8_lossy(&output.stderr), output.status);
+    let output = command
+        .output()
+        .map_err(|error| format!("cannot {what}: {error}"))?;
+    let errors = format!(
+        "{}\n{}",
+        String::from_utf8_lossy(&output.stderr),
+        output.status
+    );
     let reason = errors.trim().lines().next().unwrap_or_default();
-    if output.status.success() { Ok(()) } else { Err(format!("cannot {what}: {reason}")) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("cannot {what}: {reason}"))
+    }
 }
 
 /// Returns the words of an unshare(1) with these arguments that an ordinary user may run, too.
 pub fn unshare(arguments: &str) -> Vec<&str> {
-    ["unshare"].iter().chain(as_root()).copied().chain(arguments.split(' ')).collect()
+    ["unshare"]
+        .iter()
+        .chain(as_root())
+        .copied()
+        .chain(arguments.split(' '))
+        .collect()
 }
 
 /// Returns the words of a chroot(1) that an ordinary user may run, too. Root in a container often may not call unshare(2).
 pub fn chroot(root: &str) -> Vec<&str> {
-    if as_root().is_empty() { vec!["chroot", root] } else { [unshare("chroot"), vec![root]].concat() }
+    if as_root().is_empty() {
+        vec!["chroot", root]
+    } else {
+        [unshare("chroot"), vec![root]].concat()
+    }
 }
 
 /// Returns the options of unshare(1) that let an ordinary user do what otherwise only root may do.
 pub fn as_root() -> &'static [&'static str] {
-    if Uid::effective().is_root() { &[] } else { &["--user", "--map-root-user"] }
+    if Uid::effective().is_root() {
+        &[]
+    } else {
+        &["--user", "--map-root-user"]
+    }
 }
 
 /// Makes a command run as another user, without supplementary groups. The caller must be root.
@@ -141,7 +184,11 @@ pub fn as_nobody(command: &mut Command) -> &mut Command {
 
 /// Makes a command find corosync and its tools: the installed ones, or those that tests/install-packages unpacked.
 pub fn with_corosync(command: &mut Command) -> &mut Command {
-    let unpacked = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");
+    let unpacked =
+        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");
     let path = env::var("PATH").unwrap_or_default();
-    command.env("PATH", format!("{}:{path}:/usr/sbin:/sbin", unpacked.display()))
+    command.env(
+        "PATH",
+        format!("{}:{path}:/usr/sbin:/sbin", unpacked.display()),
+    )
 }

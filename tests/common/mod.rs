@@ -56,8 +56,10 @@ pub enum Built {
 
 /// Returns the folder that `make install prefix=..` filled.
 pub fn prefix() -> PathBuf {
-    let prefix = env::var_os("SAM_PREFIX")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("target/prefix"), PathBuf::from);
+    let prefix = env::var_os("SAM_PREFIX").map_or_else(
+        || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/prefix"),
+        PathBuf::from,
+    );
     prefix.canonicalize().unwrap_or(prefix)
 }
 
@@ -82,13 +84,20 @@ impl Program {
     /// The program named by the first word of a command. The other words are its arguments.
     pub fn named(command: &str) -> Program {
         let words = command.split(' ').map(str::to_owned).collect();
-        Program { built: Built::WithOurs, words, variables: vec![], through: vec![] }
+        Program {
+            built: Built::WithOurs,
+            words,
+            variables: vec![],
+            through: vec![],
+        }
     }
 
     /// `c-tests/steps.c` with these scripts: for the program, for its first instance, and so on.
     pub fn steps(scripts: &[&str]) -> Program {
         let mut program = Program::named("steps");
-        program.words.extend(scripts.iter().map(|script| (*script).to_owned()));
+        program
+            .words
+            .extend(scripts.iter().map(|script| (*script).to_owned()));
         program
     }
 
@@ -98,13 +107,20 @@ impl Program {
 
     /// Sets these variables in the environment of the program.
     pub fn with(mut self, variables: &[(&str, &str)]) -> Program {
-        self.variables.extend(variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())));
+        self.variables.extend(
+            variables
+                .iter()
+                .map(|&(name, value)| (name.to_owned(), value.to_owned())),
+        );
         self
     }
 
     /// Starts the program through other commands, which become the program by exec.
     pub fn through(self, words: &[&str]) -> Program {
-        Program { through: words.iter().map(|word| (*word).to_owned()).collect(), ..self }
+        Program {
+            through: words.iter().map(|word| (*word).to_owned()).collect(),
+            ..self
+        }
     }
 
     fn path(&self) -> PathBuf {
@@ -117,15 +133,26 @@ impl Program {
         check_library(&path, library);
         let path = path.display().to_string();
         // A word such as c-tests/terminal is another of these programs.
-        let through = self.through.iter().map(|word| match word.strip_prefix("c-tests/") {
-            Some(name) => build(Built::WithOurs, name).display().to_string(),
-            None => word.clone(),
-        });
-        let words: Vec<String> = through.chain([path]).chain(self.words[1..].iter().cloned()).collect();
+        let through = self
+            .through
+            .iter()
+            .map(|word| match word.strip_prefix("c-tests/") {
+                Some(name) => build(Built::WithOurs, name).display().to_string(),
+                None => word.clone(),
+            });
+        let words: Vec<String> = through
+            .chain([path])
+            .chain(self.words[1..].iter().cloned())
+            .collect();
         let mut command = with_library(tools::command_of(&words), library);
         // This library's log belongs to what a failed test shows.
-        command.env("SAM_LOG", "stderr").envs(self.variables.iter().map(|(name, value)| (name, value)));
-        command.process_group(0).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .env("SAM_LOG", "stderr")
+            .envs(self.variables.iter().map(|(name, value)| (name, value)));
+        command
+            .process_group(0)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         command
     }
 
@@ -146,7 +173,12 @@ impl Program {
     /// Starts the program with another standard error than a pipe to the test.
     pub fn start_with_stderr(&self, stderr: &impl AsFd) -> Running {
         let mut command = self.command(Library::Ours);
-        command.stderr(stderr.as_fd().try_clone_to_owned().expect("a copy of a descriptor"));
+        command.stderr(
+            stderr
+                .as_fd()
+                .try_clone_to_owned()
+                .expect("a copy of a descriptor"),
+        );
         Running::start(command)
     }
 
@@ -169,14 +201,22 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Returns a name that no other call returns, in this test program or in one beside it.
 pub fn unique_name(start: &str) -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
-    format!("{start}-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+    format!(
+        "{start}-{}-{}",
+        std::process::id(),
+        COUNT.fetch_add(1, Ordering::Relaxed)
+    )
 }
 
 /// Returns the lines up to one that contains `text`, which must come.
 pub fn lines_until(mut lines: impl Iterator<Item = String>, text: &str) -> Vec<String> {
     let mut taken: Vec<String> = vec![];
     while !taken.last().is_some_and(|line| line.contains(text)) {
-        taken.push(lines.next().unwrap_or_else(|| panic!("no line contains {text:?}: {taken:#?}")));
+        taken.push(
+            lines
+                .next()
+                .unwrap_or_else(|| panic!("no line contains {text:?}: {taken:#?}")),
+        );
     }
     taken
 }
@@ -211,12 +251,19 @@ pub fn signal(pid: impl ToString, signal: Signal) {
 
 const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
 /// The compiler options that build a program with sanitizers.
-pub const SANITIZERS: [&str; 3] = ["-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
+pub const SANITIZERS: [&str; 3] = [
+    "-g",
+    "-fsanitize=address,undefined",
+    "-fno-sanitize-recover=all",
+];
 
 /// Builds a program of `c-tests/` once, and returns its path.
 pub fn build(built: Built, name: &str) -> PathBuf {
     static PROGRAMS: Mutex<BTreeMap<(Built, String), PathBuf>> = Mutex::new(BTreeMap::new());
-    lock(&PROGRAMS).entry((built, name.to_owned())).or_insert_with(|| compile(built, name)).clone()
+    lock(&PROGRAMS)
+        .entry((built, name.to_owned()))
+        .or_insert_with(|| compile(built, name))
+        .clone()
 }
 
 /// Compiles a program of `c-tests/`. Every warning is an error. With SAM_PROGRAMS in the environment, as on a machine
@@ -233,27 +280,36 @@ fn compile(built: Built, name: &str) -> PathBuf {
     let program = folder.join(name);
     fs::create_dir_all(&folder).expect("a folder for test programs");
     let mut compiler = Command::new(env::var_os("CC").unwrap_or_else(|| "cc".into()));
-    compiler.args(["-std=c99", "-D_GNU_SOURCE", "-O1", "-pthread"]).args(WARNINGS).arg(source);
+    compiler
+        .args(["-std=c99", "-D_GNU_SOURCE", "-O1", "-pthread"])
+        .args(WARNINGS)
+        .arg(source);
     match built {
         Built::WithOurs => compiler.args(tools::flags()),
         Built::Sanitized => compiler.args(SANITIZERS).args(tools::flags()),
         Built::WithOriginal => compiler.arg("-lsam"),
     };
-    tools::output_of(compiler.args(["-Wl,--as-needed", "-lcpg", "-o"]).arg(&unfinished));
+    tools::output_of(
+        compiler
+            .args(["-Wl,--as-needed", "-lcpg", "-o"])
+            .arg(&unfinished),
+    );
     fs::rename(&unfinished, &program).expect("put the test program in its place");
     program
 }
 
 /// Makes `command` run with `library`.
 fn with_library(mut command: Command, library: Library) -> Command {
-    command.env_remove("LD_LIBRARY_PATH").env_remove("LD_PRELOAD");
+    command
+        .env_remove("LD_LIBRARY_PATH")
+        .env_remove("LD_PRELOAD");
     match library {
         Library::Original => &mut command,
         Library::Ours => command.env("LD_LIBRARY_PATH", prefix().join("lib")),
         // LD_PRELOAD separates its entries by spaces, so it cannot name a path that contains one.
-        Library::OursPreloaded => {
-            command.env("LD_PRELOAD", "./libsam.so.4").current_dir(prefix().join("lib"))
-        }
+        Library::OursPreloaded => command
+            .env("LD_PRELOAD", "./libsam.so.4")
+            .current_dir(prefix().join("lib")),
     };
     command
 }
@@ -263,9 +319,14 @@ fn loaded(program: &Path, library: Library) -> Vec<PathBuf> {
     let mut loader = with_library(Command::new(program), library);
     let answer = tools::output_of(loader.env("LD_TRACE_LOADED_OBJECTS", "1"));
     // A line is NAME => PATH (ADDRESS), or PATH (ADDRESS) for the loader and preloaded libraries. The vDSO has no path.
-    let paths = answer.lines().filter_map(|line| line.trim().rsplit_once(" (0x"));
+    let paths = answer
+        .lines()
+        .filter_map(|line| line.trim().rsplit_once(" (0x"));
     let paths = paths.map(|(line, _)| line.split_once(" => ").map_or(line, |(_, path)| path));
-    paths.filter(|path| path.contains('/')).map(|path| prefix().join("lib").join(path)).collect()
+    paths
+        .filter(|path| path.contains('/'))
+        .map(|path| prefix().join("lib").join(path))
+        .collect()
 }
 
 /// Checks once that the loader gives the program exactly one libsam, and the requested one.
@@ -273,10 +334,26 @@ fn check_library(program: &Path, library: Library) {
     static CHECKED: Mutex<BTreeSet<(PathBuf, Library)>> = Mutex::new(BTreeSet::new());
     if lock(&CHECKED).insert((program.to_owned(), library)) {
         let mut found = loaded(program, library);
-        found.retain(|path| path.file_name().unwrap().to_string_lossy().starts_with("libsam."));
-        assert_eq!(found.len(), 1, "{program:?} finds {found:?} for {library:?} (is libsam4 installed?)");
-        let ours = prefix().join("lib/libsam.so.4").canonicalize().expect("our library");
+        found.retain(|path| {
+            path.file_name()
+                .unwrap()
+                .to_string_lossy()
+                .starts_with("libsam.")
+        });
+        assert_eq!(
+            found.len(),
+            1,
+            "{program:?} finds {found:?} for {library:?} (is libsam4 installed?)"
+        );
+        let ours = prefix()
+            .join("lib/libsam.so.4")
+            .canonicalize()
+            .expect("our library");
         let is_ours = found[0].canonicalize().unwrap() == ours;
-        assert_eq!(is_ours, library != Library::Original, "{program:?} finds {found:?} for {library:?}");
+        assert_eq!(
+            is_ours,
+            library != Library::Original,
+            "{program:?} finds {found:?} for {library:?}"
+        );
     }
 }

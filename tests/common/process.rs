@@ -14,24 +14,33 @@ impl Process {
 
     /// Returns the text of a file, which is empty if the process is gone.
     pub fn read(&self, file: &str) -> String {
-        String::from_utf8_lossy(&fs::read(format!("{}/{file}", self.0)).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy(&fs::read(format!("{}/{file}", self.0)).unwrap_or_default())
+            .into_owned()
     }
 
     /// Returns a field of the file `status`.
     pub fn status(&self, name: &str) -> String {
         let (status, start) = (self.read("status"), format!("{name}:\t"));
-        status.lines().find_map(|line| line.strip_prefix(&start)).unwrap_or_default().to_owned()
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(&start))
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Returns `true` if the process exists and is not a zombie.
     pub fn lives(&self) -> bool {
-        self.status("State").starts_with(|state| state != 'Z' && state != 'X')
+        self.status("State")
+            .starts_with(|state| state != 'Z' && state != 'X')
     }
 
     /// Returns the children of the first thread, the oldest first.
     pub fn children(&self) -> Vec<i32> {
         let (_, pid) = self.0.rsplit_once('/').expect("a folder in /proc");
-        self.read(&format!("task/{pid}/children")).split_whitespace().flat_map(str::parse).collect()
+        self.read(&format!("task/{pid}/children"))
+            .split_whitespace()
+            .flat_map(str::parse)
+            .collect()
     }
 
     /// Waits until the process has a child, and returns the oldest.
@@ -41,9 +50,19 @@ impl Process {
 
     /// Returns the path of each descriptor, and the name of its file.
     pub fn descriptors(&self) -> Vec<(PathBuf, String)> {
-        let paths = fs::read_dir(format!("{}/fd", self.0)).unwrap().map(|entry| entry.unwrap().path());
+        let paths = fs::read_dir(format!("{}/fd", self.0))
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         paths
-            .map(|path| (path.clone(), fs::read_link(path).unwrap_or_default().display().to_string()))
+            .map(|path| {
+                (
+                    path.clone(),
+                    fs::read_link(path)
+                        .unwrap_or_default()
+                        .display()
+                        .to_string(),
+                )
+            })
             .collect()
     }
 }

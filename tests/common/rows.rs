@@ -58,44 +58,71 @@ pub fn compares_all() -> bool {
 impl Row {
     /// The program is `c-tests/steps.c` with these scripts. Call this or `program` first.
     pub fn steps(self, scripts: &[&str]) -> Row {
-        Row { program: Program::steps(scripts), ..self }
+        Row {
+            program: Program::steps(scripts),
+            ..self
+        }
     }
 
     /// The program is another one of `c-tests/`, given with its arguments.
     pub fn program(self, command: &str) -> Row {
-        Row { program: Program::named(command), ..self }
+        Row {
+            program: Program::named(command),
+            ..self
+        }
     }
 
     /// Sets these variables in the environment of the program.
     pub fn with(self, variables: &[(&str, &str)]) -> Row {
-        Row { program: self.program.with(variables), ..self }
+        Row {
+            program: self.program.with(variables),
+            ..self
+        }
     }
 
     /// Starts the program through another command.
     pub fn through(self, words: &[&str]) -> Row {
-        Row { program: self.program.through(words), ..self }
+        Row {
+            program: self.program.through(words),
+            ..self
+        }
     }
 
     /// Skips the row on a machine that lacks this ability.
     pub fn needs(self, ability: Ability) -> Row {
-        Row { needs: Some(ability), ..self }
+        Row {
+            needs: Some(ability),
+            ..self
+        }
     }
 
     /// The row is about a time: see [`allow_lateness`].
     pub fn allow_lateness(self, most: Duration) -> Row {
-        Row { lateness: Some(most), ..self }
+        Row {
+            lateness: Some(most),
+            ..self
+        }
     }
 
     pub fn theirs(self, ended: Ended, says: &str) -> Row {
-        Row { theirs: Theirs::Shows((ended, says.to_owned())), ..self }
+        Row {
+            theirs: Theirs::Shows((ended, says.to_owned())),
+            ..self
+        }
     }
 
     pub fn theirs_goes_wrong(self) -> Row {
-        Row { theirs: Theirs::GoesWrong, ..self }
+        Row {
+            theirs: Theirs::GoesWrong,
+            ..self
+        }
     }
 
     pub fn ours(self, ended: Ended, says: &str) -> Row {
-        Row { ours: (ended, says.to_owned()), ..self }
+        Row {
+            ours: (ended, says.to_owned()),
+            ..self
+        }
     }
 
     pub fn both(self, ended: Ended, says: &str) -> Row {
@@ -120,7 +147,10 @@ impl Row {
             allow_lateness(most);
         }
         let mut program = self.program.clone();
-        program.variables.splice(..0, env::var("SAM_STANDBY").map(|value| ("SAM_STANDBY".to_owned(), value)));
+        program.variables.splice(
+            ..0,
+            env::var("SAM_STANDBY").map(|value| ("SAM_STANDBY".to_owned(), value)),
+        );
         let theirs = self.compares().then(|| {
             let theirs = program.start_with(Library::Original);
             match self.theirs {
@@ -154,7 +184,10 @@ impl Row {
             }
             Theirs::Shows(shown) => is(theirs, shown),
         };
-        assert!(is_as_written, "corosync's libsam does not do what this row says: {theirs}");
+        assert!(
+            is_as_written,
+            "corosync's libsam does not do what this row says: {theirs}"
+        );
     }
 
     /// Returns a short description of an outcome: the first line that is not as promised, otherwise the last line and the
@@ -162,7 +195,10 @@ impl Row {
     pub fn describe(&self, outcome: &Outcome) -> String {
         let says = outcome.says();
         let expected = self.ours.1.split(", ");
-        let wrong = says.iter().zip(expected.chain([""; 99])).find(|(said, expected)| *said != expected);
+        let wrong = says
+            .iter()
+            .zip(expected.chain([""; 99]))
+            .find(|(said, expected)| *said != expected);
         let end = format!("{}, {:?}", says.last().unwrap_or(&"no line"), outcome.ended);
         wrong.map_or(end, |(line, _)| (*line).to_owned())
     }

@@ -30,7 +30,12 @@ impl Module {
     /// Makes a module from the result of `module_path!`.
     pub fn new(path: &'static str, tests: Vec<Test>) -> Module {
         let name = path.rsplit("::").next().unwrap_or(path);
-        Module { name, tests, threads: None, at_end: || {} }
+        Module {
+            name,
+            tests,
+            threads: None,
+            at_end: || {},
+        }
     }
 }
 
@@ -78,7 +83,10 @@ pub fn allow_lateness(most: Duration) {
 pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
     if let Ok(wanted) = env::var("SAM_TESTS") {
         modules.retain(|module| wanted.split_whitespace().any(|name| name == module.name));
-        assert!(!modules.is_empty(), "no module of SAM_TESTS={wanted:?} exists");
+        assert!(
+            !modules.is_empty(),
+            "no module of SAM_TESTS={wanted:?} exists"
+        );
     }
     super::reset_process_state();
     canary::start();
@@ -119,7 +127,11 @@ fn keep_messages() {
 
 /// Adds text to the message of a test that is failing.
 pub fn explain_failure(text: &str) {
-    if RUNS_TESTS.get() { MESSAGE.set(MESSAGE.take() + "\n" + text) } else { eprint!("{text}") }
+    if RUNS_TESTS.get() {
+        MESSAGE.set(MESSAGE.take() + "\n" + text)
+    } else {
+        eprint!("{text}")
+    }
 }
 
 /// Runs a test until it gives an answer that the lateness of the machine does not explain.
@@ -127,14 +139,24 @@ fn run(name: &str, body: &dyn Fn(), attempt: u32) -> Result<Completion, Failed> 
     RUNS_TESTS.set(true);
     LATENESS.set(None);
     let begin = Instant::now();
-    let Err(payload) = catch_unwind(AssertUnwindSafe(body)) else { return Ok(Completion::Completed) };
+    let Err(payload) = catch_unwind(AssertUnwindSafe(body)) else {
+        return Ok(Completion::Completed);
+    };
     let message = MESSAGE.take();
     match payload.downcast_ref() {
-        Some(Skipped(reason)) if env::var("SAM_TESTS_REQUIRE").is_ok_and(|required| required == "all") => {
-            Err(format!("SAM_TESTS_REQUIRE=all is set, but the test cannot run here: {reason}").into())
+        Some(Skipped(reason))
+            if env::var("SAM_TESTS_REQUIRE").is_ok_and(|required| required == "all") =>
+        {
+            Err(
+                format!("SAM_TESTS_REQUIRE=all is set, but the test cannot run here: {reason}")
+                    .into(),
+            )
         }
         Some(Skipped(reason)) => Ok(Completion::ignored_with(reason)),
-        None if LATENESS.get().is_some_and(|allowed| is_repeated(name, begin, allowed, attempt)) => {
+        None if LATENESS
+            .get()
+            .is_some_and(|allowed| is_repeated(name, begin, allowed, attempt)) =>
+        {
             println!("{message}");
             run(name, body, attempt + 1)
         }

@@ -41,7 +41,9 @@ impl From<ExitStatus> for Ended {
     fn from(status: ExitStatus) -> Ended {
         match (status.code(), status.signal()) {
             (Some(code), _) => Ended::Exit(code),
-            (_, Some(number)) => Signal::try_from(number).map_or(Ended::ByRealTime(number), Ended::By),
+            (_, Some(number)) => {
+                Signal::try_from(number).map_or(Ended::ByRealTime(number), Ended::By)
+            }
             _ => unreachable!("a process that was waited for has ended"),
         }
     }
@@ -97,18 +99,26 @@ struct Line {
 impl Line {
     /// Returns the step if this is a line of the library's log.
     fn step(&self) -> Option<&'static str> {
-        (self.source == Source::Error && self.text.starts_with("sam[")).then(|| log::step(&self.text))
+        (self.source == Source::Error && self.text.starts_with("sam["))
+            .then(|| log::step(&self.text))
     }
 }
 
 /// Returns a transcript for the message of a failure.
 fn show(lines: &[Line]) -> String {
-    lines.iter().map(|line| format!("  {:?}:\t{}\n", line.source, line.text)).collect()
+    lines
+        .iter()
+        .map(|line| format!("  {:?}:\t{}\n", line.source, line.text))
+        .collect()
 }
 
 /// Returns the lines that the program wrote, without the notes of the test.
 fn said(lines: &[Line]) -> Vec<String> {
-    lines.iter().filter(|line| line.source != Source::Test).map(|line| line.text.clone()).collect()
+    lines
+        .iter()
+        .filter(|line| line.source != Source::Test)
+        .map(|line| line.text.clone())
+        .collect()
 }
 
 /// The lines read so far, in order of arrival, and the number of pipes that are still open.
@@ -148,13 +158,19 @@ impl Transcript {
             transcript.text().open -= 1;
             transcript.more.notify_all();
         };
-        thread::Builder::new().stack_size(1 << 17).spawn(read).expect("start a reader thread");
+        thread::Builder::new()
+            .stack_size(1 << 17)
+            .spawn(read)
+            .expect("start a reader thread");
     }
 
     /// Waits until `is_there` is true of the lines, all pipes are closed, or `PATIENCE` has passed.
     fn wait(&self, is_there: impl Fn(&[Line]) -> bool) -> MutexGuard<'_, Text> {
         let goes_on = |text: &mut Text| text.open > 0 && !is_there(&text.lines);
-        self.more.wait_timeout_while(self.text(), PATIENCE, goes_on).unwrap_or_else(PoisonError::into_inner).0
+        self.more
+            .wait_timeout_while(self.text(), PATIENCE, goes_on)
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
     }
 }
 
@@ -175,9 +191,13 @@ impl Running {
     /// Starts a command with one pipe for standard output and standard error, so that lines of both keep their order.
     pub fn start_with_one_pipe(mut command: Command) -> Running {
         let (reader, writer) = pipe2(OFlag::O_CLOEXEC).expect("make a pipe");
-        command.stdout(writer.try_clone().expect("duplicate a descriptor")).stderr(writer);
+        command
+            .stdout(writer.try_clone().expect("duplicate a descriptor"))
+            .stderr(writer);
         let running = Running::start(command);
-        running.transcript.read(fs::File::from(reader), Source::Output);
+        running
+            .transcript
+            .read(fs::File::from(reader), Source::Output);
         running
     }
 
@@ -191,12 +211,30 @@ impl Running {
         (1..=libc::SIGRTMAX()).for_each(handle_if_ignored);
         // Taken before the program starts, so that a lifetime is never measured as shorter than it was.
         let started = Instant::now();
-        let mut child = command.spawn().unwrap_or_else(|error| panic!("cannot start {title}: {error}"));
+        let mut child = command
+            .spawn()
+            .unwrap_or_else(|error| panic!("cannot start {title}: {error}"));
         let transcript = Arc::<Transcript>::default();
-        child.stdout.take().into_iter().for_each(|pipe| transcript.read(pipe, Source::Output));
-        child.stderr.take().into_iter().for_each(|pipe| transcript.read(pipe, Source::Error));
+        child
+            .stdout
+            .take()
+            .into_iter()
+            .for_each(|pipe| transcript.read(pipe, Source::Output));
+        child
+            .stderr
+            .take()
+            .into_iter()
+            .for_each(|pipe| transcript.read(pipe, Source::Error));
         let group = Pid::from_raw(child.id() as i32);
-        Running { title, started, group, mark: format!("{name}={value}"), transcript, read: 0, child }
+        Running {
+            title,
+            started,
+            group,
+            mark: format!("{name}={value}"),
+            transcript,
+            read: 0,
+            child,
+        }
     }
 
     /// Returns the pid of the process that was started, the later supervisor.
@@ -207,20 +245,30 @@ impl Running {
     /// Writes a line to the program's standard input, which must be a pipe.
     pub fn tell(&mut self, line: &str) {
         self.note(line.to_owned());
-        let input = self.child.stdin.as_mut().expect("the program's standard input is a pipe");
+        let input = self
+            .child
+            .stdin
+            .as_mut()
+            .expect("the program's standard input is a pipe");
         // The line is written in one call, because the program may act on a part of it.
-        input.write_all(format!("{line}\n").as_bytes()).expect("write to the program");
+        input
+            .write_all(format!("{line}\n").as_bytes())
+            .expect("write to the program");
     }
 
     /// Adds a note of the test to the transcript.
     pub fn note(&self, text: String) {
-        self.transcript.text().lines.push(Line { source: Source::Test, text });
+        self.transcript.text().lines.push(Line {
+            source: Source::Test,
+            text,
+        });
     }
 
     /// Waits until the program has printed a line that starts with `start`, and returns the rest of that line.
     pub fn wait_for(&self, start: &str) -> String {
-        let line =
-            self.wait_for_line(start, |line| line.source == Source::Output && line.text.starts_with(start));
+        let line = self.wait_for_line(start, |line| {
+            line.source == Source::Output && line.text.starts_with(start)
+        });
         line[start.len()..].to_owned()
     }
 
@@ -231,7 +279,9 @@ impl Running {
 
     /// Waits until the program has printed a line that contains `part` on standard error, and returns that line.
     pub fn wait_for_error(&self, part: &str) -> String {
-        self.wait_for_line(part, |line| line.source == Source::Error && line.text.contains(part))
+        self.wait_for_line(part, |line| {
+            line.source == Source::Error && line.text.contains(part)
+        })
     }
 
     /// Waits until the library has logged a line of this step on standard error, and returns that line.
@@ -242,16 +292,23 @@ impl Running {
     fn wait_for_line(&self, what: &str, is_wanted: impl Fn(&Line) -> bool) -> String {
         let text = self.transcript.wait(|lines| lines.iter().any(&is_wanted));
         let found = text.lines.iter().find(|line| is_wanted(line));
-        found.unwrap_or_else(|| panic!("the program did not print {what:?} within {PATIENCE:?}")).text.clone()
+        found
+            .unwrap_or_else(|| panic!("the program did not print {what:?} within {PATIENCE:?}"))
+            .text
+            .clone()
     }
 
     /// Waits for the next line from either pipe. Returns `None` when the program and all its descendants have closed
     /// their output.
     pub fn next_line(&mut self) -> Option<String> {
-        let next = |lines: &[Line]| (self.read..lines.len()).find(|&at| lines[at].source != Source::Test);
+        let next =
+            |lines: &[Line]| (self.read..lines.len()).find(|&at| lines[at].source != Source::Test);
         let text = self.transcript.wait(|lines| next(lines).is_some());
         let next = next(&text.lines);
-        assert!(next.is_some() || text.open == 0, "the program printed nothing for {PATIENCE:?}");
+        assert!(
+            next.is_some() || text.open == 0,
+            "the program printed nothing for {PATIENCE:?}"
+        );
         self.read = next? + 1;
         Some(text.lines[next?].text.clone())
     }
@@ -269,7 +326,9 @@ impl Running {
     /// Waits for the end of the process that the test started.
     pub fn end(&mut self) -> Ended {
         self.wait(PATIENCE, false, |program| program.status().is_some());
-        self.status().unwrap_or_else(|| panic!("the program did not end within {PATIENCE:?}")).into()
+        self.status()
+            .unwrap_or_else(|| panic!("the program did not end within {PATIENCE:?}"))
+            .into()
     }
 
     /// Waits for the end of every process that the program has started. Returns the processes that do not end.
@@ -290,7 +349,10 @@ impl Running {
     pub fn expect_instances(self, count: usize) -> Outcome {
         let outcome = self.finish(PATIENCE);
         let says: Vec<String> = (1..=count).map(|id| format!("instance {id}")).collect();
-        outcome.expect(Ended::Exit(0), &says.iter().map(String::as_str).collect::<Vec<_>>());
+        outcome.expect(
+            Ended::Exit(0),
+            &says.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
         outcome
     }
 
@@ -306,16 +368,30 @@ impl Running {
         let lived = self.started.elapsed();
         let said_so_far = self.transcript.text().lines.len();
         // A program that has not ended leaves nothing behind: all of it is still there, which `Never` says.
-        let left_behind = if status.is_some() { self.left_behind(patience) } else { vec![] };
+        let left_behind = if status.is_some() {
+            self.left_behind(patience)
+        } else {
+            vec![]
+        };
         self.end_all();
         let mut text = self.transcript.wait(|_| false);
-        assert!(text.open == 0, "a process still holds the program's output open");
+        assert!(
+            text.open == 0,
+            "a process still holds the program's output open"
+        );
         let mut lines = mem::take(&mut text.lines);
         if status.is_none() {
             lines.truncate(said_so_far);
         }
         let ended = status.map_or(Ended::Never, Ended::from);
-        Outcome { title: self.title.clone(), ended, status, lived, lines, left_behind }
+        Outcome {
+            title: self.title.clone(),
+            ended,
+            status,
+            lived,
+            lines,
+            left_behind,
+        }
     }
 
     fn status(&mut self) -> Option<ExitStatus> {
@@ -323,7 +399,12 @@ impl Running {
     }
 
     /// Waits until `is_done`. Returns `false` after `patience`, or when the program is stuck if `may_stick`.
-    fn wait(&mut self, patience: Duration, may_stick: bool, is_done: fn(&mut Running) -> bool) -> bool {
+    fn wait(
+        &mut self,
+        patience: Duration,
+        may_stick: bool,
+        is_done: fn(&mut Running) -> bool,
+    ) -> bool {
         let begin = Instant::now();
         let (mut looked, mut moved) = (begin, begin);
         let mut seen = HashMap::new();
@@ -348,7 +429,10 @@ impl Running {
         if self.status().is_none() {
             return false;
         }
-        while let Ok(news) = waitpid(Pid::from_raw(-self.group.as_raw()), Some(WaitPidFlag::WNOHANG)) {
+        while let Ok(news) = waitpid(
+            Pid::from_raw(-self.group.as_raw()),
+            Some(WaitPidFlag::WNOHANG),
+        ) {
             if news == WaitStatus::StillAlive {
                 return false;
             }
@@ -372,14 +456,21 @@ impl Running {
             }
             program.is_gone()
         });
-        assert!(is_gone || thread::panicking(), "{}: still there {PATIENCE:?} after SIGKILL", self.title);
+        assert!(
+            is_gone || thread::panicking(),
+            "{}: still there {PATIENCE:?} after SIGKILL",
+            self.title
+        );
     }
 
     /// Returns the processes of the program that were reparented to this process, because their parents have ended. They
     /// may have left its process group.
     fn strays(&self) -> Vec<Pid> {
         let children = Process::of(id()).children().into_iter();
-        children.filter(|pid| self.has_marked(&Process::of(pid))).map(Pid::from_raw).collect()
+        children
+            .filter(|pid| self.has_marked(&Process::of(pid)))
+            .map(Pid::from_raw)
+            .collect()
     }
 
     /// Returns `true` if a process has the mark of this program, or of one that it has started with this driver.
@@ -394,14 +485,20 @@ impl Running {
         for entry in fs::read_dir("/proc").expect("/proc").flatten() {
             let process = Process::of(entry.file_name().to_string_lossy());
             let stat = process.read("stat");
-            let Some((name, rest)) = stat.rsplit_once(") ") else { continue };
+            let Some((name, rest)) = stat.rsplit_once(") ") else {
+                continue;
+            };
             let fields: Vec<&str> = rest.split(' ').collect();
             let (state, is_member) = (fields[0], fields[2].parse() == Ok(self.group.as_raw()));
             if ["Z", "X"].contains(&state) || !is_member && !self.has_marked(&process) {
                 continue;
             }
             let turns: &mut String = processes.entry(format!("{name}) {state}")).or_default();
-            for thread in fs::read_dir(entry.path().join("task")).into_iter().flatten().flatten() {
+            for thread in fs::read_dir(entry.path().join("task"))
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
                 let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
                 turns.extend(status.lines().filter(|line| line.contains("ctxt_switches")));
                 if status.contains("State:\tR") || status.contains("State:\tD") {
@@ -424,7 +521,12 @@ impl Drop for Running {
 
 impl Display for Running {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}: {}", thread::current().name().unwrap_or_default(), self.title)?;
+        writeln!(
+            f,
+            "{}: {}",
+            thread::current().name().unwrap_or_default(),
+            self.title
+        )?;
         f.write_str(&show(&self.transcript.text().lines))
     }
 }
@@ -446,17 +548,25 @@ pub struct Outcome {
 impl Outcome {
     /// Returns the lines from `source`.
     fn from(&self, source: Source) -> impl Iterator<Item = &str> {
-        self.lines.iter().filter(move |line| line.source == source).map(|line| line.text.as_str())
+        self.lines
+            .iter()
+            .filter(move |line| line.source == source)
+            .map(|line| line.text.as_str())
     }
 
     /// Returns all that the program wrote.
     pub fn text(&self) -> String {
-        said(&self.lines).into_iter().map(|line| line + "\n").collect()
+        said(&self.lines)
+            .into_iter()
+            .map(|line| line + "\n")
+            .collect()
     }
 
     /// Returns the lines that the program printed, without its notes (`# ..`).
     pub fn says(&self) -> Vec<&str> {
-        self.from(Source::Output).filter(|text| !text.starts_with('#')).collect()
+        self.from(Source::Output)
+            .filter(|text| !text.starts_with('#'))
+            .collect()
     }
 
     /// Returns the lines that the program wrote to standard error.
@@ -471,13 +581,19 @@ impl Outcome {
 
     /// Returns the lines that the library logged of this step.
     pub fn logged(&self, step: &str) -> Vec<&str> {
-        self.lines.iter().filter(|line| line.step() == Some(step)).map(|line| line.text.as_str()).collect()
+        self.lines
+            .iter()
+            .filter(|line| line.step() == Some(step))
+            .map(|line| line.text.as_str())
+            .collect()
     }
 
     /// Returns the number in the note `# NAME NUMBER` that the program printed.
     pub fn note(&self, name: &str) -> i64 {
         let start = format!("# {name} ");
-        let number = self.from(Source::Output).find_map(|line| line.strip_prefix(&start)?.parse().ok());
+        let number = self
+            .from(Source::Output)
+            .find_map(|line| line.strip_prefix(&start)?.parse().ok());
         number.unwrap_or_else(|| panic!("the program printed no note {name:?}: {self}"))
     }
 
@@ -488,7 +604,9 @@ impl Outcome {
 
     /// Returns the reason why the program cannot run on this machine, if it printed one.
     pub fn left_out(&self) -> Option<&str> {
-        self.says().into_iter().find_map(|line| line.strip_prefix("left out: "))
+        self.says()
+            .into_iter()
+            .find_map(|line| line.strip_prefix("left out: "))
     }
 
     /// Fails unless `is` returns `true`. Ends the calling test as skipped if the program printed that it cannot run
@@ -497,14 +615,23 @@ impl Outcome {
         if let Some(reason) = self.left_out() {
             runner::skip(reason);
         }
-        assert!(self.is(ended, says), "expected end {ended:?} and output {says:#?}, but {self}");
+        assert!(
+            self.is(ended, says),
+            "expected end {ended:?} and output {says:#?}, but {self}"
+        );
     }
 }
 
 impl Display for Outcome {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{} ended {:?} after {:?}", self.title, self.ended, self.lived)?;
+        writeln!(
+            f,
+            "{} ended {:?} after {:?}",
+            self.title, self.ended, self.lived
+        )?;
         f.write_str(&show(&self.lines))?;
-        self.left_behind.iter().try_for_each(|process| writeln!(f, "  left behind {process}"))
+        self.left_behind
+            .iter()
+            .try_for_each(|process| writeln!(f, "  left behind {process}"))
     }
 }

@@ -27,7 +27,10 @@ pub fn exits(code: i32, command: Command) -> String {
 
 #[track_caller]
 pub fn assert_contains(text: &str, parts: &[&str]) {
-    assert!(parts.iter().all(|part| text.contains(part)), "not all of {parts:?} in:\n{text}");
+    assert!(
+        parts.iter().all(|part| text.contains(part)),
+        "not all of {parts:?} in:\n{text}"
+    );
 }
 
 /// Returns the folder of the sources.

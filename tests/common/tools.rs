@@ -14,7 +14,9 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     forget_settings(&mut command);
-    command.env("LD_LIBRARY_PATH", prefix().join("lib")).env("SAM_LOG", "off");
+    command
+        .env("LD_LIBRARY_PATH", prefix().join("lib"))
+        .env("SAM_LOG", "off");
     command
 }
 
@@ -27,9 +29,15 @@ pub fn command_of(words: &[impl AsRef<OsStr>]) -> Command {
 
 /// Runs a command that must succeed and leaves no process behind. Returns its standard output.
 pub fn output_of(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
+    let output = command
+        .output()
+        .unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?} failed with {}:\n{errors}", output.status);
+    assert!(
+        output.status.success(),
+        "{command:?} failed with {}:\n{errors}",
+        output.status
+    );
     String::from_utf8(output.stdout).expect("output in UTF-8")
 }
 
@@ -38,7 +46,9 @@ pub fn output_of(command: &mut Command) -> String {
 pub fn run(mut command: Command) -> (ExitStatus, String) {
     command.stdin(Stdio::null());
     let outcome = Running::start_with_one_pipe(command).finish(LIMIT);
-    let status = outcome.status.unwrap_or_else(|| panic!("the command still ran after {LIMIT:?}: {outcome}"));
+    let status = outcome
+        .status
+        .unwrap_or_else(|| panic!("the command still ran after {LIMIT:?}: {outcome}"));
     (status, outcome.text())
 }
 
@@ -54,22 +64,36 @@ pub fn static_flags() -> Vec<OsString> {
 }
 
 fn pkg_config(options: &[&str]) -> Vec<OsString> {
-    const SPLIT: &str =
-        r#"flags=$(pkg-config --cflags --libs libsam "$@"); eval "set -- $flags"; printf '%s\0' "$@""#;
+    const SPLIT: &str = r#"flags=$(pkg-config --cflags --libs libsam "$@"); eval "set -- $flags"; printf '%s\0' "$@""#;
     let mut shell = command("sh");
-    shell.args(["-ec", SPLIT, "sh"]).args(options).env("PKG_CONFIG_PATH", prefix().join("lib/pkgconfig"));
-    output_of(&mut shell).split_terminator('\0').map(OsString::from).collect()
+    shell
+        .args(["-ec", SPLIT, "sh"])
+        .args(options)
+        .env("PKG_CONFIG_PATH", prefix().join("lib/pkgconfig"));
+    output_of(&mut shell)
+        .split_terminator('\0')
+        .map(OsString::from)
+        .collect()
 }
 
 /// Returns the path of a file in `examples/`.
 pub fn example(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("examples")
+        .join(file)
 }
 
 /// Compiles an example against the installed library, every warning being an error. Returns the path of the program.
 pub fn build_example(scratch: &Scratch, compiler: &[&str], file: &str) -> PathBuf {
     let binary = scratch.path(file.split('.').next().expect("a file name"));
-    output_of(command_of(compiler).args(WARNINGS).arg(example(file)).args(flags()).arg("-o").arg(&binary));
+    output_of(
+        command_of(compiler)
+            .args(WARNINGS)
+            .arg(example(file))
+            .args(flags())
+            .arg("-o")
+            .arg(&binary),
+    );
     binary
 }
 
@@ -83,7 +107,8 @@ pub fn copy_program(from: &Path, to: &Path) {
 pub fn write_script(path: &Path, text: &str) {
     let draft = path.with_extension("draft");
     fs::write(&draft, text).expect("write a script");
-    fs::set_permissions(&draft, fs::Permissions::from_mode(0o755)).expect("make a script executable");
+    fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))
+        .expect("make a script executable");
     copy_program(&draft, path);
 }
 
@@ -95,9 +120,11 @@ impl Scratch {
     pub fn new(name: &str) -> Scratch {
         // Commands in the documents do not quote paths, so the path has no space and nothing that pkg-config would
         // escape.
-        let parent = env::var("TMPDIR").ok().filter(|path| path.is_ascii() && !path.contains(' '));
-        let path =
-            Path::new(parent.as_deref().unwrap_or("/tmp")).join(unique_name(&format!("sam-test-{name}")));
+        let parent = env::var("TMPDIR")
+            .ok()
+            .filter(|path| path.is_ascii() && !path.contains(' '));
+        let path = Path::new(parent.as_deref().unwrap_or("/tmp"))
+            .join(unique_name(&format!("sam-test-{name}")));
         fs::create_dir_all(&path).unwrap();
         Scratch(path.display().to_string())
     }

@@ -18,13 +18,20 @@ fn with_cores(program: Program, folder: &Scratch) -> Program {
 
 pub fn hang_signal_is_sent_to_hung_instance() {
     // A stopped instance is continued, or it would not notice the signal.
-    for (name, signal, hang) in
-        [("USR2", "SIGUSR2", "hang"), ("SIGTRAP", "SIGTRAP", "raise STOP"), ("24", "SIGXCPU", "hang")]
-    {
+    for (name, signal, hang) in [
+        ("USR2", "SIGUSR2", "hang"),
+        ("SIGTRAP", "SIGTRAP", "raise STOP"),
+        ("24", "SIGXCPU", "hang"),
+    ] {
         let program = program(1500, &[hang, "stop"]).with(&[("SAM_HANG_SIGNAL", name)]);
-        let outcome = program.through(&["prlimit", "--core=0"]).expect_instances(2);
+        let outcome = program
+            .through(&["prlimit", "--core=0"])
+            .expect_instances(2);
         assert_eq!(outcome.steps(), ONE_HANG, "{outcome}");
-        assert!(outcome.logged("lost")[0].contains(&format!("died of {signal} ")), "{outcome}");
+        assert!(
+            outcome.logged("lost")[0].contains(&format!("died of {signal} ")),
+            "{outcome}"
+        );
     }
 }
 
@@ -44,33 +51,59 @@ pub fn hang_signal_abrt_leaves_core_file() {
     let folder = Scratch::new("core");
     let program = program(1500, &["hang", "stop"]).with(&[("SAM_HANG_SIGNAL", "ABRT")]);
     let outcome = with_cores(program, &folder).expect_instances(2);
-    assert!(outcome.logged("lost")[0].contains("SIGABRT (core requested)"), "{outcome}");
-    let cores: Vec<_> = fs::read_dir(&folder.0).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(
+        outcome.logged("lost")[0].contains("SIGABRT (core requested)"),
+        "{outcome}"
+    );
+    let cores: Vec<_> = fs::read_dir(&folder.0)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     let core = fs::read(&cores[0]).unwrap();
     // Bytes 16 and 17 of an ELF header hold the type, here ET_CORE (elf(5)).
-    assert!(core.starts_with(b"\x7fELF") && core[16..18] == 4_u16.to_ne_bytes(), "{:?}", &core[..20]);
+    assert!(
+        core.starts_with(b"\x7fELF") && core[16..18] == 4_u16.to_ne_bytes(),
+        "{:?}",
+        &core[..20]
+    );
 }
 
 pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
     let program = program(1500, &["ignore ABRT; hang", "stop"]);
-    let program = program.with(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")]).start();
+    let program = program
+        .with(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")])
+        .start();
     program.wait_for_error("sent SIGABRT");
     let sent = Instant::now();
     program.wait_for_error("sent SIGKILL");
     let waited = sent.elapsed();
     let outcome = program.expect_instances(2);
-    assert_eq!(outcome.steps()[1..5], ["warned", "killed", "killed", "lost"], "{outcome}");
+    assert_eq!(
+        outcome.steps()[1..5],
+        ["warned", "killed", "killed", "lost"],
+        "{outcome}"
+    );
     // The test allows 1500 ms less than the grace, because it may have read the first line late.
-    assert!(waited >= Duration::from_millis(1500), "killed {waited:?} after SIGABRT");
+    assert!(
+        waited >= Duration::from_millis(1500),
+        "killed {waited:?} after SIGABRT"
+    );
 }
 
 /// A crash whose core file takes long is neither a silence nor a hang. The log tells the signal of the crash.
 pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
     let folder = Scratch::new("huge");
     let hang = ["warned", "killed", "dying", "killed", "lost"];
-    for (end, signal, steps) in [("raise SEGV", "SIGSEGV", &hang[2..]), ("hang", "SIGABRT", &hang)] {
+    for (end, signal, steps) in [
+        ("raise SEGV", "SIGSEGV", &hang[2..]),
+        ("hang", "SIGABRT", &hang),
+    ] {
         let program = program(1000, &[&format!("space; {end}"), "stop"]);
-        let variables = [("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "500"), ("SAM_CORE_GRACE", "1500")];
+        let variables = [
+            ("SAM_HANG_SIGNAL", "ABRT"),
+            ("SAM_HANG_GRACE", "500"),
+            ("SAM_CORE_GRACE", "1500"),
+        ];
         let outcome = with_cores(program.with(&variables), &folder).expect_instances(2);
         assert_eq!(outcome.steps()[1..=steps.len()], *steps, "{outcome}");
         let cause = format!("died of {signal} (core requested)");
@@ -86,8 +119,17 @@ fn start_traced(variables: &[(&str, &str)]) -> (Running, Running) {
     let program = program(1500, &[waits, "stop"]).with(variables).start();
     program.wait_for("# ready");
     let pid = program.instance(1);
-    let tracer = Running::start_with_one_pipe(command_of(&["strace", "-qq", "-o", "/dev/null", "-p", &pid]));
-    wait_until("strace", || Process::of(&pid).status("TracerPid") == tracer.pid().to_string());
+    let tracer = Running::start_with_one_pipe(command_of(&[
+        "strace",
+        "-qq",
+        "-o",
+        "/dev/null",
+        "-p",
+        &pid,
+    ]));
+    wait_until("strace", || {
+        Process::of(&pid).status("TracerPid") == tracer.pid().to_string()
+    });
     (program, tracer)
 }
 
@@ -101,11 +143,17 @@ pub fn debug_hold_suspends_health_checks_of_traced_instance() {
     drop(tracer);
     let outcome = program.finish(PATIENCE);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
-    assert_eq!(outcome.steps()[1..5], ["held", "released", "warned", "killed"], "{outcome}");
+    assert_eq!(
+        outcome.steps()[1..5],
+        ["held", "released", "warned", "killed"],
+        "{outcome}"
+    );
 }
 
 pub fn traced_hung_instance_is_killed_without_debug_hold() {
     let (program, _tracer) = start_traced(&[]);
     signal(program.instance(1), SIGUSR1);
-    program.finish(PATIENCE).expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
+    program
+        .finish(PATIENCE)
+        .expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
 }

@@ -11,22 +11,36 @@ use nix::sys::{signal::Signal::SIGKILL, stat::fstat};
 use nix::unistd::pipe2;
 
 use super::{chrooted, fails_at_once, inside, journal, program, syslog};
-use crate::common::{Ended::Exit, PATIENCE, Process, Program, Running, eventually, lines_until, signal};
+use crate::common::{
+    Ended::Exit, PATIENCE, Process, Program, Running, eventually, lines_until, signal,
+};
 use crate::common::{log::step, tools::Scratch};
 
 fn message_id(step: &str) -> &'static str {
-    &include_str!("../../docs/log.md").split_once(&format!("| `{step}` | ")).expect(step).1[..32]
+    &include_str!("../../docs/log.md")
+        .split_once(&format!("| `{step}` | "))
+        .expect(step)
+        .1[..32]
 }
 
 /// Returns the priority and the step of a line for syslog: `<PRIORITY>Nov 22 04:05:06 steps[PID]: sam: ..`
 fn parse(record: &str, supervisor: u32) -> (u32, &'static str) {
-    let (priority, rest) = record.strip_prefix('<').and_then(|rest| rest.split_once('>')).expect(record);
-    let is_date = rest.bytes().zip("Nov 22 04:05:06 ".bytes()).all(|(byte, model)| match model {
-        b'0'..=b'9' => byte.is_ascii_digit() || byte == b' ',
-        b'A'..=b'z' => byte.is_ascii_alphabetic(),
-        _ => byte == model,
-    });
-    assert!(is_date && rest[16..].starts_with(&format!("steps[{supervisor}]: sam: ")), "{record:?}");
+    let (priority, rest) = record
+        .strip_prefix('<')
+        .and_then(|rest| rest.split_once('>'))
+        .expect(record);
+    let is_date = rest
+        .bytes()
+        .zip("Nov 22 04:05:06 ".bytes())
+        .all(|(byte, model)| match model {
+            b'0'..=b'9' => byte.is_ascii_digit() || byte == b' ',
+            b'A'..=b'z' => byte.is_ascii_alphabetic(),
+            _ => byte == model,
+        });
+    assert!(
+        is_date && rest[16..].starts_with(&format!("steps[{supervisor}]: sam: ")),
+        "{record:?}"
+    );
     (priority.parse().expect("a number"), step(record))
 }
 
@@ -36,23 +50,49 @@ pub fn lines_for_syslog_have_date_name_and_priority() {
     let program = chrooted(&folder, program(1500, &["raise KILL", "hang", "stop"])).start();
     let supervisor = program.pid();
     let outcome = program.expect_instances(3);
-    assert!(outcome.errors().is_empty() && journal.unread().is_empty(), "{outcome}");
-    let (priorities, steps): (Vec<_>, Vec<_>) =
-        syslog.unread().iter().map(|line| parse(line, supervisor)).unzip();
-    assert_eq!(steps, ["started", "lost", "restarted", "warned", "killed", "lost", "restarted", "stopped"]);
+    assert!(
+        outcome.errors().is_empty() && journal.unread().is_empty(),
+        "{outcome}"
+    );
+    let (priorities, steps): (Vec<_>, Vec<_>) = syslog
+        .unread()
+        .iter()
+        .map(|line| parse(line, supervisor))
+        .unzip();
+    assert_eq!(
+        steps,
+        [
+            "started",
+            "lost",
+            "restarted",
+            "warned",
+            "killed",
+            "lost",
+            "restarted",
+            "stopped"
+        ]
+    );
     assert_eq!(priorities, [30, 27, 29, 28, 27, 27, 29, 30]);
 }
 
 pub fn lines_in_the_journal_have_fields() {
     let folder = Scratch::new("journal");
     let (syslog, journal) = (syslog(&folder), journal(&folder));
-    let program =
-        chrooted(&folder, program(1500, &["exit 3", "hang", "stop"])).with(&[("SAM_LOG", "journal")]);
+    let program = chrooted(&folder, program(1500, &["exit 3", "hang", "stop"]))
+        .with(&[("SAM_LOG", "journal")]);
     let outcome = program.expect_instances(3);
-    assert!(outcome.errors().is_empty() && syslog.unread().is_empty(), "{outcome}");
+    assert!(
+        outcome.errors().is_empty() && syslog.unread().is_empty(),
+        "{outcome}"
+    );
     let version = env!("CARGO_PKG_VERSION");
     let expected = [
-        (1, 6, "started", &*format!("POLICY=restart INTERVAL_MS=1500 VERSION={version}")),
+        (
+            1,
+            6,
+            "started",
+            &*format!("POLICY=restart INTERVAL_MS=1500 VERSION={version}"),
+        ),
         (1, 3, "lost", "REASON=exited EXIT_STATUS=3"),
         (2, 5, "restarted", ""),
         (2, 4, "warned", "REASON=silent SIGNAL=SIGTERM"),
@@ -65,24 +105,38 @@ pub fn lines_in_the_journal_have_fields() {
     assert_eq!(entries.len(), expected.len(), "{entries:#?}");
     for (entry, (instance, priority, step, fields)) in entries.iter().zip(expected) {
         let pid = outcome.note(&format!("pid of {instance}"));
-        let fields: String = fields.split_whitespace().map(|field| format!("SAM_{field}\n")).collect();
+        let fields: String = fields
+            .split_whitespace()
+            .map(|field| format!("SAM_{field}\n"))
+            .collect();
         let fields = format!(
             "PRIORITY={priority}\nSYSLOG_FACILITY=3\nSYSLOG_IDENTIFIER=steps\nMESSAGE_ID={}\nSAM_STEP={step}\n\
              SAM_INSTANCE={instance}\nSAM_PID={pid}\n{fields}",
             message_id(step)
         );
         let (message, rest) = entry.split_once('\n').expect("lines");
-        assert!(message.starts_with("MESSAGE=sam: ") && rest == fields, "expected {fields}, got {entry}");
+        assert!(
+            message.starts_with("MESSAGE=sam: ") && rest == fields,
+            "expected {fields}, got {entry}"
+        );
     }
 }
 
 pub fn absent_log_does_not_disturb_and_stderr_gets_only_what_went_wrong() {
-    for (route, steps) in [("syslog", &[][..]), ("journal", &[]), ("off", &[]), ("auto", &["lost"])] {
+    for (route, steps) in [
+        ("syslog", &[][..]),
+        ("journal", &[]),
+        ("off", &[]),
+        ("auto", &["lost"]),
+    ] {
         let folder = Scratch::new("absent");
         let daemon = (route == "off").then(|| syslog(&folder));
         let program = chrooted(&folder, program(0, &["exit 3", "stop"]));
         let outcome = program.with(&[("SAM_LOG", route)]).expect_instances(2);
-        assert!(outcome.steps() == steps && outcome.errors().len() == steps.len(), "{outcome}");
+        assert!(
+            outcome.steps() == steps && outcome.errors().len() == steps.len(),
+            "{outcome}"
+        );
         assert!(daemon.is_none_or(|daemon| daemon.unread().is_empty()));
     }
 }
@@ -92,11 +146,26 @@ const STORM: usize = 300;
 
 /// Checks a log that was full during a storm: each line is received or counted as lost. Taking `first` out of the log has
 /// made room, so the lines about one more restart report the lost ones.
-fn expect_all_lines_accounted_for(program: &Running, first: Vec<String>, rest: impl Iterator<Item = String>) {
+fn expect_all_lines_accounted_for(
+    program: &Running,
+    first: Vec<String>,
+    rest: impl Iterator<Item = String>,
+) {
     signal(program.instance(STORM + 1), SIGKILL);
-    let lines = lines_until(first.into_iter().chain(rest), &format!("restarted as instance {} ", STORM + 2));
-    let (reports, received): (Vec<_>, Vec<_>) = lines.iter().partition(|line| step(line) == "lines-lost");
-    let number = |line: &String| line.split_once(" line")?.0.rsplit(' ').next()?.parse::<usize>().ok();
+    let lines = lines_until(
+        first.into_iter().chain(rest),
+        &format!("restarted as instance {} ", STORM + 2),
+    );
+    let (reports, received): (Vec<_>, Vec<_>) =
+        lines.iter().partition(|line| step(line) == "lines-lost");
+    let number = |line: &String| {
+        line.split_once(" line")?
+            .0
+            .rsplit(' ')
+            .next()?
+            .parse::<usize>()
+            .ok()
+    };
     let lost: usize = reports.into_iter().filter_map(number).sum();
     assert!(lost > 0, "the log reports no lost line: {lines:#?}");
     // The first line, and two for each restart.
@@ -115,13 +184,20 @@ pub fn full_syslog_socket_does_not_delay_supervisor() {
 /// Returns the lines of a file, until none arrives for `PATIENCE`.
 fn lines_of(file: File) -> impl Iterator<Item = String> {
     let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || BufReader::new(file).lines().try_for_each(|line| sender.send(line.unwrap())));
+    thread::spawn(move || {
+        BufReader::new(file)
+            .lines()
+            .try_for_each(|line| sender.send(line.unwrap()))
+    });
     iter::from_fn(move || receiver.recv_timeout(PATIENCE).ok())
 }
 
 pub fn full_stderr_does_not_delay_supervisor() {
     let (ours, theirs) = UnixStream::pair().unwrap();
-    for (reader, stderr) in [pipe2(OFlag::O_CLOEXEC).unwrap(), (ours.into(), theirs.into())] {
+    for (reader, stderr) in [
+        pipe2(OFlag::O_CLOEXEC).unwrap(),
+        (ours.into(), theirs.into()),
+    ] {
         let (mut reader, mut stderr) = (File::from(reader), File::from(stderr));
         fcntl(&stderr, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).unwrap();
         let filled = (0..).take_while(|_| stderr.write_all(b"x").is_ok()).count();
@@ -142,7 +218,9 @@ pub fn instance_that_holds_the_pipe_of_stderr_is_killed_and_restarted() {
 pub fn closed_reader_of_stderr_does_not_disturb_supervision() {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC).unwrap();
     drop(reader);
-    program(0, &["exit 3", "stop"]).start_with_stderr(&writer).expect_instances(2);
+    program(0, &["exit 3", "stop"])
+        .start_with_stderr(&writer)
+        .expect_instances(2);
 }
 
 pub fn log_lines_in_file_do_not_overwrite_lines_of_the_program() {
@@ -150,10 +228,15 @@ pub fn log_lines_in_file_do_not_overwrite_lines_of_the_program() {
     let path = folder.path("errors");
     let mut file = File::create(&path).unwrap();
     writeln!(file, "written before").unwrap();
-    program(0, &["exit 3", "stop"]).start_with_stderr(&file).expect_instances(2);
+    program(0, &["exit 3", "stop"])
+        .start_with_stderr(&file)
+        .expect_instances(2);
     writeln!(file, "written after").unwrap();
     let text = fs::read_to_string(&path).unwrap();
-    assert!(text.starts_with("written before\nsam[") && text.ends_with("\nwritten after\n"), "{text}");
+    assert!(
+        text.starts_with("written before\nsam[") && text.ends_with("\nwritten after\n"),
+        "{text}"
+    );
     assert_eq!(text.lines().count(), 6, "{text}");
 }
 
@@ -162,19 +245,26 @@ pub fn instance_has_no_descriptor_of_the_log() {
     let _syslog = syslog(&folder);
     let program = chrooted(&folder, program(0, &["exit 3", "hang"])).start();
     for (_, file) in Process::of(program.instance(2)).descriptors() {
-        assert!(file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null", "{file}");
+        assert!(
+            file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null",
+            "{file}"
+        );
     }
 }
 
 /// Returns the records of a connection, each ended by a NUL byte.
 fn records(connection: &UnixStream) -> impl Iterator<Item = String> {
-    BufReader::new(connection).split(0).map(|record| String::from_utf8(record.expect("a record")).unwrap())
+    BufReader::new(connection)
+        .split(0)
+        .map(|record| String::from_utf8(record.expect("a record")).unwrap())
 }
 
 /// Waits for a connection to the daemon and accepts it.
 fn accept(daemon: &UnixListener) -> UnixStream {
     daemon.set_nonblocking(true).unwrap();
-    let connection = eventually("a connection to the syslog socket", || Some(daemon.accept().ok()?.0));
+    let connection = eventually("a connection to the syslog socket", || {
+        Some(daemon.accept().ok()?.0)
+    });
     connection.set_read_timeout(Some(PATIENCE)).unwrap();
     connection
 }
@@ -185,14 +275,19 @@ pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
     let program = chrooted(&folder, program(0, &["exit 3", "hang", "stop"])).start();
     let supervisor = program.pid();
     let connection = accept(&daemon);
-    let first: Vec<_> = records(&connection).take(3).map(|record| parse(&record, supervisor)).collect();
+    let first: Vec<_> = records(&connection)
+        .take(3)
+        .map(|record| parse(&record, supervisor))
+        .collect();
     assert_eq!(first, [(30, "started"), (27, "lost"), (29, "restarted")]);
     // close(2) is not enough while a child of another test has a copy of the descriptor.
     connection.shutdown(Shutdown::Both).unwrap();
     drop(connection);
     signal(program.instance(2), SIGKILL);
     program.expect_instances(3);
-    let rest: Vec<_> = records(&accept(&daemon)).map(|record| parse(&record, supervisor)).collect();
+    let rest: Vec<_> = records(&accept(&daemon))
+        .map(|record| parse(&record, supervisor))
+        .collect();
     assert_eq!(rest, [(27, "lost"), (29, "restarted"), (30, "stopped")]);
 }
 
@@ -203,7 +298,10 @@ pub fn full_syslog_stream_does_not_delay_supervisor() {
     let restarts = getsockopt(&daemon, sockopt::SndBuf).unwrap() / 512;
     chrooted(&folder, fails_at_once(restarts, "stop")).expect_instances(restarts + 1);
     let received = records(&accept(&daemon)).count();
-    assert!((1..2 * restarts).contains(&received), "the daemon received {received} records");
+    assert!(
+        (1..2 * restarts).contains(&received),
+        "the daemon received {received} records"
+    );
 }
 
 /// Runs a program whose standard error is a pipe that JOURNAL_STREAM names. Returns what the pipe received.
@@ -216,7 +314,10 @@ fn run_with_journal_stream(folder: &Scratch, limit: &str, code: i32) -> Vec<Stri
     let outcome = program.start_with_stderr(&writer).finish(PATIENCE);
     drop(writer);
     assert_eq!(outcome.ended, Exit(code), "{outcome}");
-    BufReader::new(File::from(reader)).lines().map(Result::unwrap).collect()
+    BufReader::new(File::from(reader))
+        .lines()
+        .map(Result::unwrap)
+        .collect()
 }
 
 pub fn log_goes_to_the_journal_if_stderr_does() {
@@ -227,13 +328,24 @@ pub fn log_goes_to_the_journal_if_stderr_does() {
     assert_eq!(syslog.unread(), [""; 0]);
     let entries = journal.unread();
     let has_step = |(entry, step): (&String, &str)| entry.contains(&format!("SAM_STEP={step}\n"));
-    assert!(entries.len() == 4 && entries.iter().zip(steps).all(has_step), "{entries:#?}");
+    assert!(
+        entries.len() == 4 && entries.iter().zip(steps).all(has_step),
+        "{entries:#?}"
+    );
 
     // The socket of the journal is hidden, but the stream is not.
     let folder = Scratch::new("stream-alone");
     let lines = run_with_journal_stream(&folder, "5/60", 0);
-    let expected = ["<6>sam: ", "<3>sam: ", "<5>sam: ", "<6>sam: "].into_iter().zip(steps);
-    assert!(lines.iter().map(|line| (&line[..8], step(line))).eq(expected), "{lines:#?}");
+    let expected = ["<6>sam: ", "<3>sam: ", "<5>sam: ", "<6>sam: "]
+        .into_iter()
+        .zip(steps);
+    assert!(
+        lines
+            .iter()
+            .map(|line| (&line[..8], step(line)))
+            .eq(expected),
+        "{lines:#?}"
+    );
 }
 
 /// journald finds the unit of a datagram by the pid, and would find none for a process that has ended.
@@ -241,29 +353,52 @@ pub fn malformed_variable_is_told_on_stderr_if_the_journal_reads_it() {
     let folder = Scratch::new("stream-malformed");
     let journal = journal(&folder);
     let lines = run_with_journal_stream(&folder, "often", 99);
-    let [line] = &lines[..] else { panic!("expected one line: {lines:#?}") };
-    assert!(line.starts_with("<3>sam: ") && line.contains("SAM_RESTART_LIMIT"), "{line}");
+    let [line] = &lines[..] else {
+        panic!("expected one line: {lines:#?}")
+    };
+    assert!(
+        line.starts_with("<3>sam: ") && line.contains("SAM_RESTART_LIMIT"),
+        "{line}"
+    );
     assert_eq!(journal.unread(), [""; 0]);
 }
 
 pub fn log_goes_to_no_file_that_the_program_has_opened_as_stderr() {
-    let program =
-        Program::steps(&["close 2 2; files 1; initialize 0; register; start", "raise KILL", "file; stop"]);
+    let program = Program::steps(&[
+        "close 2 2; files 1; initialize 0; register; start",
+        "raise KILL",
+        "file; stop",
+    ]);
     let folder = Scratch::new("taken");
-    chrooted(&folder, program).run().expect(Exit(0), &["instance 1", "instance 2", "the file is empty"]);
+    chrooted(&folder, program)
+        .run()
+        .expect(Exit(0), &["instance 1", "instance 2", "the file is empty"]);
 }
 
 pub fn supervisor_leaves_the_number_of_a_closed_standard_error_free() {
     let closed = ["sh", "-c", r#"exec "$@" 2>&-"#, "sh"];
-    let program = program(0, &["settle; say settled; hang"]).through(&closed).start();
+    let program = program(0, &["settle; say settled; hang"])
+        .through(&closed)
+        .start();
     // Until it sleeps, the supervisor may open a file for a moment, or not have opened its descriptors yet.
     program.wait_for("settled");
     let path = format!("/proc/{}/fd/2", program.pid());
-    assert!(fs::read_link(&path).is_err(), "{path} is {:?}", fs::read_link(&path));
+    assert!(
+        fs::read_link(&path).is_err(),
+        "{path} is {:?}",
+        fs::read_link(&path)
+    );
 }
 
 pub fn threads_that_stay_in_the_supervisor_are_counted_once() {
-    let outcome = Program::steps(&["initialize 0; thread sleep; register; start", "raise KILL", "stop"])
-        .expect_instances(2);
-    assert!(outcome.logged("threads").len() == 1 && outcome.text().contains("1 thread "), "{outcome}");
+    let outcome = Program::steps(&[
+        "initialize 0; thread sleep; register; start",
+        "raise KILL",
+        "stop",
+    ])
+    .expect_instances(2);
+    assert!(
+        outcome.logged("threads").len() == 1 && outcome.text().contains("1 thread "),
+        "{outcome}"
+    );
 }

@@ -19,7 +19,11 @@ use crate::common::{Built, Program, daemon::Daemon};
 /// `sam_start`, and the last ones are repeated.
 fn program(interval_ms: u32, instances: &[&str]) -> Program {
     let begin = format!("on TERM set R; initialize {interval_ms}; register; start; pid");
-    let built = if crate::common::has_original() { Built::WithOriginal } else { Built::WithOurs };
+    let built = if crate::common::has_original() {
+        Built::WithOriginal
+    } else {
+        Built::WithOurs
+    };
     Program::steps(&[&[&*begin], instances].concat()).built(built)
 }
 
@@ -30,7 +34,14 @@ fn fails_at_once(failures: usize, then: &str) -> Program {
 }
 
 /// The steps in the log of a program whose first instance hangs, and whose second one ends it.
-const ONE_HANG: [&str; 6] = ["started", "warned", "killed", "lost", "restarted", "stopped"];
+const ONE_HANG: [&str; 6] = [
+    "started",
+    "warned",
+    "killed",
+    "lost",
+    "restarted",
+    "stopped",
+];
 
 /// Returns the place of an absolute path in a root folder, and makes the folders above it.
 fn inside(root: &Scratch, path: &str) -> PathBuf {
@@ -53,7 +64,9 @@ fn chrooted(root: &Scratch, program: Program) -> Program {
     for file in program.files() {
         copy_program(&file, &inside(root, &file.to_string_lossy()));
     }
-    program.through(&chroot(&root.0)).with(&[("SAM_LOG", "auto")])
+    program
+        .through(&chroot(&root.0))
+        .with(&[("SAM_LOG", "auto")])
 }
 
 crate::common::runner::tests![

@@ -17,24 +17,44 @@ fn manage(program: Program) -> (Daemon, Running) {
 }
 
 fn assert_only_status(messages: &[String]) {
-    assert!(messages.iter().all(|message| message.starts_with("STATUS=")), "{messages:#?}");
+    assert!(
+        messages
+            .iter()
+            .all(|message| message.starts_with("STATUS=")),
+        "{messages:#?}"
+    );
 }
 
 pub fn every_change_is_notified_to_service_manager() {
     let folder = Scratch::new("notify");
-    for manager in [Daemon::at_abstract_name(), Daemon::at(&folder.path("notify"))] {
+    for manager in [
+        Daemon::at_abstract_name(),
+        Daemon::at(&folder.path("notify")),
+    ] {
         let program = program(1500, &["sleep 200; exit 1", "hang", "stop"]);
-        let program = program.with(&[("SAM_NOTIFY", "1"), ("NOTIFY_SOCKET", &manager.name)]).start();
+        let program = program
+            .with(&[("SAM_NOTIFY", "1"), ("NOTIFY_SOCKET", &manager.name)])
+            .start();
         let messages = manager.receive_until(program.pid(), "STATUS=no instance");
         // Each message has the state, and the last line of the log. The third instance ends at once, maybe before the
         // supervisor has told of it.
-        let last =
-            |message: &&String| message.contains("last: ") && !message.starts_with("STATUS=instance 3");
-        let steps: Vec<&str> = messages.iter().filter(last).map(|message| step(message)).collect();
+        let last = |message: &&String| {
+            message.contains("last: ") && !message.starts_with("STATUS=instance 3")
+        };
+        let steps: Vec<&str> = messages
+            .iter()
+            .filter(last)
+            .map(|message| step(message))
+            .collect();
         assert!(
-            messages[0].starts_with("STATUS=instance 1 (pid ") && messages[0].ends_with(", 0 restarts\n")
+            messages[0].starts_with("STATUS=instance 1 (pid ")
+                && messages[0].ends_with(", 0 restarts\n")
         );
-        assert_eq!(steps, ["lost", "warned", "killed", "stopped"], "{messages:#?}");
+        assert_eq!(
+            steps,
+            ["lost", "warned", "killed", "stopped"],
+            "{messages:#?}"
+        );
         program.expect_instances(3);
     }
 }
@@ -50,7 +70,11 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end(
     let (manager, program) = manage(waiting("stop"));
     let first = program.instance(1);
     assert_eq!(manager.receive_until(program.pid(), "STATUS").len(), 1);
-    assert_eq!(manager.receive(Duration::from_millis(300)), None, "nothing more before sam_start");
+    assert_eq!(
+        manager.receive(Duration::from_millis(300)),
+        None,
+        "nothing more before sam_start"
+    );
     signal(&first, SIGUSR1);
     assert_eq!(manager.receive_until(program.pid(), "=1"), ["READY=1\n"]);
     program.wait_for("started");
@@ -76,13 +100,17 @@ pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
     assert_eq!(manager.receive(Duration::from_millis(300)), None);
     signal(&first, SIGKILL);
     manager.receive_until(program.pid(), "STOPPING=1");
-    program.finish(PATIENCE).expect(By(SIGKILL), &["instance 1", "started", "SIGTERM"]);
+    program
+        .finish(PATIENCE)
+        .expect(By(SIGKILL), &["instance 1", "started", "SIGTERM"]);
 }
 
 pub fn program_that_ends_before_it_started_is_never_ready() {
     let (manager, program) = manage(waiting("stop"));
     signal(program.instance(1), SIGUSR2);
-    program.finish(PATIENCE).expect(By(SIGSEGV), &["instance 1"]);
+    program
+        .finish(PATIENCE)
+        .expect(By(SIGSEGV), &["instance 1"]);
     assert_only_status(&manager.unread());
 }
 
@@ -106,13 +134,19 @@ pub fn sigabrt_of_another_process_or_without_watchdog_is_forwarded() {
         signal(program.instance(1), SIGUSR1);
         program.wait_for("started");
         if watchdog.is_some() {
-            output_of(&mut command_of(&["sh", "-c", &format!("kill -ABRT {}", program.pid())]));
+            output_of(&mut command_of(&[
+                "sh",
+                "-c",
+                &format!("kill -ABRT {}", program.pid()),
+            ]));
         } else {
             signal(program.pid(), SIGABRT);
         }
         program.wait_for("SIGABRT");
         signal(program.pid(), SIGTERM);
-        program.finish(PATIENCE).expect(Exit(0), &["instance 1", "started", "SIGABRT", "SIGTERM"]);
+        program
+            .finish(PATIENCE)
+            .expect(Exit(0), &["instance 1", "started", "SIGABRT", "SIGTERM"]);
     }
 }
 
@@ -125,7 +159,10 @@ pub fn watchdog_notifications_stop_when_supervisor_is_stopped() {
         manager.receive_until(program.pid(), "WATCHDOG=1");
     }
     let took = begin.elapsed();
-    assert!(took >= Duration::from_millis(900), "10 notifications within {took:?}, expected one per 100 ms");
+    assert!(
+        took >= Duration::from_millis(900),
+        "10 notifications within {took:?}, expected one per 100 ms"
+    );
     signal(program.pid(), SIGSTOP);
     while manager.receive(Duration::from_millis(500)).is_some() {}
 }
@@ -147,8 +184,14 @@ pub fn busy_or_absent_service_manager_does_not_delay_supervisor() {
     let folder = Scratch::new("busy");
     let manager = Daemon::at(&folder.path("notify"));
     for socket in [&*manager.name, "/nowhere/notify", "@nobody", "nonsense", ""] {
-        let variables = [("SAM_NOTIFY", "1"), ("NOTIFY_SOCKET", socket), ("WATCHDOG_USEC", "1000")];
-        fails_at_once(60, "stop").with(&variables).expect_instances(61);
+        let variables = [
+            ("SAM_NOTIFY", "1"),
+            ("NOTIFY_SOCKET", socket),
+            ("WATCHDOG_USEC", "1000"),
+        ];
+        fails_at_once(60, "stop")
+            .with(&variables)
+            .expect_instances(61);
     }
     // The manager has not read until now, and its socket holds fewer messages than the supervisor sent.
     let received = manager.unread().len();

@@ -25,7 +25,10 @@ pub fn malformed_variable_is_refused_and_named() {
             let outcome = program(0, &["stop"]).with(&[(variable, value)]).run();
             outcome.expect(Exit(99), &["sam_initialize: 7"]);
             let named = format!("{variable} is {value:?}, expected ");
-            assert!(outcome.steps() == ["setting"] && outcome.text().contains(&named), "{outcome}");
+            assert!(
+                outcome.steps() == ["setting"] && outcome.text().contains(&named),
+                "{outcome}"
+            );
         }
     }
 }
@@ -34,19 +37,31 @@ pub fn malformed_sam_log_is_reported_to_syslog() {
     for value in ["", "syslogd", "stdout", "1"] {
         let folder = Scratch::new("route");
         let syslog = syslog(&folder);
-        let outcome = chrooted(&folder, program(0, &["stop"])).with(&[("SAM_LOG", value)]).run();
+        let outcome = chrooted(&folder, program(0, &["stop"]))
+            .with(&[("SAM_LOG", value)])
+            .run();
         outcome.expect(Exit(99), &["sam_initialize: 7"]);
         let [line] = syslog.unread().try_into().expect("one line");
-        assert!(line.starts_with("<27>") && line.contains("SAM_LOG is"), "{line}");
+        assert!(
+            line.starts_with("<27>") && line.contains("SAM_LOG is"),
+            "{line}"
+        );
     }
 }
 
 pub fn malformed_variable_is_named_on_stderr_unless_a_log_reads_it() {
-    for (route, has_daemon) in [("off", true), ("syslog", false), ("journal", false), ("syslog", true)] {
+    for (route, has_daemon) in [
+        ("off", true),
+        ("syslog", false),
+        ("journal", false),
+        ("syslog", true),
+    ] {
         let folder = Scratch::new("unread");
         let daemon = has_daemon.then(|| syslog(&folder));
         let settings = [("SAM_LOG", route), ("SAM_RESTART_LIMIT", "5/60x")];
-        let outcome = chrooted(&folder, program(0, &["stop"])).with(&settings).run();
+        let outcome = chrooted(&folder, program(0, &["stop"]))
+            .with(&settings)
+            .run();
         outcome.expect(Exit(99), &["sam_initialize: 7"]);
         let is_read = daemon.is_some_and(|daemon| !daemon.unread().is_empty());
         let line = "SAM_RESTART_LIMIT is \"5/60x\", expected N/TIME, such as 5/60";
@@ -64,29 +79,52 @@ pub fn values_are_accepted_in_the_forms_in_which_people_type_them() {
         ("SAM_WARN_SIGNAL", "rtmin+3"),
         ("SAM_KILL_GROUP", "Yes"),
     ];
-    let outcome = program(0, &["exit 3", "stop"]).with(&settings).expect_instances(2);
+    let outcome = program(0, &["exit 3", "stop"])
+        .with(&settings)
+        .expect_instances(2);
     let told = "at most 5 restarts within 60 s, restart delay 10..60000 ms";
     assert!(outcome.logged("started")[0].contains(told), "{outcome}");
 }
 
 pub fn misspelt_variable_is_named_in_the_log() {
-    let outcome = program(0, &["stop"]).with(&[("SAM_RESTART_LIMT", "5/60")]).expect_instances(1);
+    let outcome = program(0, &["stop"])
+        .with(&[("SAM_RESTART_LIMT", "5/60")])
+        .expect_instances(1);
     let line = outcome.logged("setting")[0];
-    assert!(line.contains("SAM_RESTART_LIMT ") && line.contains("SAM_RESTART_LIMIT "), "{outcome}");
+    assert!(
+        line.contains("SAM_RESTART_LIMT ") && line.contains("SAM_RESTART_LIMIT "),
+        "{outcome}"
+    );
 }
 
 pub fn setuid_program_ignores_environment_settings() {
     require(&[Ability::OtherUser]);
     let folder = Scratch::new("setuid");
     // The loader ignores LD_LIBRARY_PATH for a setuid program (ld.so(8)), so the path of the library is built in.
-    copy_program(&prefix().join("lib/libsam.so.4"), &folder.path("libsam.so.4"));
+    copy_program(
+        &prefix().join("lib/libsam.so.4"),
+        &folder.path("libsam.so.4"),
+    );
     let (source, program) = (folder.path("program.c"), folder.path("program"));
     let text = "#include <corosync/sam.h>\nint main(void) { return (int)sam_initialize(0, \
                 SAM_RECOVERY_POLICY_QUIT); }";
     fs::write(&source, text).unwrap();
     let rpath = format!("-Wl,-rpath,{}", folder.0);
-    output_of(Command::new("cc").arg(source).arg("-o").arg(&program).args(flags()).arg(rpath));
-    let code = || Command::new(&program).env("SAM_RESTART_LIMIT", "nonsense").status().unwrap().code();
+    output_of(
+        Command::new("cc")
+            .arg(source)
+            .arg("-o")
+            .arg(&program)
+            .args(flags())
+            .arg(rpath),
+    );
+    let code = || {
+        Command::new(&program)
+            .env("SAM_RESTART_LIMIT", "nonsense")
+            .status()
+            .unwrap()
+            .code()
+    };
     assert_eq!(code(), Some(7));
     let nobody = Some(65534);
     chown(&program, nobody, nobody).unwrap();
@@ -95,9 +133,19 @@ pub fn setuid_program_ignores_environment_settings() {
 }
 
 pub fn restart_limit_ends_supervisor_as_last_instance_ended() {
-    for (end, ended) in [("exit 3", Exit(3)), ("exit 0", Exit(0)), ("raise KILL", By(SIGKILL))] {
-        let outcome = program(0, &[end]).with(&[("SAM_RESTART_LIMIT", "20/3600")]).run();
-        assert_eq!((outcome.ended, outcome.says().len()), (ended, 21), "{outcome}");
+    for (end, ended) in [
+        ("exit 3", Exit(3)),
+        ("exit 0", Exit(0)),
+        ("raise KILL", By(SIGKILL)),
+    ] {
+        let outcome = program(0, &[end])
+            .with(&[("SAM_RESTART_LIMIT", "20/3600")])
+            .run();
+        assert_eq!(
+            (outcome.ended, outcome.says().len()),
+            (ended, 21),
+            "{outcome}"
+        );
         assert!(outcome.steps().ends_with(&["lost", "gave-up"]), "{outcome}");
         assert!(outcome.left_behind.is_empty(), "{outcome}");
     }
@@ -105,7 +153,9 @@ pub fn restart_limit_ends_supervisor_as_last_instance_ended() {
 
 pub fn restarts_below_the_limit_continue() {
     let late = "sleep 1100; exit 1";
-    program(0, &[late, late, late, "stop"]).with(&[("SAM_RESTART_LIMIT", "1/1")]).expect_instances(4);
+    program(0, &[late, late, late, "stop"])
+        .with(&[("SAM_RESTART_LIMIT", "1/1")])
+        .expect_instances(4);
 }
 
 pub fn restart_delay_doubles_up_to_its_maximum() {
@@ -115,27 +165,55 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
     let outcome = program.with(&[("SAM_RESTART_DELAY", "50..200")]).run();
     let delays = outcome.logged("delayed");
     let is_expected = |(line, ms): (&&str, u32)| line.contains(&format!(" {ms} ms"));
-    assert!(delays.len() == 4 && delays.iter().zip([50, 100, 200, 200]).all(is_expected), "{outcome}");
-    assert!(outcome.ended == Exit(0) && outcome.lived >= Duration::from_millis(950), "{outcome}");
+    assert!(
+        delays.len() == 4 && delays.iter().zip([50, 100, 200, 200]).all(is_expected),
+        "{outcome}"
+    );
+    assert!(
+        outcome.ended == Exit(0) && outcome.lived >= Duration::from_millis(950),
+        "{outcome}"
+    );
 }
 
 pub fn crash_loop_is_delayed_unless_a_setting_or_success_says_otherwise() {
     let delayed = |end: &str, settings: &[(&str, &str)]| {
-        let outcome = program(0, &[&[end; 12][..], &["stop"]].concat()).with(settings).expect_instances(13);
-        outcome.logged("delayed").iter().map(|line| (*line).to_owned()).collect::<Vec<_>>()
+        let outcome = program(0, &[&[end; 12][..], &["stop"]].concat())
+            .with(settings)
+            .expect_instances(13);
+        outcome
+            .logged("delayed")
+            .iter()
+            .map(|line| (*line).to_owned())
+            .collect::<Vec<_>>()
     };
     let lines = delayed("exit 3", &[]);
-    assert!(lines.len() == 2 && lines[0].contains(" 10 ms") && lines[1].contains(" 20 ms"), "{lines:?}");
+    assert!(
+        lines.len() == 2 && lines[0].contains(" 10 ms") && lines[1].contains(" 20 ms"),
+        "{lines:?}"
+    );
     assert_eq!(delayed("exit 0", &[]), [""; 0]);
     assert_eq!(delayed("exit 3", &[("SAM_RESTART_DELAY", "0")]), [""; 0]);
-    assert_eq!(delayed("exit 3", &[("SAM_RESTART_LIMIT", "20/3600")]), [""; 0]);
+    assert_eq!(
+        delayed("exit 3", &[("SAM_RESTART_LIMIT", "20/3600")]),
+        [""; 0]
+    );
 }
 
 pub fn limit_that_the_delays_keep_from_being_exceeded_is_told_in_the_first_line() {
     for (limit, is_told) in [("20/10", true), ("5/60", false)] {
-        let settings = [("SAM_RESTART_LIMIT", limit), ("SAM_RESTART_DELAY", "100..5000")];
-        let line = program(0, &["hang"]).with(&settings).start().wait_for_step("started");
-        assert_eq!(line.contains("too long to ever reach the limit"), is_told, "{line}");
+        let settings = [
+            ("SAM_RESTART_LIMIT", limit),
+            ("SAM_RESTART_DELAY", "100..5000"),
+        ];
+        let line = program(0, &["hang"])
+            .with(&settings)
+            .start()
+            .wait_for_step("started");
+        assert_eq!(
+            line.contains("too long to ever reach the limit"),
+            is_told,
+            "{line}"
+        );
     }
 }
 
@@ -143,17 +221,24 @@ pub fn limit_that_the_delays_keep_from_being_exceeded_is_told_in_the_first_line(
 const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, "sh"];
 
 pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
-    for (number, delay, ended, last) in [(SIGTERM, "600s", By(SIGTERM), 1), (SIGINT, "2s", Exit(0), 2)] {
+    for (number, delay, ended, last) in [
+        (SIGTERM, "600s", By(SIGTERM), 1),
+        (SIGINT, "2s", Exit(0), 2),
+    ] {
         let program = program(0, &["exit 1", "stop"]).with(&[("SAM_RESTART_DELAY", delay)]);
         let program = program.through(&IN_BACKGROUND).start();
         program.wait_for_step("delayed");
         signal(program.pid(), number);
-        program.finish(PATIENCE).expect(ended, &["instance 1", "instance 2"][..last]);
+        program
+            .finish(PATIENCE)
+            .expect(ended, &["instance 1", "instance 2"][..last]);
     }
 }
 
 pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
-    let program = program(0, &["hang", "stop"]).through(&IN_BACKGROUND).start();
+    let program = program(0, &["hang", "stop"])
+        .through(&IN_BACKGROUND)
+        .start();
     program.instance(1);
     signal(program.pid(), SIGINT);
     // The supervisor takes both signals in order, and would log the first one. The second one kills the instance.
@@ -163,14 +248,26 @@ pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
 }
 
 pub fn end_before_sam_start_is_final_unless_restart_early_is_set() {
-    let early = Program::steps(&["initialize 0; register", "start; raise SEGV", "raise SEGV", "exit 4"]);
+    let early = Program::steps(&[
+        "initialize 0; register",
+        "start; raise SEGV",
+        "raise SEGV",
+        "exit 4",
+    ]);
     let outcome = early.run();
     outcome.expect(By(SIGSEGV), &["instance 1", "instance 2"]);
-    assert_eq!(outcome.steps(), ["started", "lost", "restarted", "lost"], "{outcome}");
+    assert_eq!(
+        outcome.steps(),
+        ["started", "lost", "restarted", "lost"],
+        "{outcome}"
+    );
 
     // The third instance exits with 4 before sam_start as well, which the limit forbids to restart.
     let settings = [("SAM_RESTART_EARLY", "1"), ("SAM_RESTART_LIMIT", "2/3600")];
-    early.with(&settings).run().expect(Exit(4), &["instance 1", "instance 2", "instance 3"]);
+    early
+        .with(&settings)
+        .run()
+        .expect(Exit(4), &["instance 1", "instance 2", "instance 3"]);
     // The first instance is never restarted before sam_start.
     let first = Program::steps(&["initialize 0; register; exit 5"]);
     first.with(&settings).run().expect(Exit(5), &["instance 1"]);
@@ -179,7 +276,10 @@ pub fn end_before_sam_start_is_final_unless_restart_early_is_set() {
 pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
     // 10 is SAM_RECOVERY_POLICY_QUORUM_RESTART, for which sam_initialize forks.
     for (kind, call, policy) in [("time", "register", 2), ("pid", "initialize", 10)] {
-        let outcome = Program::steps(&[&format!("unshare {kind}; initialize 1000 {policy}; register")]).run();
+        let outcome = Program::steps(&[&format!(
+            "unshare {kind}; initialize 1000 {policy}; register"
+        )])
+        .run();
         outcome.expect(Exit(99), &[&format!("sam_{call}: 19")]);
         assert_eq!(outcome.steps(), ["namespace"], "{outcome}");
     }
@@ -189,7 +289,9 @@ pub fn program_in_a_time_namespace_is_supervised_as_usual() {
     require(&[Ability::TimeNamespace]);
     let words = unshare("--time --fork --kill-child --monotonic 100000");
     let recovers = "await R; beat; sleep 3000; stop";
-    let outcome = program(1000, &["raise KILL", recovers]).through(&words).expect_instances(2);
+    let outcome = program(1000, &["raise KILL", recovers])
+        .through(&words)
+        .expect_instances(2);
     assert_eq!(outcome.logged("recovered").len(), 1, "{outcome}");
 }
 
@@ -205,7 +307,9 @@ pub fn writer_of_the_log_gives_way_to_an_instance_at_a_limit_of_processes() {
     // A user without other processes. The limit does not apply to root.
     let begin = "user 61184; limit self NPROC 2; initialize 0; register; start; sleep 50";
     let program = Program::steps(&[begin, "exit 1", "exit 1", "stop"]);
-    let outcome = program.with(&[("SAM_RESTART_DELAY", "100")]).expect_instances(3);
+    let outcome = program
+        .with(&[("SAM_RESTART_DELAY", "100")])
+        .expect_instances(3);
     assert_eq!(outcome.logged("restarted").len(), 2, "{outcome}");
 }
 
@@ -213,26 +317,46 @@ pub fn writer_of_the_log_gives_way_to_an_instance_at_a_limit_of_processes() {
 pub fn supervisor_that_ends_by_sigsegv_leaves_no_core_file() {
     let folder = Scratch::new("crash");
     let program = Program::steps(&["initialize 0 quit; register; start; raise SEGV"]);
-    let outcome = program.through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0]).run();
+    let outcome = program
+        .through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
+        .run();
     outcome.expect(By(SIGSEGV), &["instance 1"]);
     assert!(!outcome.status.unwrap().core_dumped(), "{outcome}");
 }
 
 pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why() {
     let by_kill = [("SAM_WARN_SIGNAL", "KILL")];
-    let outcome = program(1000, &["hang", "stop"]).with(&by_kill).expect_instances(2);
-    assert_eq!(outcome.steps(), ["started", "warned", "lost", "restarted", "stopped"], "{outcome}");
-    assert!(outcome.logged("lost")[0].contains("after its silence"), "{outcome}");
+    let outcome = program(1000, &["hang", "stop"])
+        .with(&by_kill)
+        .expect_instances(2);
+    assert_eq!(
+        outcome.steps(),
+        ["started", "warned", "lost", "restarted", "stopped"],
+        "{outcome}"
+    );
+    assert!(
+        outcome.logged("lost")[0].contains("after its silence"),
+        "{outcome}"
+    );
     // A health check that fails has the instance send itself the warning signal.
-    let program =
-        Program::steps(&["initialize 2000; register", "callback unhealthy; start; hang", "start; stop"]);
+    let program = Program::steps(&[
+        "initialize 2000; register",
+        "callback unhealthy; start; hang",
+        "start; stop",
+    ]);
     let outcome = program.with(&by_kill).expect_instances(2);
-    assert!(outcome.logged("lost")[0].contains("health check"), "{outcome}");
+    assert!(
+        outcome.logged("lost")[0].contains("health check"),
+        "{outcome}"
+    );
 }
 
 pub fn warn_signal_of_the_environment_overrides_that_of_the_program() {
     let begin = "on USR1 say USR1; on USR2 say USR2; initialize 1000; warn_signal USR1; register";
-    let warned_by = |signal| Program::steps(&[begin, "start; hang", ""]).with(&[("SAM_WARN_SIGNAL", signal)]);
-    warned_by("USR2").run().expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
+    let warned_by =
+        |signal| Program::steps(&[begin, "start; hang", ""]).with(&[("SAM_WARN_SIGNAL", signal)]);
+    warned_by("USR2")
+        .run()
+        .expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
     warned_by("0").expect_instances(2);
 }

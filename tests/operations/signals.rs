@@ -28,7 +28,10 @@ pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_s
     listed_when(&program, |one| one["state"] == "running");
     signal(program.pid(), SIGTERM);
     let line = program.wait_for_step("stopping");
-    assert!(line.contains(&format!("from process {} ", std::process::id())), "{line}");
+    assert!(
+        line.contains(&format!("from process {} ", std::process::id())),
+        "{line}"
+    );
     let (one, code) = listed_when(&program, |one| one["state"] == "told to end");
     assert_eq!((one["well"].as_bool(), code), (Some(false), 1), "{one}");
     signal(program.pid(), SIGTERM);
@@ -39,16 +42,19 @@ pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_s
 }
 
 pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
-    let counts =
-        Program::steps(&["on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
-                          await A; sleep 1000; exit 3"]);
+    let counts = Program::steps(&[
+        "on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
+                          await A; sleep 1000; exit 3",
+    ]);
     let off = counts.clone().with(&[("SAM_FORWARD_SIGNALS", "0")]);
     // To the supervisor alone, and to its process group, which kill(2) takes as a negative pid.
     for (program, sign) in [(&counts, 1), (&off, -1)] {
         let program = program.start();
         program.instance(1);
         signal(sign * program.pid() as i32, SIGTERM);
-        program.finish(PATIENCE).expect(Exit(3), &["instance 1", "SIGTERM"]);
+        program
+            .finish(PATIENCE)
+            .expect(Exit(3), &["instance 1", "SIGTERM"]);
     }
     // The end is final also without forwarding.
     let program = off.start();
@@ -56,7 +62,9 @@ pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
     signal(program.pid(), SIGTERM);
     program.wait_for_step("stopping");
     signal(pid, SIGKILL);
-    program.finish(PATIENCE).expect(By(SIGKILL), &["instance 1"]);
+    program
+        .finish(PATIENCE)
+        .expect(By(SIGKILL), &["instance 1"]);
 }
 
 pub fn kill_that_is_refused_is_logged_once() {
@@ -76,10 +84,20 @@ pub fn kill_group_ends_leftover_processes_before_next_instance() {
     let program = "ignore TERM; fork sleep; initialize 0; register; start";
     let leaves = "fork sleep; fork fork sleep; wait; exit 1";
     // A warm spare is also a child of the supervisor, but no instance left it behind.
-    for (kill_group, standby, children, left) in [("1", "0", 2, 1), ("1", "1", 3, 1), ("0", "0", 4, 3)] {
+    for (kill_group, standby, children, left) in
+        [("1", "0", 2, 1), ("1", "1", 3, 1), ("0", "0", 4, 3)]
+    {
         let program = Program::steps(&[program, leaves, &format!("children {children}; stop")]);
-        let settings = [("SAM_KILL_GROUP", kill_group), ("SAM_STANDBY", standby), ("SAM_LOG", "off")];
+        let settings = [
+            ("SAM_KILL_GROUP", kill_group),
+            ("SAM_STANDBY", standby),
+            ("SAM_LOG", "off"),
+        ];
         let outcome = program.with(&settings).run();
-        assert_eq!((outcome.ended, outcome.left_behind.len()), (Exit(0), left), "{outcome}");
+        assert_eq!(
+            (outcome.ended, outcome.left_behind.len()),
+            (Exit(0), left),
+            "{outcome}"
+        );
     }
 }

@@ -72,13 +72,18 @@ impl Error {
             Engine::NotInstalled(_) | Engine::Corosync(_) | Engine::Unreachable => {
                 Error::Corosync(error.to_string())
             }
-            Engine::System(errno) => Error::System { action, source: io::Error::from_raw_os_error(errno) },
-            Engine::NoMemory | Engine::TooBig => {
-                Error::System { action, source: io::ErrorKind::OutOfMemory.into() }
-            }
-            Engine::InvalidArgument | Engine::DescriptorLost | Engine::Internal => {
-                Error::System { action, source: io::Error::other(error) }
-            }
+            Engine::System(errno) => Error::System {
+                action,
+                source: io::Error::from_raw_os_error(errno),
+            },
+            Engine::NoMemory | Engine::TooBig => Error::System {
+                action,
+                source: io::ErrorKind::OutOfMemory.into(),
+            },
+            Engine::InvalidArgument | Engine::DescriptorLost | Engine::Internal => Error::System {
+                action,
+                source: io::Error::other(error),
+            },
         }
     }
 }
@@ -98,7 +103,11 @@ impl fmt::Display for Error {
                  register first in main, then build the async runtime (without #[tokio::main])"
             ),
             Error::AlreadyRegistered => f.write_str("this process has called register before"),
-            Error::Variable { name, value, expected } => write!(f, "{name} is {value:?}, {expected}"),
+            Error::Variable {
+                name,
+                value,
+                expected,
+            } => write!(f, "{name} is {value:?}, {expected}"),
             Error::InvalidArgument(text) | Error::Corosync(text) => f.write_str(text),
             Error::Namespace(kind) => Engine::NewNamespace(kind).fmt(f),
             Error::SupervisorLost => Engine::SupervisorLost.fmt(f),

@@ -60,7 +60,9 @@ impl Instance<Stopped> {
     /// # Ok(()) }
     /// ```
     pub fn start(self) -> Result<Instance<Started>> {
-        self.session.start().map_err(Error::during("start health checking"))?;
+        self.session
+            .start()
+            .map_err(Error::during("start health checking"))?;
         Ok(Instance::new(self.session, self.id))
     }
 
@@ -79,7 +81,10 @@ impl Instance<Stopped> {
     /// let alive = instance.start_with(|| std::fs::exists("/srv/shop/stock").unwrap_or(false))?;
     /// # Ok(()) }
     /// ```
-    pub fn start_with(self, is_healthy: impl FnMut() -> bool + Send + 'static) -> Result<Instance<Started>> {
+    pub fn start_with(
+        self,
+        is_healthy: impl FnMut() -> bool + Send + 'static,
+    ) -> Result<Instance<Started>> {
         if self.session.rules.interval.is_none() {
             return Err(Error::InvalidArgument(
                 "a health check needs an interval, see Supervisor::new".into(),
@@ -103,7 +108,9 @@ fn health_check() -> MutexGuard<'static, Option<HealthCheck>> {
 
 extern "C-unwind" fn run_health_check() -> c_int {
     // The check runs without the lock. If it hung with it, the next `start_with` would wait unsupervised.
-    let Some(mut check) = health_check().take() else { return 0 };
+    let Some(mut check) = health_check().take() else {
+        return 0;
+    };
     let is_healthy = catch_unwind(AssertUnwindSafe(&mut check)).unwrap_or(false);
     health_check().get_or_insert(check);
     c_int::from(!is_healthy)
@@ -126,8 +133,11 @@ impl Instance<Started> {
     /// ```
     #[inline]
     pub fn heartbeat(&self) -> Result<()> {
-        let sent =
-            if session::is_forked() { self.session.heartbeat_of_forked() } else { self.session.heartbeat() };
+        let sent = if session::is_forked() {
+            self.session.heartbeat_of_forked()
+        } else {
+            self.session.heartbeat()
+        };
         sent.map_err(Error::during("send a heartbeat"))
     }
 
@@ -238,7 +248,9 @@ impl Instance<Started> {
     /// # Ok(()) }
     /// ```
     pub fn stop(self) -> Result<Instance<Stopped>> {
-        self.session.stop().map_err(Error::during("stop health checking"))?;
+        self.session
+            .stop()
+            .map_err(Error::during("stop health checking"))?;
         // Refused if there never was a health check.
         let _ = self.session.register_callback(None);
         Ok(Instance::new(self.session, self.id))
@@ -247,7 +259,11 @@ impl Instance<Started> {
 
 impl<State> Instance<State> {
     pub(super) fn new(session: &'static Session, id: u32) -> Self {
-        Instance { session, id, state: PhantomData }
+        Instance {
+            session,
+            id,
+            state: PhantomData,
+        }
     }
 
     /// Returns the number of this instance: 1 for the first, and one more after each restart.
@@ -283,7 +299,9 @@ impl<State> Instance<State> {
     /// # Ok(()) }
     /// ```
     pub fn store(&self, data: impl AsRef<[u8]>) -> Result<()> {
-        self.session.store(data.as_ref().into()).map_err(Error::during("store the data"))
+        self.session
+            .store(data.as_ref().into())
+            .map_err(Error::during("store the data"))
     }
 
     /// Returns the data that this or an earlier instance has [stored](Self::store) last, or `None` if there is none.
@@ -299,8 +317,11 @@ impl<State> Instance<State> {
     /// # Ok(()) }
     /// ```
     pub fn restore(&self) -> Result<Option<Vec<u8>>> {
-        let data =
-            self.session.data().and_then(|data| data.to_vec()).map_err(Error::during("restore the data"))?;
+        let data = self
+            .session
+            .data()
+            .and_then(|data| data.to_vec())
+            .map_err(Error::during("restore the data"))?;
         Ok(Some(data).filter(|data| !data.is_empty()))
     }
 
@@ -318,7 +339,9 @@ impl<State> Instance<State> {
     /// }
     /// ```
     pub fn end(self) -> Result<()> {
-        self.session.finalize().map_err(Error::during("end the supervision"))
+        self.session
+            .finalize()
+            .map_err(Error::during("end the supervision"))
     }
 
     /// Publishes the state `failed` in cmap, and kills this process. No restart follows.
@@ -336,9 +359,13 @@ impl<State> Instance<State> {
     /// ```
     pub fn mark_failed(&self) -> Result<Infallible> {
         if !self.session.rules.policy.cmap {
-            return Err(Error::InvalidArgument("mark_failed needs Supervisor::cmap".into()));
+            return Err(Error::InvalidArgument(
+                "mark_failed needs Supervisor::cmap".into(),
+            ));
         }
-        self.session.mark_failed().map_err(Error::during("mark the program as failed"))?;
+        self.session
+            .mark_failed()
+            .map_err(Error::during("mark the program as failed"))?;
         // Process 1 of a PID namespace survives its own SIGKILL.
         std::process::abort()
     }
@@ -362,6 +389,8 @@ impl Heartbeat for Instance<Started> {
 
 impl<State> fmt::Debug for Instance<State> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Instance").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Instance")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }

@@ -46,7 +46,10 @@ impl Supervisor {
     /// let supervisor = libsam::Supervisor::new(Duration::from_millis(500));
     /// ```
     pub fn new(interval: Duration) -> Self {
-        Supervisor { interval: Some(interval), ..Supervisor::without_interval() }
+        Supervisor {
+            interval: Some(interval),
+            ..Supervisor::without_interval()
+        }
     }
 
     /// Describes a supervisor that restarts the program when it dies, and expects no heartbeats.
@@ -56,7 +59,11 @@ impl Supervisor {
     /// let supervisor = libsam::Supervisor::without_interval();
     /// ```
     pub fn without_interval() -> Self {
-        Supervisor { interval: None, policy: Policy::default(), defaults: BTreeMap::new() }
+        Supervisor {
+            interval: None,
+            policy: Policy::default(),
+            defaults: BTreeMap::new(),
+        }
     }
 
     /// Sets what follows the failure of an instance. The default is a restart.
@@ -150,7 +157,10 @@ impl Supervisor {
     /// let supervisor = supervisor.restart_limit(5, Duration::from_secs(60));
     /// ```
     pub fn restart_limit(self, restarts: u32, window: Duration) -> Self {
-        self.set("SAM_RESTART_LIMIT", format!("{restarts}/{}ms", whole_ms(window)))
+        self.set(
+            "SAM_RESTART_LIMIT",
+            format!("{restarts}/{}ms", whole_ms(window)),
+        )
     }
 
     /// Delays restarts, by a time that doubles from `first` up to `longest` (`SAM_RESTART_DELAY`).
@@ -366,15 +376,27 @@ impl Supervisor {
     }
 
     fn default(&self, variable: &str) -> Option<Vec<u8>> {
-        self.defaults.get(variable).map(|value| value.clone().into_bytes())
+        self.defaults
+            .get(variable)
+            .map(|value| value.clone().into_bytes())
     }
 
     fn settings(&self, environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings> {
         // The defaults are read alone first, so that the environment neither hides a bad one nor is blamed for it.
-        Settings::read(|name| self.default(name))
-            .map_err(|malformed| Error::InvalidArgument(format!("the program's default for {malformed}")))?;
+        Settings::read(|name| self.default(name)).map_err(|malformed| {
+            Error::InvalidArgument(format!("the program's default for {malformed}"))
+        })?;
         Settings::read(|name| environment(name).or_else(|| self.default(name))).map_err(
-            |Malformed { variable, value, expected, .. }| Error::Variable { name: variable, value, expected },
+            |Malformed {
+                 variable,
+                 value,
+                 expected,
+                 ..
+             }| Error::Variable {
+                name: variable,
+                value,
+                expected,
+            },
         )
     }
 }
@@ -417,7 +439,11 @@ mod tests {
             (new().log_time(true), "SAM_LOG_TIME", "1"),
             (new().name("shop"), "SAM_NAME", "shop"),
             (new().restart_limit(5, s(60)), "SAM_RESTART_LIMIT", "5/60"),
-            (new().restart_delay(Duration::from_micros(1), s(2)), "SAM_RESTART_DELAY", "1..2s"),
+            (
+                new().restart_delay(Duration::from_micros(1), s(2)),
+                "SAM_RESTART_DELAY",
+                "1..2s",
+            ),
             (new().restart_delay(s(0), s(0)), "SAM_RESTART_DELAY", "0"),
             (new().restart_reset(s(30)), "SAM_RESTART_RESET", "30s"),
             (new().restart_early(true), "SAM_RESTART_EARLY", "1"),
@@ -426,25 +452,40 @@ mod tests {
             (new().warn_signal(Signal::USR1), "SAM_WARN_SIGNAL", "USR1"),
             (new().warn_signal(None), "SAM_WARN_SIGNAL", "none"),
             (new().hang_signal(Signal::ABRT), "SAM_HANG_SIGNAL", "ABRT"),
-            (new().hang_signal(Signal::ABRT).hang_grace(s(3)), "SAM_HANG_GRACE", "3s"),
+            (
+                new().hang_signal(Signal::ABRT).hang_grace(s(3)),
+                "SAM_HANG_GRACE",
+                "3s",
+            ),
             (new().core_grace(s(4)), "SAM_CORE_GRACE", "4s"),
             (new().debug_hold(true), "SAM_DEBUG_HOLD", "1"),
             (new().forward_signals(false), "SAM_FORWARD_SIGNALS", "0"),
             (new().notify(Notify::State), "SAM_NOTIFY", "1"),
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
-        assert_eq!(variables().find(|name| rows.iter().all(|row| row.1 != *name)), None);
+        assert_eq!(
+            variables().find(|name| rows.iter().all(|row| row.1 != *name)),
+            None
+        );
         for (supervisor, variable, value) in rows {
             assert!(supervisor.default(variable).is_some(), "{variable}");
             let overridden = supervisor.settings(|name| (name == variable).then(|| value.into()));
-            assert_eq!(supervisor.settings(|_| None).unwrap(), overridden.unwrap(), "{variable}");
+            assert_eq!(
+                supervisor.settings(|_| None).unwrap(),
+                overridden.unwrap(),
+                "{variable}"
+            );
         }
     }
 
     #[test]
     fn methods_set_the_policy() {
         let new = Supervisor::without_interval;
-        let policies = [new(), new().quorum(true), new().recovery(Recovery::Quit).cmap(true)];
+        let policies = [
+            new(),
+            new().quorum(true),
+            new().recovery(Recovery::Quit).cmap(true),
+        ];
         assert_eq!(
             policies.map(|built| built.policy.to_string()),
             ["restart", "restart+quorum", "quit+cmap"]

@@ -25,8 +25,11 @@ pub(super) fn until(
     wait: impl Fn(Duration) -> io::Result<bool>,
 ) -> Result<bool> {
     // Without an interval, a heartbeat still finds out that the supervision has ended.
-    let pause =
-        heartbeat.interval().map_or(Duration::from_secs(1), |interval| interval / HEARTBEATS_PER_INTERVAL);
+    let pause = heartbeat
+        .interval()
+        .map_or(Duration::from_secs(1), |interval| {
+            interval / HEARTBEATS_PER_INTERVAL
+        });
     let begin = Instant::now();
     heartbeat.send()?;
     loop {
@@ -38,8 +41,14 @@ pub(super) fn until(
     }
 }
 
-pub(super) fn readable(heartbeat: &dyn Heartbeat, fd: BorrowedFd<'_>, timeout: Duration) -> Result<bool> {
-    until(heartbeat, timeout, |pause| Ok(application::wait_readable(fd, pause)?))
+pub(super) fn readable(
+    heartbeat: &dyn Heartbeat,
+    fd: BorrowedFd<'_>,
+    timeout: Duration,
+) -> Result<bool> {
+    until(heartbeat, timeout, |pause| {
+        Ok(application::wait_readable(fd, pause)?)
+    })
 }
 
 pub(super) fn sleep(heartbeat: &dyn Heartbeat, time: Duration) -> Result<()> {
@@ -90,7 +99,11 @@ pub struct Incoming<'a, L> {
 
 impl<'a, L: Listener> Incoming<'a, L> {
     pub(super) fn new(heartbeat: &'a dyn Heartbeat, listener: &'a L) -> Self {
-        Incoming { heartbeat: Some(heartbeat), listener, is_nonblocking: false }
+        Incoming {
+            heartbeat: Some(heartbeat),
+            listener,
+            is_nonblocking: false,
+        }
     }
 
     fn accept(&mut self, heartbeat: &dyn Heartbeat) -> Result<L::Stream> {

@@ -48,10 +48,19 @@ pub struct Worker {
 
 impl Worker {
     pub(super) fn new(session: &'static Session, name: &str) -> Worker {
-        let record =
-            Arc::new(Record { name: WorkerName::new(name), heartbeat_ns: clock::now().as_ns().into() });
-        let resolution_ns = session.rules.interval.map_or(1_000_000, |interval| time::ns(interval) / 1000);
-        let worker = Worker { session, record: Arc::clone(&record), resolution_ns };
+        let record = Arc::new(Record {
+            name: WorkerName::new(name),
+            heartbeat_ns: clock::now().as_ns().into(),
+        });
+        let resolution_ns = session
+            .rules
+            .interval
+            .map_or(1_000_000, |interval| time::ns(interval) / 1000);
+        let worker = Worker {
+            session,
+            record: Arc::clone(&record),
+            resolution_ns,
+        };
         worker.publish(|workers| workers.push(record));
         worker
     }
@@ -78,10 +87,16 @@ impl Worker {
     /// ```
     #[inline]
     pub fn heartbeat(&self) -> Result<()> {
-        self.session.control_page().map_err(Error::during("send a heartbeat"))?;
+        self.session
+            .control_page()
+            .map_err(Error::during("send a heartbeat"))?;
         let now_ns = clock::now().as_ns();
         if now_ns >= self.record.heartbeat_ns.load(Relaxed) + self.resolution_ns {
-            self.publish(|_| self.record.heartbeat_ns.store(clock::now().as_ns(), Relaxed));
+            self.publish(|_| {
+                self.record
+                    .heartbeat_ns
+                    .store(clock::now().as_ns(), Relaxed)
+            });
         }
         Ok(())
     }
@@ -154,16 +169,21 @@ impl Worker {
     /// # Ok(()) }
     /// ```
     pub fn store(&self, data: impl AsRef<[u8]>) -> Result<()> {
-        self.session.store(data.as_ref().into()).map_err(Error::during("store the data"))
+        self.session
+            .store(data.as_ref().into())
+            .map_err(Error::during("store the data"))
     }
 
     /// Makes a change to the workers, and updates the control page.
     fn publish(&self, change: impl FnOnce(&mut Vec<Arc<Record>>)) {
         let mut workers = workers();
         change(&mut workers);
-        let heartbeats = workers
-            .iter()
-            .map(|record| (MonotonicTime::from_ns(record.heartbeat_ns.load(Relaxed)), &record.name));
+        let heartbeats = workers.iter().map(|record| {
+            (
+                MonotonicTime::from_ns(record.heartbeat_ns.load(Relaxed)),
+                &record.name,
+            )
+        });
         if let Ok(Some(page)) = self.session.control_page() {
             page.set_slowest_worker(heartbeats.min_by_key(|(time, _)| *time));
         }
@@ -202,6 +222,8 @@ impl Heartbeat for Worker {
 
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker").field("name", &self.record.name.to_string()).finish_non_exhaustive()
+        f.debug_struct("Worker")
+            .field("name", &self.record.name.to_string())
+            .finish_non_exhaustive()
     }
 }

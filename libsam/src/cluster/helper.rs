@@ -76,7 +76,9 @@ fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
             }
             is_done &= result.is_ok();
         }
-        mailbox.set_lost(rules.policy.quorum && quorum.is_none() || rules.policy.cmap && cmap.is_none());
+        mailbox.set_lost(
+            rules.policy.quorum && quorum.is_none() || rules.policy.cmap && cmap.is_none(),
+        );
         if process::parent() != Some(supervisor) && !(can_publish && mailbox.owes_final_state()) {
             return;
         }
@@ -87,7 +89,10 @@ fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 }
 
 /// Returns the connection in `connection`. If there is none, makes one by `connect` and keeps it there.
-fn connected<C>(connection: &mut Option<C>, connect: fn() -> Result<C, Refusal>) -> Result<&C, Refusal> {
+fn connected<C>(
+    connection: &mut Option<C>,
+    connect: fn() -> Result<C, Refusal>,
+) -> Result<&C, Refusal> {
     match connection {
         Some(connection) => Ok(connection),
         None => Ok(connection.insert(connect()?)),
@@ -120,11 +125,28 @@ fn lose(cmap: &mut Option<Cmap>, keys: &mut CmapKeys, mailbox: &Mailbox) {
 /// Sleeps until the supervisor or corosync has news, for a second at most. If `done` is `false`, sleeps for 100 ms at
 /// most, because corosync has to be asked again. Returns `false` if cmap has hung up.
 fn sleep(mailbox: &Mailbox, quorum: &Option<Quorum>, cmap: &Option<Cmap>, done: bool) -> bool {
-    let mut fds = vec![PollFd::new(mailbox.helper_waker.0.as_fd(), PollFlags::POLLIN)];
-    fds.extend(quorum.as_ref().map(|quorum| PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN)));
+    let mut fds = vec![PollFd::new(
+        mailbox.helper_waker.0.as_fd(),
+        PollFlags::POLLIN,
+    )];
+    fds.extend(
+        quorum
+            .as_ref()
+            .map(|quorum| PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN)),
+    );
     // cmap sends nothing. The descriptor tells of the end of the connection alone.
-    fds.extend(cmap.as_ref().map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())));
-    let _ = poll(&mut fds, PollTimeout::from(if done { SIGN_OF_LIFE_PERIOD_MS } else { RETRY_PAUSE_MS }));
+    fds.extend(
+        cmap.as_ref()
+            .map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())),
+    );
+    let _ = poll(
+        &mut fds,
+        PollTimeout::from(if done {
+            SIGN_OF_LIFE_PERIOD_MS
+        } else {
+            RETRY_PAUSE_MS
+        }),
+    );
     mailbox.helper_waker.drain();
     cmap.is_none() || fds.last().and_then(PollFd::any) != Some(true)
 }

@@ -28,7 +28,12 @@ pub struct CmapKeys {
 
 impl CmapKeys {
     pub fn new(rules: Rules, pid: Pid, mailbox: &Mailbox) -> CmapKeys {
-        CmapKeys { rules, pid, written: None, may_be_foreign: mailbox.report().published.is_none() }
+        CmapKeys {
+            rules,
+            pid,
+            written: None,
+            may_be_foreign: mailbox.report().published.is_none(),
+        }
     }
 
     /// Writes to cmap the state that the supervisor has requested, and then notes in the mailbox that cmap shows this
@@ -37,13 +42,21 @@ impl CmapKeys {
     /// # Errors
     /// The error of corosync's client library. In this case some keys may be written and others not.
     pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), Refusal> {
-        let Some(requested) = mailbox.requested() else { return Ok(()) };
+        let Some(requested) = mailbox.requested() else {
+            return Ok(());
+        };
         let is_published = mailbox.report().published == Some(requested.state);
-        if is_published && self.written.is_some_and(|written| written.state == requested.state) {
+        if is_published
+            && self
+                .written
+                .is_some_and(|written| written.state == requested.state)
+        {
             return self.write(cmap, requested);
         }
         mailbox.set_published(None);
-        let Some(requested) = mailbox.requested() else { return Ok(()) };
+        let Some(requested) = mailbox.requested() else {
+            return Ok(());
+        };
         self.write(cmap, requested)?;
         mailbox.set_published(Some(requested.state));
         Ok(())
@@ -51,8 +64,15 @@ impl CmapKeys {
 
     /// Writes the keys that are missing or have changed, or deletes all for [`CmapState::Gone`].
     fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
-        let (pid, Rules { policy, interval, .. }) = (self.pid, self.rules);
-        let key = |name: &str| CString::new(format!("resources.process.{pid}.{name}")).unwrap_or_default();
+        let (
+            pid,
+            Rules {
+                policy, interval, ..
+            },
+        ) = (self.pid, self.rules);
+        let key = |name: &str| {
+            CString::new(format!("resources.process.{pid}.{name}")).unwrap_or_default()
+        };
         if self.written == Some(requested) {
             return Ok(());
         }
@@ -68,12 +88,22 @@ impl CmapKeys {
             let mut is_shown = written.is_some_and(|written| written.state == requested.state);
             if written.is_none() {
                 is_shown = cmap.has_string(&key("state"), state)?;
-                let recovery = if policy.recovery == Recovery::Quit { c"quit" } else { c"restart" };
+                let recovery = if policy.recovery == Recovery::Quit {
+                    c"quit"
+                } else {
+                    c"restart"
+                };
                 cmap.set_string(&key("recovery"), recovery)?;
-                cmap.set_uint64(&key("poll_period"), interval.unwrap_or_default().as_millis() as u64)?;
+                cmap.set_uint64(
+                    &key("poll_period"),
+                    interval.unwrap_or_default().as_millis() as u64,
+                )?;
             }
             if written.is_none_or(|written| written.last_updated != requested.last_updated) {
-                cmap.set_uint64(&key("last_updated"), requested.last_updated.unwrap_or_default().as_ns())?;
+                cmap.set_uint64(
+                    &key("last_updated"),
+                    requested.last_updated.unwrap_or_default().as_ns(),
+                )?;
             }
             if !is_shown {
                 cmap.set_string(&key("state"), state)?;

@@ -84,9 +84,17 @@ impl Mailbox {
     }
 
     pub fn report(&self) -> ClusterReport {
-        let states = [QuorumState::Unknown, QuorumState::Yes, QuorumState::No, QuorumState::Gone];
+        let states = [
+            QuorumState::Unknown,
+            QuorumState::Yes,
+            QuorumState::No,
+            QuorumState::Gone,
+        ];
         ClusterReport {
-            quorum: states.get(self.word(Word::Quorum).load(SeqCst) as usize).copied().unwrap_or_default(),
+            quorum: states
+                .get(self.word(Word::Quorum).load(SeqCst) as usize)
+                .copied()
+                .unwrap_or_default(),
             published: CmapState::from_word(self.word(Word::Published).load(SeqCst)),
             lost: self.word(Word::CorosyncLost).load(SeqCst) != 0,
         }
@@ -94,7 +102,8 @@ impl Mailbox {
 
     /// Stores a sign of life of the helper. The supervisor stores the first one, or it could take a new helper for blocked.
     pub fn record_sign_of_life(&self) {
-        self.word(Word::SignOfLife).store(clock::now().as_ns(), SeqCst);
+        self.word(Word::SignOfLife)
+            .store(clock::now().as_ns(), SeqCst);
     }
 
     pub fn request(&self, record: CmapRecord) {
@@ -111,7 +120,11 @@ impl Mailbox {
     pub fn wait_for_connection(&self, timeout: Duration) -> Result<(), Refusal> {
         let result = &self.page.futexes()[0];
         let has_come = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
-        if has_come { corosync::result_of(result.load(SeqCst) as i32) } else { Err(corosync::TIMEOUT) }
+        if has_come {
+            corosync::result_of(result.load(SeqCst) as i32)
+        } else {
+            Err(corosync::TIMEOUT)
+        }
     }
 
     /// Stores a part of the helper's report, and wakes the supervisor if it has changed.
@@ -140,7 +153,10 @@ impl Mailbox {
     pub fn set_connection_result(&self, result: Result<(), Refusal>) {
         let value = result.err().map_or(corosync::OK, |Refusal(code)| code) as u32;
         let word = &self.page.futexes()[0];
-        if word.compare_exchange(PENDING, value, SeqCst, SeqCst).is_ok() {
+        if word
+            .compare_exchange(PENDING, value, SeqCst, SeqCst)
+            .is_ok()
+        {
             futex::wake_all(word);
         }
     }

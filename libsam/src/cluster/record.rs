@@ -42,7 +42,9 @@ impl CmapState {
     /// Returns the state whose number is `word`.
     pub fn from_word(word: u64) -> Option<CmapState> {
         use CmapState::{Failed, Gone, Running, Stopped, Waiting};
-        [Stopped, Running, Waiting, Failed, Gone].into_iter().find(|&state| state as u64 == word)
+        [Stopped, Running, Waiting, Failed, Gone]
+            .into_iter()
+            .find(|&state| state as u64 == word)
     }
 }
 
@@ -64,7 +66,10 @@ impl CmapRecord {
     pub fn from_word(word: u64) -> Option<CmapRecord> {
         let state = CmapState::from_word(word & ((1 << CmapState::BITS) - 1))?;
         let last_updated = MonotonicTime::from_word(word >> CmapState::BITS);
-        Some(CmapRecord { state, last_updated })
+        Some(CmapRecord {
+            state,
+            last_updated,
+        })
     }
 }
 
@@ -74,12 +79,19 @@ mod tests {
 
     #[test]
     fn a_record_travels_in_one_word() {
-        for state in
-            [CmapState::Stopped, CmapState::Running, CmapState::Waiting, CmapState::Failed, CmapState::Gone]
-        {
+        for state in [
+            CmapState::Stopped,
+            CmapState::Running,
+            CmapState::Waiting,
+            CmapState::Failed,
+            CmapState::Gone,
+        ] {
             for last_updated in [None, Some(1), Some(123_456_789_012_345)] {
                 let last_updated = last_updated.map(MonotonicTime::from_ns);
-                let record = CmapRecord { state, last_updated };
+                let record = CmapRecord {
+                    state,
+                    last_updated,
+                };
                 assert_eq!(CmapRecord::from_word(record.to_word()), Some(record));
             }
             assert_eq!(CmapState::from_word(state as u64), Some(state));

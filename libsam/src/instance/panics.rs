@@ -20,9 +20,13 @@ pub fn log_panics() {
         if LOGGED.swap(true, Ordering::Relaxed) {
             return;
         }
-        let place = info.location().map(|place| format!(" at {place}")).unwrap_or_default();
+        let place = info
+            .location()
+            .map(|place| format!(" at {place}"))
+            .unwrap_or_default();
         let text = text_of_panic(info.payload());
-        let line = format!("internal error{place}: {text} (a bug of this library, please report it)");
+        let line =
+            format!("internal error{place}: {text} (a bug of this library, please report it)");
         let mut log = session::open_log();
         log.say(Priority::Error, LogId::Internal, &line);
         log.finish();

@@ -83,32 +83,61 @@ pub fn get() -> Result<&'static Session> {
 
 /// Opens the session of this process. `interval_ms` is the longest allowed silence of an instance, in ms. With 0 or a
 /// negative number there is no limit.
-pub fn initialize(interval_ms: i32, policy: Policy, settings: Settings) -> Result<&'static Session> {
-    let interval = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0).map(Duration::from_millis);
-    open(Rules { policy, interval, settings }, interval_ms != 0)
+pub fn initialize(
+    interval_ms: i32,
+    policy: Policy,
+    settings: Settings,
+) -> Result<&'static Session> {
+    let interval = u64::try_from(interval_ms)
+        .ok()
+        .filter(|&ms| ms > 0)
+        .map(Duration::from_millis);
+    open(
+        Rules {
+            policy,
+            interval,
+            settings,
+        },
+        interval_ms != 0,
+    )
 }
 
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
     for (is_near, text) in program::variables().filter_map(|name| remark_on(&name)) {
-        let priority = if is_near { Priority::Warning } else { Priority::Notice };
+        let priority = if is_near {
+            Priority::Warning
+        } else {
+            Priority::Notice
+        };
         Log::of_program(rules.settings.log).say(priority, LogId::Setting, &text);
     }
     if rules.policy.quorum {
         cluster_helper::probe()?;
     }
     let warn_signal = AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM));
-    let session = Session { rules, accepts_callbacks, warn_signal, ..Session::default() };
+    let session = Session {
+        rules,
+        accepts_callbacks,
+        warn_signal,
+        ..Session::default()
+    };
     fork::become_instance();
     // Another thread may have been faster.
-    SESSION.set(Box::new(session)).map_err(|_| Error::WrongState)?;
+    SESSION
+        .set(Box::new(session))
+        .map_err(|_| Error::WrongState)?;
     get()
 }
 
 pub fn open_log() -> Log {
     let target = current().map_or_else(LogTarget::default, |session| session.rules.settings.log);
     let is_supervisor = current().is_some_and(|session| session.lock.is_closed());
-    if is_supervisor { Log::open(target) } else { Log::of_program(target) }
+    if is_supervisor {
+        Log::open(target)
+    } else {
+        Log::of_program(target)
+    }
 }
 
 impl Session {
@@ -123,7 +152,11 @@ impl Session {
     /// that the application started before `sam_register` does not wait there.
     fn lock(&self) -> Result<Locked<'_, CallbackSlot>> {
         let locked = self.lock.lock().ok_or(Error::WrongState)?;
-        if self.is_over() { Err(Error::WrongState) } else { Ok(locked) }
+        if self.is_over() {
+            Err(Error::WrongState)
+        } else {
+            Ok(locked)
+        }
     }
 
     #[inline]
@@ -154,14 +187,20 @@ impl Session {
             return Err(Error::WrongState);
         }
         let control_page = self.page().ok_or(Error::WrongState)?;
-        if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
+        if control_page.supervisor_is_gone() {
+            Err(Error::SupervisorLost)
+        } else {
+            Ok(control_page)
+        }
     }
 
     /// Returns the control page, or `None` before `sam_register`. For calls that are legal in every state before
     /// `sam_finalize`.
     #[inline]
     pub(crate) fn control_page(&self) -> Result<Option<&InstanceSide>> {
-        self.is_registered().then(|| self.control_page_in(&[Registered, Started, Stopped])).transpose()
+        self.is_registered()
+            .then(|| self.control_page_in(&[Registered, Started, Stopped]))
+            .transpose()
     }
 
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
@@ -191,7 +230,9 @@ impl Session {
             RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
-                self.instance.set(Box::new(forked)).map_err(|_| Error::Internal)?;
+                self.instance
+                    .set(Box::new(forked))
+                    .map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
                 self.set_call_state(Registered);
                 Ok(id)
@@ -228,10 +269,16 @@ impl Session {
     /// Gives the supervisor a higher real-time priority than this program has by now. The supervisor cannot do that itself when
     /// it gets no processor any more.
     fn raise_supervisor(&self, control_page: &InstanceSide) {
-        let Some(priority) = priority::risen() else { return };
+        let Some(priority) = priority::risen() else {
+            return;
+        };
         // In another PID namespace, the id of the thread is that of another one.
-        let supervisor = control_page.supervisor_thread().filter(|_| process::parent().is_some());
-        if let Some(refused) = supervisor.and_then(|thread| priority::raise_above(priority, thread).err()) {
+        let supervisor = control_page
+            .supervisor_thread()
+            .filter(|_| process::parent().is_some());
+        if let Some(refused) =
+            supervisor.and_then(|thread| priority::raise_above(priority, thread).err())
+        {
             let entry = log_event::below_program(priority, refused as i32);
             Log::of_program(self.rules.settings.log).say(entry.priority, entry.id, &entry.text);
         }
@@ -244,13 +291,19 @@ impl Session {
         if fork::is_forked() {
             // Only an orphan gets the SIGTERM that tells of the end of the supervisor. The program may
             // call no further function at which that could be made up for.
-            clock::poll_until(DAEMON_EXIT_TIMEOUT, || process::parent().is_none() || fork::is_orphan());
+            clock::poll_until(DAEMON_EXIT_TIMEOUT, || {
+                process::parent().is_none() || fork::is_orphan()
+            });
             self.request_adoption(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
             self.arm_parent_death_signal();
         }
-        if control_page.supervisor_is_gone() { Err(Error::SupervisorLost) } else { Ok(control_page) }
+        if control_page.supervisor_is_gone() {
+            Err(Error::SupervisorLost)
+        } else {
+            Ok(control_page)
+        }
     }
 
     /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
@@ -301,7 +354,10 @@ impl Session {
         /// The time after which a waiting `sam_start` checks again whether the supervisor lives. The end of the
         /// supervisor wakes nobody.
         const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
-        while !self.control_page_in(&[Registered, Stopped])?.wait_for_start_grant(since, SUPERVISOR_POLL) {}
+        while !self
+            .control_page_in(&[Registered, Stopped])?
+            .wait_for_start_grant(since, SUPERVISOR_POLL)
+        {}
         Ok(())
     }
 
@@ -312,7 +368,11 @@ impl Session {
 
     /// Wakes the cluster helper and the callback thread.
     fn announce_phase(&self) {
-        if let Some(doorbell) = self.instance.get().and_then(|instance| instance.doorbell.as_ref()) {
+        if let Some(doorbell) = self
+            .instance
+            .get()
+            .and_then(|instance| instance.doorbell.as_ref())
+        {
             doorbell.rings().notify();
         }
         if self.has_thread() {
@@ -323,7 +383,10 @@ impl Session {
     /// Waits until cmap shows the phase that the instance entered at `since`, for a second at most. Sends heartbeats
     /// meanwhile, because the application cannot. Does nothing if the policy is without CMAP, except after `sam_finalize`.
     fn wait_until_published(&self, control_page: &InstanceSide, since: MonotonicTime) {
-        let beat = self.rules.interval.map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
+        let beat = self
+            .rules
+            .interval
+            .map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
 
         let mut is_done = !self.rules.policy.cmap && !self.is_over();
         while !is_done && !control_page.supervisor_is_gone() {
@@ -355,7 +418,9 @@ impl Session {
         self.set_call_state(Finalized);
         let now = clock::now();
         // Before sam_register, there is nobody to tell.
-        let Some(control_page) = self.page() else { return Ok(()) };
+        let Some(control_page) = self.page() else {
+            return Ok(());
+        };
         // A mere child only stops health checking. The instance may start again, and a restart needs the listeners.
         let has_changed = if self.is_mere_child() {
             control_page.stop_if_started(now)
@@ -366,7 +431,8 @@ impl Session {
         let is_published = has_changed && self.rules.policy.cmap;
         self.announce_phase();
         drop(locked);
-        let supervisor = process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
+        let supervisor =
+            process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
         // SIGCHLD wakes the supervisor, and has no other effect on it.
         if is_published || supervisor.is_some_and(|pid| signals::kill(pid, Signal::CHLD).is_ok()) {
             self.wait_until_published(control_page, now);
@@ -395,7 +461,10 @@ impl Session {
         self.ensure_callback_thread()?;
         let mask = locked.blocked.before;
         let callback = health_check.map(|health_check| Callback { health_check, mask });
-        *locked = CallbackSlot { callback, was_ever_set: true };
+        *locked = CallbackSlot {
+            callback,
+            was_ever_set: true,
+        };
         Ok(())
     }
 
@@ -414,7 +483,8 @@ impl Session {
             }
             Error::System(errno)
         })?;
-        self.thread_generation.store(fork::generation(), Ordering::Relaxed);
+        self.thread_generation
+            .store(fork::generation(), Ordering::Relaxed);
         Ok(())
     }
 
@@ -422,7 +492,9 @@ impl Session {
     pub fn set_warn_signal(&self, number: i32) -> Result<()> {
         let _locked = self.lock()?;
         match self.control_page()? {
-            _ if number != 0 && Signal::from_number(number).is_none() => return Err(Error::InvalidArgument),
+            _ if number != 0 && Signal::from_number(number).is_none() => {
+                return Err(Error::InvalidArgument);
+            }
             _ if self.rules.settings.warn_signal.is_some() => {}
             Some(control_page) => control_page.set_warn_signal(number),
             None => self.warn_signal.store(number, Ordering::Relaxed),
@@ -437,7 +509,11 @@ impl Session {
 
     /// Returns the data store, which can be read also after the end of the supervisor.
     pub fn data(&self) -> Result<&DataStore> {
-        if self.is_over() { Err(Error::WrongState) } else { Ok(&self.data) }
+        if self.is_over() {
+            Err(Error::WrongState)
+        } else {
+            Ok(&self.data)
+        }
     }
 
     /// Marks this instance as failed, and kills it. No restart follows.

@@ -7,7 +7,12 @@ use crate::sys::{process, signals};
 /// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,
 /// which was forked in advance, waits here until the supervisor needs it.
 pub fn take_over(forked: &InstanceStartupData) -> u32 {
-    let InstanceStartupData { supervisor, id, control_page, .. } = forked;
+    let InstanceStartupData {
+        supervisor,
+        id,
+        control_page,
+        ..
+    } = forked;
     let id = id.unwrap_or_else(|| {
         // The kernel kills the spare when the supervisor ends. The supervisor may have ended before this line.
         process::signal_on_death_of_parent(Some(Signal::KILL));
@@ -27,7 +32,10 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
     // The supervisor may have ended before the line above, and then there was no signal. In another PID namespace
     // the robust futex tells: at the end of a process the kernel marks it before it sends parent-death signals, so this
     // check or the signal notices the end.
-    if process::parent().map_or_else(|| control_page.supervisor_is_gone(), |parent| parent != *supervisor) {
+    if process::parent().map_or_else(
+        || control_page.supervisor_is_gone(),
+        |parent| parent != *supervisor,
+    ) {
         signals::send_to_self(Signal::TERM);
     }
     control_page.confirm_takeover(process::own_pid().as_raw());

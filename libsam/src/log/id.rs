@@ -76,6 +76,9 @@ log_ids! {
 impl LogId {
     /// Returns `true` if the line reports the end of a trouble, such as quorum that is regained.
     pub fn ends_trouble(self) -> bool {
-        matches!(self, LogId::Recovered | LogId::QuorumBack | LogId::CorosyncBack)
+        matches!(
+            self,
+            LogId::Recovered | LogId::QuorumBack | LogId::CorosyncBack
+        )
     }
 }

@@ -61,7 +61,9 @@ impl StderrWriter {
     /// Waits until the writer process has written all lines and ended, for a second at most. If there is no writer,
     /// writes as many lines as standard error takes at once.
     pub fn finish(&mut self) {
-        let Some((stream, lines)) = self.socket.take() else { return };
+        let Some((stream, lines)) = self.socket.take() else {
+            return;
+        };
         drop(stream);
         match self.pid.take().filter(|&pid| process::is_alive(pid)) {
             Some(pid) => drop(process::reap_until(pid, clock::now() + END_TIMEOUT)),

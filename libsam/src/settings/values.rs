@@ -15,35 +15,44 @@ const DAY: Duration = Duration::from_secs(86_400);
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 /// Parses a text by `parse`, which gets it in lower case and without what does not matter.
-pub fn parse<T>(text: &str, expected: &'static str, parse: impl FnOnce(&str) -> Option<T>) -> Parsed<T> {
+pub fn parse<T>(
+    text: &str,
+    expected: &'static str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Parsed<T> {
     let text = text.trim();
-    let quoted = ['"', '\''].iter().find_map(|&quote| text.strip_prefix(quote)?.strip_suffix(quote));
+    let quoted = ['"', '\'']
+        .iter()
+        .find_map(|&quote| text.strip_prefix(quote)?.strip_suffix(quote));
     parse(&quoted.unwrap_or(text).trim().to_ascii_lowercase()).ok_or(expected)
 }
 
 /// Parses a time from 1 ms to a day, such as `500ms` or `1m30s`.
 pub fn time(text: &str) -> Parsed<Duration> {
-    parse(text, "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s", |text| {
-        up_to_a_day(with_units(text)?)
-    })
+    parse(
+        text,
+        "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s",
+        |text| up_to_a_day(with_units(text)?),
+    )
 }
 
 /// Parses a time as [`time`] does, and a plain number as milliseconds.
 pub fn time_or_ms(text: &str) -> Parsed<Duration> {
-    parse(text, "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s, or a number of ms", |text| {
-        up_to_a_day(with_default_unit(text, 1)?)
-    })
+    parse(
+        text,
+        "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s, or a number of ms",
+        |text| up_to_a_day(with_default_unit(text, 1)?),
+    )
 }
 
 /// Parses a limit on restarts, such as `5/60` or `5/1min`: their number, and the time for which it holds.
 pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
-    const EXPECTED: &str =
-        "expected N/TIME, such as 5/60 or 5/1min, N from 1 to 100000 and TIME in whole seconds up to 8760h";
+    const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, N from 1 to 100000 and TIME in whole seconds up to 8760h";
     parse(text, EXPECTED, |text| {
         let (restarts, window) = text.split_once('/')?;
         let restarts = number(restarts).filter(|restarts| (1..=100_000).contains(restarts))?;
-        let window =
-            with_default_unit(window, SECOND_MS).or_else(|| unit_ms(window).map(Duration::from_millis))?;
+        let window = with_default_unit(window, SECOND_MS)
+            .or_else(|| unit_ms(window).map(Duration::from_millis))?;
         let is_valid = !window.is_zero() && window <= YEAR && window.subsec_nanos() == 0;
         is_valid.then_some((restarts as usize, window))
     })
@@ -67,13 +76,16 @@ pub fn restart_delay(text: &str) -> Parsed<(Duration, Duration)> {
 
 /// Parses the name or the number of a signal.
 pub fn signal(text: &str) -> Parsed<Signal> {
-    parse(text, "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10", any_signal)
+    parse(
+        text,
+        "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10",
+        any_signal,
+    )
 }
 
 /// Parses a signal as [`signal`] does, and `0` or `none` as none.
 pub fn signal_or_none(text: &str) -> Parsed<Option<Signal>> {
-    const EXPECTED: &str =
-        "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10, or 0 or none for no signal";
+    const EXPECTED: &str = "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10, or 0 or none for no signal";
     parse(text, EXPECTED, |text| match text {
         "0" | "none" => Some(None),
         _ => any_signal(text).map(Some),
@@ -81,7 +93,11 @@ pub fn signal_or_none(text: &str) -> Parsed<Option<Signal>> {
 }
 
 pub fn switch(text: &str) -> Parsed<bool> {
-    parse(text, "expected 1, yes, true or on, or 0, no, false or off", is_on)
+    parse(
+        text,
+        "expected 1, yes, true or on, or 0, no, false or off",
+        is_on,
+    )
 }
 
 /// Returns `true` for `1` and the like, and `false` for `0` and the like.
@@ -104,12 +120,18 @@ fn up_to_a_day(time: Duration) -> Option<Duration> {
 
 /// Parses a number. Returns `None` if the text has anything but digits, such as a sign.
 fn number(text: &str) -> Option<u64> {
-    if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { None }
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        text.parse().ok()
+    } else {
+        None
+    }
 }
 
 fn with_default_unit(text: &str, unit_ms: u64) -> Option<Duration> {
     let plain = number(text).and_then(|number| number.checked_mul(unit_ms));
-    plain.map(Duration::from_millis).or_else(|| with_units(text))
+    plain
+        .map(Duration::from_millis)
+        .or_else(|| with_units(text))
 }
 
 /// Parses one or more numbers, each with its unit. Leaves out fractions of a millisecond.
@@ -158,8 +180,9 @@ mod tests {
 
     /// Expects that a form accepts none of these texts, which are separated by |.
     fn refuses<T: std::fmt::Debug>(form: fn(&str) -> Parsed<T>, texts: &str) {
-        for text in texts.split('|').chain(["", " ", "\"", "\"\"", "-1", "+1", "0x10", "\u{661}", "1e3", "."])
-        {
+        for text in texts.split('|').chain([
+            "", " ", "\"", "\"\"", "-1", "+1", "0x10", "\u{661}", "1e3", ".",
+        ]) {
             assert!(form(text).is_err(), "{text:?}: {:?}", form(text));
         }
     }
@@ -178,9 +201,16 @@ mod tests {
             ("1h1m1s1ms", 3_661_001),
             ("24h", 86_400_000),
         ] {
-            assert_eq!([time(text), time_or_ms(text)], [Ok(ms(expected)); 2], "{text}");
+            assert_eq!(
+                [time(text), time_or_ms(text)],
+                [Ok(ms(expected)); 2],
+                "{text}"
+            );
         }
-        assert_eq!([time_or_ms("250"), time_or_ms("007")], [Ok(ms(250)), Ok(ms(7))]);
+        assert_eq!(
+            [time_or_ms("250"), time_or_ms("007")],
+            [Ok(ms(250)), Ok(ms(7))]
+        );
         assert!(time("250").is_err());
         let never = "0s|0.0001s|s|1d|1 s|1m30|1.2.3s|.5s|5.s|1s,1ms|24h1ms|18446744073709551615h|\
                      0.00000000000000000000001s|1..2";
@@ -201,7 +231,11 @@ mod tests {
             ("100000/31536000", 100_000, 31_536_000),
             ("1/8760h", 1, 31_536_000),
         ] {
-            assert_eq!(restart_limit(text), Ok((restarts, Duration::from_secs(seconds))), "{text}");
+            assert_eq!(
+                restart_limit(text),
+                Ok((restarts, Duration::from_secs(seconds))),
+                "{text}"
+            );
         }
         refuses(
             restart_limit,
@@ -243,7 +277,11 @@ mod tests {
             ("RTMIN+3", 37),
         ] {
             let signal = Signal::from_number(number);
-            assert_eq!((self::signal(text).ok(), signal_or_none(text)), (signal, Ok(signal)), "{text}");
+            assert_eq!(
+                (self::signal(text).ok(), signal_or_none(text)),
+                (signal, Ok(signal)),
+                "{text}"
+            );
         }
         assert_eq!([signal_or_none("0"), signal_or_none("None")], [Ok(None); 2]);
         refuses(signal, "0|none");
@@ -262,10 +300,27 @@ mod tests {
 
     #[test]
     fn one_pair_of_quotes_and_blanks_are_left_out() {
-        for text in ["5/1MIN", " 5/1min\t", "5/1min\r", "\"5/1min\"", "'5/1min'\r\n", " \" 5/1Min \" "] {
-            assert_eq!(restart_limit(text), Ok((5, Duration::from_secs(60))), "{text:?}");
+        for text in [
+            "5/1MIN",
+            " 5/1min\t",
+            "5/1min\r",
+            "\"5/1min\"",
+            "'5/1min'\r\n",
+            " \" 5/1Min \" ",
+        ] {
+            assert_eq!(
+                restart_limit(text),
+                Ok((5, Duration::from_secs(60))),
+                "{text:?}"
+            );
         }
-        for text in ["\"5/1min", "5/1min'", "\"5/1min'", "\"\"5/1min\"\"", "5\"/1min\""] {
+        for text in [
+            "\"5/1min",
+            "5/1min'",
+            "\"5/1min'",
+            "\"\"5/1min\"\"",
+            "5\"/1min\"",
+        ] {
             assert!(restart_limit(text).is_err(), "{text:?}");
         }
     }

@@ -71,7 +71,11 @@ impl InstanceSide {
         for (word, part) in self.0.words()[Word::WorkerName as usize..].iter().zip(name) {
             word.store(part, Ordering::Relaxed);
         }
-        store(&self.0, Word::WorkerHeartbeat, worker.map_or(0, |(time, _)| time.as_ns()));
+        store(
+            &self.0,
+            Word::WorkerHeartbeat,
+            worker.map_or(0, |(time, _)| time.as_ns()),
+        );
     }
 
     /// Stores the phase of health checking that the instance enters at `now`. The answers of the supervisor refer to
@@ -130,16 +134,25 @@ impl InstanceSide {
     /// Waits until the supervisor lets `sam_start` return because there is quorum. Returns `false` if it has not after
     /// `timeout`, or when a signal arrives. `since` is the time at which `sam_start` began to wait.
     pub fn wait_for_start_grant(&self, since: MonotonicTime, timeout: Duration) -> bool {
-        self.wait_for_answer(Word::StartGranted, timeout, |granted| granted == since.as_ns())
+        self.wait_for_answer(Word::StartGranted, timeout, |granted| {
+            granted == since.as_ns()
+        })
     }
 
     /// Waits until cmap shows the phase that the instance entered at `since`, or a later one. Returns `false` if it
     /// does not after `timeout`, or when a signal arrives.
     pub fn wait_until_published(&self, since: MonotonicTime, timeout: Duration) -> bool {
-        self.wait_for_answer(Word::Published, timeout, |published| published >= since.as_ns())
+        self.wait_for_answer(Word::Published, timeout, |published| {
+            published >= since.as_ns()
+        })
     }
 
-    fn wait_for_answer(&self, answer: Word, timeout: Duration, is_awaited: impl Fn(u64) -> bool) -> bool {
+    fn wait_for_answer(
+        &self,
+        answer: Word,
+        timeout: Duration,
+        is_awaited: impl Fn(u64) -> bool,
+    ) -> bool {
         let has_come = || is_awaited(load(&self.0, answer));
         let answers = EventCount(&self.0.futexes()[ANSWERS]);
         let seen = answers.count();
@@ -183,11 +196,15 @@ impl SupervisorSide {
     /// Returns the worker that has been silent for the longest time, which is `main` for the instance itself. `None` if
     /// the instance has no workers.
     pub fn silent_worker(&self) -> Option<WorkerName> {
-        let load = |word: Word, offset: usize| self.0.words()[word as usize + offset].load(Ordering::Acquire);
+        let load = |word: Word, offset: usize| {
+            self.0.words()[word as usize + offset].load(Ordering::Acquire)
+        };
         match load(Word::WorkerHeartbeat, 0) {
             0 => None,
             worker if load(Word::Heartbeat, 0) < worker => Some(WorkerName::new("main")),
-            _ => Some(WorkerName(std::array::from_fn(|offset| load(Word::WorkerName, offset)))),
+            _ => Some(WorkerName(std::array::from_fn(|offset| {
+                load(Word::WorkerName, offset)
+            }))),
         }
     }
 
@@ -234,7 +251,9 @@ impl SupervisorSide {
 
     /// Returns the process that claims to be the daemonized child. A hostile instance may name any process.
     pub fn claimant(&self) -> Option<i32> {
-        i32::try_from(load(&self.0, Word::Claimant)).ok().filter(|&pid| pid > 0)
+        i32::try_from(load(&self.0, Word::Claimant))
+            .ok()
+            .filter(|&pid| pid > 0)
     }
 
     /// Tells the process `pid` that it is the instance now, in the place of one that exited with 0.
@@ -273,11 +292,27 @@ mod tests {
         let (instance, supervisor) = both_sides();
         instance.set_warn_signal(15);
         assert_eq!(supervisor.view(), View::NO_INSTANCE);
-        for phase in [Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting, Phase::Registered] {
+        for phase in [
+            Phase::Started,
+            Phase::Stopped,
+            Phase::Finalized,
+            Phase::Waiting,
+            Phase::Registered,
+        ] {
             instance.enter(phase, at(123_456_789_012_345));
-            assert_eq!((supervisor.view().phase, supervisor.view().since), (phase, at(123_456_789_012_345)));
+            assert_eq!(
+                (supervisor.view().phase, supervisor.view().since),
+                (phase, at(123_456_789_012_345))
+            );
             assert_eq!(instance.stop_if_started(at(1)), phase == Phase::Started);
-            assert_eq!(supervisor.view().phase, if phase == Phase::Started { Phase::Stopped } else { phase });
+            assert_eq!(
+                supervisor.view().phase,
+                if phase == Phase::Started {
+                    Phase::Stopped
+                } else {
+                    phase
+                }
+            );
         }
         instance.heartbeat(at(5));
         instance.report_unhealthy(at(7));
@@ -286,7 +321,10 @@ mod tests {
         instance.set_starting(true);
         let view = supervisor.view();
         assert_eq!((view.heartbeat, view.unhealthy), (Some(at(5)), Some(at(7))));
-        assert_eq!((view.warn_signal, view.marked_failed, view.starting), (10, true, true));
+        assert_eq!(
+            (view.warn_signal, view.marked_failed, view.starting),
+            (10, true, true)
+        );
         assert_eq!(instance.warn_signal(), 10);
     }
 
@@ -297,7 +335,10 @@ mod tests {
             let page = SupervisorSide::on(SharedPage::new().unwrap());
             page.prepare(15);
             let instance = page.into_instance_side();
-            assert_eq!((instance.supervisor_is_gone(), instance.warn_signal()), (false, 15));
+            assert_eq!(
+                (instance.supervisor_is_gone(), instance.warn_signal()),
+                (false, 15)
+            );
             instance
         });
         let instance = page.join().unwrap();
@@ -315,7 +356,10 @@ mod tests {
             let is_early = supervisor.wait_for_takeover(Duration::from_millis(10));
             supervisor.prepare(12);
             supervisor.release(7);
-            assert_eq!((is_early, spare.join().unwrap(), instance.warn_signal()), (false, 7, 12));
+            assert_eq!(
+                (is_early, spare.join().unwrap(), instance.warn_signal()),
+                (false, 7, 12)
+            );
         });
         instance.confirm_takeover(4711);
         assert!(supervisor.wait_for_takeover(Duration::ZERO) && !supervisor.is_of_process_1());
@@ -335,7 +379,13 @@ mod tests {
         ] {
             instance.set_slowest_worker(worker.map(|ns| (at(ns), &name)));
             assert_eq!(supervisor.view().heartbeat, Some(at(heartbeat)));
-            assert_eq!(supervisor.silent_worker().map(|name| name.to_string()).as_deref(), silent);
+            assert_eq!(
+                supervisor
+                    .silent_worker()
+                    .map(|name| name.to_string())
+                    .as_deref(),
+                silent
+            );
         }
     }
 
@@ -343,7 +393,9 @@ mod tests {
     fn grant_answers_one_wait_and_publication_also_earlier_ones() {
         let (instance, supervisor) = both_sides();
         let moment = Duration::from_millis(1);
-        for (answer, is_granted, is_published) in [(4, false, false), (5, true, true), (6, false, true)] {
+        for (answer, is_granted, is_published) in
+            [(4, false, false), (5, true, true), (6, false, true)]
+        {
             supervisor.grant_start(at(answer));
             assert_eq!(instance.wait_for_start_grant(at(5), moment), is_granted);
             supervisor.ack_published(at(answer));
@@ -359,7 +411,10 @@ mod tests {
                 let deadline = std::time::Instant::now() + Duration::from_secs(600);
                 // A wait may also end early, without an answer.
                 while !instance.wait_for_start_grant(at(5), Duration::from_secs(600)) {
-                    assert!(std::time::Instant::now() < deadline, "the answer woke nobody");
+                    assert!(
+                        std::time::Instant::now() < deadline,
+                        "the answer woke nobody"
+                    );
                 }
             });
             supervisor.grant_start(at(5));

@@ -139,10 +139,17 @@ pub struct Slots {
 
 impl Slots {
     pub fn shared() -> Result<Slots> {
-        let files = [MemoryFile::create(c"sam-data-0")?, MemoryFile::create(c"sam-data-1")?];
+        let files = [
+            MemoryFile::create(c"sam-data-0")?,
+            MemoryFile::create(c"sam-data-1")?,
+        ];
         // Where memory is short, the first store tries again.
         let _ = files.iter().try_for_each(|file| file.map_sparse(SMALL));
-        Ok(Slots { header: Some(SharedPage::new()?), files, ..Slots::default() })
+        Ok(Slots {
+            header: Some(SharedPage::new()?),
+            files,
+            ..Slots::default()
+        })
     }
 
     /// Makes shared memory with a copy of the data, for the instances. `self` does not change.
@@ -174,14 +181,19 @@ impl Slots {
     }
 
     fn word(&self) -> &AtomicU64 {
-        self.header.as_ref().map_or(&self.private_word, |page| &page.words()[0])
+        self.header
+            .as_ref()
+            .map_or(&self.private_word, |page| &page.words()[0])
     }
 
     /// Returns the slot that holds the data, and the size of the data.
     fn committed(&self) -> (usize, usize) {
         let word = self.word().load(Ordering::Acquire);
         // No slot has usize::MAX bytes.
-        ((word & 1) as usize, usize::try_from(word >> 1).unwrap_or(usize::MAX))
+        (
+            (word & 1) as usize,
+            usize::try_from(word >> 1).unwrap_or(usize::MAX),
+        )
     }
 
     /// Returns the memory that holds the data, and the size of the data, which this call makes readable. The size is 0 if a
@@ -209,10 +221,15 @@ impl Slots {
     /// Completes a store: one write makes `slot`, with `size` bytes, the slot that holds the data. Then gives back
     /// memory that is not needed any more.
     fn commit(&self, slot: usize, size: usize) {
-        self.word().store(((size as u64) << 1) | slot as u64, Ordering::Release);
+        self.word()
+            .store(((size as u64) << 1) | slot as u64, Ordering::Release);
         for (number, file) in self.files.iter().enumerate() {
             if file.is_wasteful(size) {
-                file.give_back(if number == slot { size.max(SMALL) } else { SMALL });
+                file.give_back(if number == slot {
+                    size.max(SMALL)
+                } else {
+                    SMALL
+                });
             }
         }
     }
@@ -248,8 +265,19 @@ mod tests {
     fn the_last_store_is_what_is_restored() {
         for kept in [shared(), DataStore::default()] {
             assert_eq!(kept.size(), Ok(0));
-            assert_eq!(restore(&kept, 3).unwrap(), [0xee; 3], "nothing stored, nothing written");
-            for data in [&b"one"[..], b"a longer second", b"3", &[9; 100_000], &[5; 3 * PART + 1], b"four"] {
+            assert_eq!(
+                restore(&kept, 3).unwrap(),
+                [0xee; 3],
+                "nothing stored, nothing written"
+            );
+            for data in [
+                &b"one"[..],
+                b"a longer second",
+                b"3",
+                &[9; 100_000],
+                &[5; 3 * PART + 1],
+                b"four",
+            ] {
                 store(&kept, data).unwrap();
                 assert_eq!(kept.size(), Ok(data.len()));
                 assert_eq!(kept.to_vec().unwrap(), data);
@@ -284,7 +312,11 @@ mod tests {
             #[cfg(target_pointer_width = "64")]
             (1 << 46, Error::NoMemory),
         ] {
-            assert_eq!(kept.store(InBuf::pretended(size)), Err(error), "{size} bytes");
+            assert_eq!(
+                kept.store(InBuf::pretended(size)),
+                Err(error),
+                "{size} bytes"
+            );
             assert_eq!(restore(&kept, 8).unwrap(), b"precious");
         }
     }
@@ -292,7 +324,11 @@ mod tests {
     #[test]
     fn a_file_that_is_longer_than_its_memory_is_an_empty_store() {
         let kept = shared();
-        set_length(&kept.lock().unwrap().files[0].file().unwrap().unwrap().0, 1 << 40).unwrap();
+        set_length(
+            &kept.lock().unwrap().files[0].file().unwrap().unwrap().0,
+            1 << 40,
+        )
+        .unwrap();
         for size in [100_000, 1 << 30, 1 << 40] {
             set_word(&kept, size << 1);
             assert_eq!(kept.size(), Ok(0), "{size} bytes");
@@ -389,7 +425,14 @@ mod tests {
     #[test]
     fn memory_is_given_back_when_the_data_becomes_small() {
         let kept = shared();
-        let wasted = |size| kept.lock().unwrap().files.iter().filter(|file| file.is_wasteful(size)).count();
+        let wasted = |size| {
+            kept.lock()
+                .unwrap()
+                .files
+                .iter()
+                .filter(|file| file.is_wasteful(size))
+                .count()
+        };
         let large = vec![7; 1 << 20];
         for small in [&b""[..], b"small", &[3; 400_000]] {
             for _ in 0..2 {

@@ -164,7 +164,12 @@ const ACTIVITIES: &[(Activity, &str)] = &[
 
 impl Display for Activity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(ACTIVITIES.iter().find(|(activity, _)| activity == self).map_or("", |(_, name)| name))
+        f.write_str(
+            ACTIVITIES
+                .iter()
+                .find(|(activity, _)| activity == self)
+                .map_or("", |(_, name)| name),
+        )
     }
 }
 
@@ -172,7 +177,11 @@ impl FromStr for Activity {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Activity, ()> {
-        ACTIVITIES.iter().find(|(_, name)| *name == text).map(|(activity, _)| *activity).ok_or(())
+        ACTIVITIES
+            .iter()
+            .find(|(_, name)| *name == text)
+            .map(|(activity, _)| *activity)
+            .ok_or(())
     }
 }
 
@@ -204,14 +213,19 @@ impl RecentRestarts {
         let passed = (half_minute - self.half_minute).min(HALF_MINUTES as u64) as usize;
         let mut restarts = [0; HALF_MINUTES];
         restarts[passed..].copy_from_slice(&self.restarts[..HALF_MINUTES - passed]);
-        RecentRestarts { half_minute, restarts }
+        RecentRestarts {
+            half_minute,
+            restarts,
+        }
     }
 }
 
 impl Display for RecentRestarts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.half_minute)?;
-        self.restarts.iter().try_for_each(|number| write!(f, " {number}"))
+        self.restarts
+            .iter()
+            .try_for_each(|number| write!(f, " {number}"))
     }
 }
 
@@ -220,9 +234,15 @@ impl FromStr for RecentRestarts {
 
     fn from_str(text: &str) -> Result<RecentRestarts, ()> {
         let (half_minute, numbers) = text.split_once(' ').ok_or(())?;
-        let numbers: Vec<u32> = numbers.split(' ').map_while(|number| number.parse().ok()).collect();
+        let numbers: Vec<u32> = numbers
+            .split(' ')
+            .map_while(|number| number.parse().ok())
+            .collect();
         let restarts = numbers.try_into().map_err(drop)?;
-        Ok(RecentRestarts { half_minute: half_minute.parse().map_err(drop)?, restarts })
+        Ok(RecentRestarts {
+            half_minute: half_minute.parse().map_err(drop)?,
+            restarts,
+        })
     }
 }
 
@@ -263,30 +283,54 @@ program daemon
     fn written(status: &Status<String>) -> Vec<u8> {
         let page = [const { AtomicU64::new(u64::MAX) }; 512];
         status.write(&page);
-        page.iter().flat_map(|word| word.load(Relaxed).to_ne_bytes()).collect()
+        page.iter()
+            .flat_map(|word| word.load(Relaxed).to_ne_bytes())
+            .collect()
     }
 
     #[test]
     fn each_fact_is_written_and_read_under_its_key() {
         let status = Status::read(PAGE.as_bytes());
         let page = written(&status);
-        assert_eq!(String::from_utf8_lossy(&page).trim_end_matches('\0'), format!("written\n{PAGE}"));
+        assert_eq!(
+            String::from_utf8_lossy(&page).trim_end_matches('\0'),
+            format!("written\n{PAGE}")
+        );
         for (activity, name) in ACTIVITIES {
-            assert_eq!(Status::read(format!("activity {name}").as_bytes()).activity, Some(*activity));
+            assert_eq!(
+                Status::read(format!("activity {name}").as_bytes()).activity,
+                Some(*activity)
+            );
         }
     }
 
     #[test]
     fn long_text_is_cut_off_and_leaves_the_others_whole() {
-        let long = Status { program: Some("p".repeat(5000)), ..Status::read(PAGE.as_bytes()) };
+        let long = Status {
+            program: Some("p".repeat(5000)),
+            ..Status::read(PAGE.as_bytes())
+        };
         let read = Status::read(&written(&long));
-        assert!(read.program.as_ref().is_some_and(|program| program.len() > 3000));
-        assert_eq!(Status { program: long.program.clone(), ..read }, long);
+        assert!(
+            read.program
+                .as_ref()
+                .is_some_and(|program| program.len() > 3000)
+        );
+        assert_eq!(
+            Status {
+                program: long.program.clone(),
+                ..read
+            },
+            long
+        );
     }
 
     #[test]
     fn page_is_not_settled_during_and_after_an_update() {
-        let (old, new) = (Status::read(PAGE.as_bytes()), Status::read(b"program other"));
+        let (old, new) = (
+            Status::read(PAGE.as_bytes()),
+            Status::read(b"program other"),
+        );
         let (before, after) = (written(&old), written(&new));
         assert!(is_settled(&before, &before) && !is_settled(&before, &after));
         let during = [WRITING, &after[WRITING.len()..]].concat();
@@ -298,14 +342,17 @@ program daemon
         let at = |seconds: u64| MonotonicTime::from_ns(seconds * 1_000_000_000);
         let mut recent = RecentRestarts::default();
         (30_000..30_300).for_each(|second| recent.count(at(second)));
-        let numbers =
-            [20_000, 30_299, 30_300, 30_569, 30_570, 90_000].map(|second| recent.number_at(at(second)));
+        let numbers = [20_000, 30_299, 30_300, 30_569, 30_570, 90_000]
+            .map(|second| recent.number_at(at(second)));
         assert_eq!(numbers, [300, 300, 270, 30, 0, 0]);
     }
 
     /// Returns any lines with the keys of a page.
     fn hostile_page() -> impl Strategy<Value = Vec<u8>> {
-        let keys: Vec<&str> = PAGE.lines().filter_map(|line| line.split(' ').next()).collect();
+        let keys: Vec<&str> = PAGE
+            .lines()
+            .filter_map(|line| line.split(' ').next())
+            .collect();
         let value = prop_oneof![
             any::<i64>().prop_map(|number| number.to_string().into_bytes()),
             prop::collection::vec(1_u8.., 0..20),

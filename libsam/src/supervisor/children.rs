@@ -63,7 +63,11 @@ impl Children {
             instance: None,
             spare: None,
             killed_spare: None,
-            left_alone: if process::has_children() { proc::children() } else { Vec::new() },
+            left_alone: if process::has_children() {
+                proc::children()
+            } else {
+                Vec::new()
+            },
             next_control_page: None,
             fork_time: None,
             processor_time: clock::processor_time(),
@@ -75,11 +79,15 @@ impl Children {
 
     /// Returns the instance, unless it has ended.
     pub fn living(&self) -> Option<&Child> {
-        self.instance.as_ref().filter(|instance| instance.exited.is_none())
+        self.instance
+            .as_ref()
+            .filter(|instance| instance.exited.is_none())
     }
 
     pub fn view(&self) -> View {
-        self.instance.as_ref().map_or(View::NO_INSTANCE, |instance| instance.control_page.view())
+        self.instance
+            .as_ref()
+            .map_or(View::NO_INSTANCE, |instance| instance.control_page.view())
     }
 
     pub fn prepare_control_page(&mut self) {
@@ -89,14 +97,23 @@ impl Children {
     /// Returns an unused page: a memory file that sam-status can read, or anonymous memory if the kernel refuses a file.
     fn take_control_page(&mut self) -> nix::Result<SupervisorSide> {
         let make = || SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new());
-        self.next_control_page.take().map_or_else(|| make().map(SupervisorSide::on), Ok)
+        self.next_control_page
+            .take()
+            .map_or_else(|| make().map(SupervisorSide::on), Ok)
     }
 
     /// Starts the instance `id`: releases the spare if there is one, and forks otherwise.
     pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         let warn_number = warn_signal.map_or(0, Signal::number);
-        self.namespace_has_ended |= self.instance.iter().any(|last| last.control_page.is_of_process_1());
-        if let Some(spare) = self.spare.as_mut().filter(|spare| process::is_alive(spare.process.pid)) {
+        self.namespace_has_ended |= self
+            .instance
+            .iter()
+            .any(|last| last.control_page.is_of_process_1());
+        if let Some(spare) = self
+            .spare
+            .as_mut()
+            .filter(|spare| process::is_alive(spare.process.pid))
+        {
             spare.born = clock::since_boot();
             spare.control_page.prepare(warn_number);
             spare.control_page.release(id);
@@ -115,10 +132,15 @@ impl Children {
     }
 
     pub fn fork_spare(&mut self) -> nix::Result<ForkResult> {
-        self.take_control_page().and_then(|control_page| self.fork(control_page, true))
+        self.take_control_page()
+            .and_then(|control_page| self.fork(control_page, true))
     }
 
-    fn fork(&mut self, mut control_page: SupervisorSide, is_spare: bool) -> nix::Result<ForkResult> {
+    fn fork(
+        &mut self,
+        mut control_page: SupervisorSide,
+        is_spare: bool,
+    ) -> nix::Result<ForkResult> {
         let (began, born) = (clock::now(), clock::since_boot());
         self.oom_score.restore();
         // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
@@ -136,16 +158,29 @@ impl Children {
         self.fork_time = Some(took.min(self.processor_time.saturating_sub(used_before)));
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
-        let place = if is_spare { &mut self.spare } else { &mut self.instance };
+        let place = if is_spare {
+            &mut self.spare
+        } else {
+            &mut self.instance
+        };
         // So that no later instance can write to it. Where the kernel refuses, they have a page that they never read.
         let _ = control_page.0.keep_to_this_process();
-        *place = Some(Child { process: ProcessHandle::open(pid), control_page, born, exited: None });
+        *place = Some(Child {
+            process: ProcessHandle::open(pid),
+            control_page,
+            born,
+            exited: None,
+        });
         Ok(ForkResult::Parent(pid))
     }
 
     pub fn kill_spare(&mut self) {
         // If another thread of the application has reaped the spare, the pid may be another process's by now.
-        if let Some(spare) = self.spare.take().filter(|spare| process::is_alive(spare.process.pid)) {
+        if let Some(spare) = self
+            .spare
+            .take()
+            .filter(|spare| process::is_alive(spare.process.pid))
+        {
             let _ = spare.process.send(Signal::KILL);
             self.killed_spare = Some(spare.process.pid);
         }
@@ -159,16 +194,25 @@ impl Children {
 
     /// Sends a signal to the instance, with its value. An instance that has ended is no error.
     pub fn forward(&self, received: Received) -> nix::Result<()> {
-        let sent = self.living().map_or(Ok(()), |instance| match received.value {
-            Some(value) => signals::queue(instance.process.pid, received.signal, value),
-            None => instance.process.send(received.signal),
-        });
-        if sent == Err(Errno::ESRCH) { Ok(()) } else { sent }
+        let sent = self
+            .living()
+            .map_or(Ok(()), |instance| match received.value {
+                Some(value) => signals::queue(instance.process.pid, received.signal, value),
+                None => instance.process.send(received.signal),
+            });
+        if sent == Err(Errno::ESRCH) {
+            Ok(())
+        } else {
+            sent
+        }
     }
 
     /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
     pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
-        let instance = self.instance.as_mut().filter(|instance| instance.process.pid == pid);
+        let instance = self
+            .instance
+            .as_mut()
+            .filter(|instance| instance.process.pid == pid);
         match change {
             ChildChange::Stopped(signal) => instance.map(|_| Event::Stopped(signal)),
             ChildChange::Ended(status) => {
@@ -182,22 +226,40 @@ impl Children {
 
     /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
     pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
-        let pid = self.living().map(|it| it.process.pid).filter(|&pid| process::is_reaped_by_another(pid));
-        let died = pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
-        let spare = self.spare.take_if(|spare| process::is_reaped_by_another(spare.process.pid));
+        let pid = self
+            .living()
+            .map(|it| it.process.pid)
+            .filter(|&pid| process::is_reaped_by_another(pid));
+        let died =
+            pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
+        let spare = self
+            .spare
+            .take_if(|spare| process::is_reaped_by_another(spare.process.pid));
         died.into_iter().chain(spare.map(|_| Event::SpareLost))
     }
 
     /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are no orphans.
     pub fn find_daemonized_child(&self, others: &[Pid]) -> DaemonizedChild {
-        let Some(Child { control_page, born, exited: Some((user, ended)), .. }) = &self.instance else {
+        let Some(Child {
+            control_page,
+            born,
+            exited: Some((user, ended)),
+            ..
+        }) = &self.instance
+        else {
             return DaemonizedChild::None;
         };
         let were_apart = self.are_apart && !control_page.is_of_process_1();
         let orphans = orphans::list(control_page, *born, others).filter(|_| !were_apart);
         let claimant = control_page.claimant().map(Pid::from_raw);
-        let exited = ExitedInstance { user: *user, ended: *ended, claimant };
-        orphans.map_or(DaemonizedChild::OutOfReach, |orphans| exited.choose(&orphans))
+        let exited = ExitedInstance {
+            user: *user,
+            ended: *ended,
+            claimant,
+        };
+        orphans.map_or(DaemonizedChild::OutOfReach, |orphans| {
+            exited.choose(&orphans)
+        })
     }
 
     /// Watches `pid` in the place of the instance.
@@ -210,7 +272,11 @@ impl Children {
 
     /// Returns the spare, and the children that the supervisor leaves alone.
     pub fn others(&self) -> impl Iterator<Item = Pid> {
-        let spare = self.spare.iter().map(|spare| spare.process.pid).chain(self.killed_spare);
+        let spare = self
+            .spare
+            .iter()
+            .map(|spare| spare.process.pid)
+            .chain(self.killed_spare);
         spare.chain(self.left_alone.iter().copied())
     }
 

@@ -66,7 +66,11 @@ pub fn probe() -> Result<()> {
 /// Fails if new processes are in another PID namespace. A cluster helper there would not notice the end of its
 /// supervisor. As process 1 of the namespace, it would take every instance with it when it ends.
 fn new_mailbox() -> Result<Mailbox> {
-    if process::children_are_apart() { Err(Error::NewNamespace("PID")) } else { Ok(Mailbox::new()?) }
+    if process::children_are_apart() {
+        Err(Error::NewNamespace("PID"))
+    } else {
+        Ok(Mailbox::new()?)
+    }
 }
 
 /// Runs `body` in a new process, which has no descriptors of the application.
@@ -97,12 +101,23 @@ impl ClusterHelper {
     /// also: corosync cannot be reached, or the library for it is not installed.
     pub fn new(rules: Rules) -> Result<ClusterHelper> {
         let mailbox = new_mailbox()?;
-        mailbox.request(CmapRecord { state: CmapState::Stopped, last_updated: None });
+        mailbox.request(CmapRecord {
+            state: CmapState::Stopped,
+            last_updated: None,
+        });
         let pid = start(&mailbox, rules)?;
         let wake_at = Some(clock::now() + STALL_TIMEOUT);
-        if let Some(Err(refusal)) = rules.policy.cmap.then(|| mailbox.wait_for_connection(CONNECT_TIMEOUT)) {
+        if let Some(Err(refusal)) = rules
+            .policy
+            .cmap
+            .then(|| mailbox.wait_for_connection(CONNECT_TIMEOUT))
+        {
             end(pid);
-            return Err(if refusal == MISSING { Error::NotInstalled(LIBCMAP) } else { Error::Unreachable });
+            return Err(if refusal == MISSING {
+                Error::NotInstalled(LIBCMAP)
+            } else {
+                Error::Unreachable
+            });
         }
         Ok(ClusterHelper {
             mailbox,
@@ -125,7 +140,10 @@ impl ClusterHelper {
     /// Removes the keys of the program from cmap, and kills the cluster helper. To be called if `sam_register` fails.
     pub fn withdraw(self) {
         if self.rules.policy.cmap {
-            self.mailbox.request(CmapRecord { state: CmapState::Gone, last_updated: None });
+            self.mailbox.request(CmapRecord {
+                state: CmapState::Gone,
+                last_updated: None,
+            });
             clock::poll_until(WITHDRAW_TIMEOUT, || !self.mailbox.owes_final_state());
         }
         self.pid.into_iter().for_each(end);
@@ -139,7 +157,10 @@ impl ClusterHelper {
     /// Plans another cluster helper if `pid` is that of the present one. To be called for each child that has ended.
     pub fn ended(&mut self, pid: Pid) {
         if self.pid == Some(pid) {
-            (self.pid, self.wake_at) = (None, Some(clock::now() + self.backoff.advance(RESTART_PAUSES)));
+            (self.pid, self.wake_at) = (
+                None,
+                Some(clock::now() + self.backoff.advance(RESTART_PAUSES)),
+            );
         }
     }
 
@@ -153,7 +174,9 @@ impl ClusterHelper {
             Some(pid) if now >= last_sign + STALL_TIMEOUT => {
                 let _ = signals::kill(pid, Signal::KILL);
                 self.wake_at = None;
-                return Some(LogKind::CorosyncStalled { silent: now.saturating_since(last_sign) });
+                return Some(LogKind::CorosyncStalled {
+                    silent: now.saturating_since(last_sign),
+                });
             }
             Some(_) => {
                 self.backoff = Backoff::default();
@@ -161,12 +184,22 @@ impl ClusterHelper {
             }
             None => {
                 self.pid = start(&self.mailbox, self.rules).ok();
-                self.wake_at = Some(now + if self.pid.is_some() { STALL_TIMEOUT } else { RESTART_PAUSES[0] });
+                self.wake_at = Some(
+                    now + if self.pid.is_some() {
+                        STALL_TIMEOUT
+                    } else {
+                        RESTART_PAUSES[0]
+                    },
+                );
             }
         }
         let ClusterReport { quorum, lost, .. } = self.mailbox.report();
         let loses_quorum = quorum == QuorumState::Gone;
-        let kind = if lost { LogKind::CorosyncLost { loses_quorum } } else { LogKind::CorosyncBack };
+        let kind = if lost {
+            LogKind::CorosyncLost { loses_quorum }
+        } else {
+            LogKind::CorosyncBack
+        };
         (std::mem::replace(&mut self.was_lost, lost) != lost).then_some(kind)
     }
 }

@@ -71,9 +71,13 @@ pub fn supervise(
     let threads = proc::threads().len();
     // Before the fork: with the same priority, the instance could keep the supervisor from ever running again.
     let program = priority::remember();
-    let refused = (program > 0).then(|| priority::raise_above(program, Pid::from_raw(0)).err()).flatten();
+    let refused = (program > 0)
+        .then(|| priority::raise_above(program, Pid::from_raw(0)).err())
+        .flatten();
     let first = match supervisor.children.launch(1, warn_signal) {
-        Ok(ForkResult::Child(control_page)) => return Ok(supervisor.child_outcome(Some(1), control_page)),
+        Ok(ForkResult::Child(control_page)) => {
+            return Ok(supervisor.child_outcome(Some(1), control_page));
+        }
         Ok(ForkResult::Parent(pid)) => pid,
         Err(errno) => {
             robust_list.restore();
@@ -87,12 +91,21 @@ pub fn supervise(
     };
     become_supervisor();
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        supervisor.reporter.log.write(&log_event::started(&rules, first));
+        supervisor
+            .reporter
+            .log
+            .write(&log_event::started(&rules, first));
         if threads > 1 {
-            supervisor.reporter.log.write(&log_event::threads_left(threads - 1));
+            supervisor
+                .reporter
+                .log
+                .write(&log_event::threads_left(threads - 1));
         }
         if let Some(errno) = refused {
-            supervisor.reporter.log.write(&log_event::below_program(program, errno as i32));
+            supervisor
+                .reporter
+                .log
+                .write(&log_event::below_program(program, errno as i32));
         }
         supervisor.run(first, threads == 1)
     }));
@@ -101,11 +114,23 @@ pub fn supervise(
             return Err(Error::Internal);
         }
         // No error may reach the caller in the supervisor: the application must not go on in this process.
-        let _ = supervisor.children.living().map(|child| child.process.send(Signal::KILL));
-        let text = format!("supervisor failed, program killed: {}", log::text_of_panic(&*panic));
-        supervisor.reporter.log.say(Priority::Error, LogId::Internal, &text);
+        let _ = supervisor
+            .children
+            .living()
+            .map(|child| child.process.send(Signal::KILL));
+        let text = format!(
+            "supervisor failed, program killed: {}",
+            log::text_of_panic(&*panic)
+        );
+        supervisor
+            .reporter
+            .log
+            .say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
-        Ok(RegisterOutcome::Supervisor(ExitStatus::Killed { signal: Signal::ABRT, core: false }))
+        Ok(RegisterOutcome::Supervisor(ExitStatus::Killed {
+            signal: Signal::ABRT,
+            core: false,
+        }))
     })
 }
 
@@ -138,22 +163,40 @@ impl Supervisor {
             rules.settings.standby = Some(false);
         }
         let refused = |errno: Errno| Error::System(errno as i32);
-        let (signals, children) = (SignalQueue::open().map_err(refused)?, Children::new().map_err(refused)?);
+        let (signals, children) = (
+            SignalQueue::open().map_err(refused)?,
+            Children::new().map_err(refused)?,
+        );
         let mut machine = Machine::new(rules, warn_signal);
-        machine.restarts.reserve().map_err(|_| refused(Errno::ENOMEM))?;
+        machine
+            .restarts
+            .reserve()
+            .map_err(|_| refused(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;
         let needs_helper = rules.policy.quorum || rules.policy.cmap;
-        let helper = needs_helper.then(|| ClusterHelper::new(rules)).transpose()?;
+        let helper = needs_helper
+            .then(|| ClusterHelper::new(rules))
+            .transpose()?;
         let pid = process::own_pid();
-        Ok(Supervisor { pid, machine, signals, children, reporter, helper, is_behind: false })
+        Ok(Supervisor {
+            pid,
+            machine,
+            signals,
+            children,
+            reporter,
+            helper,
+            is_behind: false,
+        })
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
     fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
-        let (Ok(events), Ok(mut effects)) = (heap::reserve(MAX_EVENTS), heap::reserve(machine::MAX_EFFECTS))
-        else {
+        let (Ok(events), Ok(mut effects)) = (
+            heap::reserve(MAX_EVENTS),
+            heap::reserve(machine::MAX_EFFECTS),
+        ) else {
             return RegisterOutcome::Supervisor(ExitStatus::Unknown);
         };
         let mut events = VecDeque::from(events);
@@ -165,9 +208,18 @@ impl Supervisor {
                 }
                 // The clock after the page, see SupervisorSide::view.
                 let view = self.children.view();
-                self.machine
-                    .handle(event, EventContext { now: clock::now(), view: &view, effects: &mut effects });
-                if let Some(outcome) = effects.drain(..).find_map(|effect| self.apply(effect, &mut events)) {
+                self.machine.handle(
+                    event,
+                    EventContext {
+                        now: clock::now(),
+                        view: &view,
+                        effects: &mut effects,
+                    },
+                );
+                if let Some(outcome) = effects
+                    .drain(..)
+                    .find_map(|effect| self.apply(effect, &mut events))
+                {
                     return outcome;
                 }
             }
@@ -192,12 +244,16 @@ impl Supervisor {
                         return Some(self.child_outcome(Some(id), control_page));
                     }
                     Ok(ForkResult::Parent(pid)) => Event::Launched(pid),
-                    Err(Errno::ENOMEM) if self.children.namespace_has_ended => Event::LaunchImpossible,
+                    Err(Errno::ENOMEM) if self.children.namespace_has_ended => {
+                        Event::LaunchImpossible
+                    }
                     Err(errno) => Event::LaunchFailed(errno as i32),
                 })
             }
             (Effect::MakeSpare, _) => events.push_front(match self.children.fork_spare() {
-                Ok(ForkResult::Child(control_page)) => return Some(self.child_outcome(None, control_page)),
+                Ok(ForkResult::Child(control_page)) => {
+                    return Some(self.child_outcome(None, control_page));
+                }
                 Ok(ForkResult::Parent(_)) => Event::SpareMade,
                 Err(_) => Event::SpareLost,
             }),
@@ -208,8 +264,9 @@ impl Supervisor {
                     // Without /proc the supervisor sees only that it has a child, which must not be the writer.
                     self.reporter.log.writer.make_room();
                 }
-                events
-                    .push_front(Event::Searched(self.children.find_daemonized_child(&self.other_children())));
+                events.push_front(Event::Searched(
+                    self.children.find_daemonized_child(&self.other_children()),
+                ));
             }
             (Effect::Adopt(pid), _) => self.children.adopt(pid),
             (Effect::Send(signal), _) => {
@@ -223,7 +280,10 @@ impl Supervisor {
             },
             (Effect::Inspect, Some(instance)) => {
                 let found = proc::inspect(instance.process.pid);
-                events.push_front(Event::Inspected { traced: found.traced, dying: found.dying });
+                events.push_front(Event::Inspected {
+                    traced: found.traced,
+                    dying: found.dying,
+                });
             }
             (Effect::CleanUp(id), Some(instance)) => {
                 instance.control_page.close();
@@ -232,7 +292,9 @@ impl Supervisor {
                 }
             }
             (Effect::GrantStart(since), Some(instance)) => instance.control_page.grant_start(since),
-            (Effect::AckPublished(since), Some(instance)) => instance.control_page.ack_published(since),
+            (Effect::AckPublished(since), Some(instance)) => {
+                instance.control_page.ack_published(since)
+            }
             (Effect::Suspend, _) => signals::send_to_self(Signal::STOP),
             (Effect::Publish(record), _) => {
                 if let Some(helper) = &self.helper {
@@ -266,7 +328,12 @@ impl Supervisor {
 
     fn child_outcome(&mut self, id: Option<u32>, control_page: InstanceSide) -> RegisterOutcome {
         let doorbell = self.helper.take().map(|helper| helper.mailbox.doorbell);
-        RegisterOutcome::Child(InstanceStartupData { supervisor: self.pid, id, control_page, doorbell })
+        RegisterOutcome::Child(InstanceStartupData {
+            supervisor: self.pid,
+            id,
+            control_page,
+            doorbell,
+        })
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about
@@ -284,9 +351,18 @@ impl Supervisor {
 
     /// Completes an event by what only the control page tells, and hands it to the reporter.
     fn log(&mut self, mut event: LogEvent) {
-        event.worker = self.children.living().and_then(|instance| instance.control_page.silent_worker());
+        event.worker = self
+            .children
+            .living()
+            .and_then(|instance| instance.control_page.silent_worker());
         let below = |wrapper| event.below(wrapper, self.children.view().program.map(Pid::from_raw));
-        if let Some(event) = self.machine.rules.settings.wrapper.map_or(Some(event), below) {
+        if let Some(event) = self
+            .machine
+            .rules
+            .settings
+            .wrapper
+            .map_or(Some(event), below)
+        {
             self.reporter.note(event);
         }
     }
@@ -294,7 +370,8 @@ impl Supervisor {
     fn kill_orphans(&mut self, id: u32) {
         let mut others = self.other_children();
         let (ended, left) = orphans::end_all(&mut others);
-        self.children.leave_alone(&others[others.len().saturating_sub(left)..]);
+        self.children
+            .leave_alone(&others[others.len().saturating_sub(left)..]);
         if (ended, left) != (0, 0) {
             self.log(LogEvent::of(id, None, LogKind::GroupEnded { ended, left }));
         }
@@ -303,7 +380,12 @@ impl Supervisor {
     /// Returns the children that no instance has left behind, such as the spare and the cluster helper.
     fn other_children(&self) -> Vec<Pid> {
         let helper = self.helper.as_ref().and_then(|helper| helper.pid);
-        heap::gather(self.children.others().chain(helper).chain(self.reporter.log.writer.pid))
+        heap::gather(
+            self.children
+                .others()
+                .chain(helper)
+                .chain(self.reporter.log.writer.pid),
+        )
     }
 
     fn finish(&mut self) {
@@ -320,7 +402,8 @@ impl Supervisor {
     }
 
     fn takes_signals_from(&self) -> Option<MonotonicTime> {
-        self.machine.takes_signals_from(&self.children.living()?.control_page.view())
+        self.machine
+            .takes_signals_from(&self.children.living()?.control_page.view())
     }
 
     /// Sleeps until a signal arrives, a child ends, the cluster helper has a report, or a deadline is reached. Returns
@@ -333,15 +416,31 @@ impl Supervisor {
         let instance = self.children.living();
         let pidfd = instance.and_then(|instance| instance.process.pidfd.as_ref());
         let look = (instance.is_some() && pidfd.is_none()).then_some(now + NO_PIDFD_PAUSE);
-        let wake_at = self.machine.wake_at().into_iter().chain(helper).chain(service_manager).chain(look);
-        let wake_at = wake_at.chain(takes_signals_from.filter(|from| *from > now)).min();
-        let timeout =
-            if self.is_behind { Some(Duration::ZERO) } else { wake_at.map(|at| at.saturating_since(now)) };
+        let wake_at = self
+            .machine
+            .wake_at()
+            .into_iter()
+            .chain(helper)
+            .chain(service_manager)
+            .chain(look);
+        let wake_at = wake_at
+            .chain(takes_signals_from.filter(|from| *from > now))
+            .min();
+        let timeout = if self.is_behind {
+            Some(Duration::ZERO)
+        } else {
+            wake_at.map(|at| at.saturating_since(now))
+        };
 
         let urgent = self.signals.urgent.as_fd();
-        let others = takes_signals_from.filter(|from| *from <= now).map(|_| self.signals.others.as_fd());
+        let others = takes_signals_from
+            .filter(|from| *from <= now)
+            .map(|_| self.signals.others.as_fd());
         let ending = pidfd.map(AsFd::as_fd);
-        let helper = self.helper.as_ref().map(|helper| helper.mailbox.supervisor_waker.0.as_fd());
+        let helper = self
+            .helper
+            .as_ref()
+            .map(|helper| helper.mailbox.supervisor_waker.0.as_fd());
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
         let mut fds = [Some(urgent), others, ending, helper]
             .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
@@ -358,17 +457,31 @@ impl Supervisor {
     fn collect(&mut self, events: &mut VecDeque<Event>) {
         for received in self.signals.read(&self.signals.urgent).take(BATCH) {
             let is_abort = self.reporter.is_abort(received);
-            events.push_back(if is_abort { Event::Aborted } else { self.signal(received) });
+            events.push_back(if is_abort {
+                Event::Aborted
+            } else {
+                self.signal(received)
+            });
         }
         self.collect_children(events);
         // The kernel keeps these signals for an instance that takes them.
-        if self.takes_signals_from().is_some_and(|from| from <= clock::now()) {
-            events.extend(self.signals.read(&self.signals.others).take(BATCH).map(|it| self.signal(it)));
+        if self
+            .takes_signals_from()
+            .is_some_and(|from| from <= clock::now())
+        {
+            events.extend(
+                self.signals
+                    .read(&self.signals.others)
+                    .take(BATCH)
+                    .map(|it| self.signal(it)),
+            );
         }
     }
 
     fn check_helper(&mut self, events: &mut VecDeque<Event>) {
-        let Some(helper) = &mut self.helper else { return };
+        let Some(helper) = &mut self.helper else {
+            return;
+        };
         if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {
             helper.ended(pid);
         }
@@ -400,10 +513,16 @@ impl Supervisor {
     /// Returns the supervisor that continues if the process `pid`, which has changed, was one that only waited, see
     /// [`upgrade`].
     fn successor(&self, pid: Pid, change: ChildChange) -> Option<Pid> {
-        let killed = ChildChange::Ended(ExitStatus::Killed { signal: Signal::KILL, core: false });
+        let killed = ChildChange::Ended(ExitStatus::Killed {
+            signal: Signal::KILL,
+            core: false,
+        });
         let is_replaced = change == killed
             && self.children.view().phase == Phase::Finalized
-            && self.children.living().is_some_and(|child| child.process.pid == pid);
+            && self
+                .children
+                .living()
+                .is_some_and(|child| child.process.pid == pid);
         is_replaced.then(|| upgrade::find_successor(&self.other_children()))?
     }
 
@@ -411,9 +530,17 @@ impl Supervisor {
         let signal = received.signal;
         // When a terminal hangs up, these two go to the leader of its session alone (tty_io.c of Linux,
         // tty_signal_session_leader()).
-        let is_for_leader = [Signal::HUP, Signal::CONT].contains(&signal) && process::leads_session();
-        let of_terminals = [Signal::CONT, Signal::HUP, Signal::INT, Signal::QUIT, Signal::WINCH];
-        let is_of_terminals = of_terminals.contains(&signal) || Signal::JOB_CONTROL.contains(&signal);
+        let is_for_leader =
+            [Signal::HUP, Signal::CONT].contains(&signal) && process::leads_session();
+        let of_terminals = [
+            Signal::CONT,
+            Signal::HUP,
+            Signal::INT,
+            Signal::QUIT,
+            Signal::WINCH,
+        ];
+        let is_of_terminals =
+            of_terminals.contains(&signal) || Signal::JOB_CONTROL.contains(&signal);
         let is_in_group = |instance: &Child| process::shares_group_with(instance.process.pid);
         let is_for_group = received.by_kernel && is_of_terminals && !is_for_leader;
         let shared = is_for_group && self.children.living().is_some_and(is_in_group);

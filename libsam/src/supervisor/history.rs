@@ -23,7 +23,9 @@ impl EventHistory {
         let this = Some((event, since_boot));
         match event.kind {
             LogKind::Left { .. } | LogKind::Delayed { .. } => self.awaited = Some(event),
-            LogKind::LaunchFailed { .. } | LogKind::LimitReached { .. } => self.awaited = Some(event),
+            LogKind::LaunchFailed { .. } | LogKind::LimitReached { .. } => {
+                self.awaited = Some(event)
+            }
             LogKind::Restarted { .. } => {
                 self.awaited = None;
                 self.recent_restarts.count(now);
@@ -42,7 +44,10 @@ impl EventHistory {
             (None, Some(awaited)) => awaited.to_string(),
             (None, None) => "no instance".to_owned(),
         };
-        line += &format!(", {restarts} restart{}", if restarts == 1 { "" } else { "s" });
+        line += &format!(
+            ", {restarts} restart{}",
+            if restarts == 1 { "" } else { "s" }
+        );
         if let Some((last, _)) = self.last {
             line += &format!(", last: {last}");
         }
@@ -61,7 +66,10 @@ mod tests {
         let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
         let label = |id, number| Some(InstanceLabel(Some(id), Some(pid(number))));
         let mut history = EventHistory::default();
-        assert_eq!(history.line(label(1, 70), 0), "instance 1 (pid 70), 0 restarts");
+        assert_eq!(
+            history.line(label(1, 70), 0),
+            "instance 1 (pid 70), 0 restarts"
+        );
         let lost = LogKind::Lost {
             status: ExitStatus::Exited(3),
             phase: Phase::Started,
@@ -76,12 +84,26 @@ mod tests {
             format!("no instance, 0 restarts, {last}"),
             "while the next is made"
         );
-        let delayed = LogKind::Delayed { pause: Duration::from_millis(250) };
+        let delayed = LogKind::Delayed {
+            pause: Duration::from_millis(250),
+        };
         history.note(LogEvent::of(2, None, delayed), now, Duration::ZERO);
         let waits = "instance 2 is started in 250 ms (restart delay)";
-        assert_eq!(history.line(None, 0), format!("{waits}, 0 restarts, {last}"));
-        let restarted = LogKind::Restarted { took: Duration::from_nanos(1) };
-        history.note(LogEvent::of(2, Some(pid(71)), restarted), now, Duration::ZERO);
-        assert_eq!(history.line(label(2, 71), 1), format!("instance 2 (pid 71), 1 restart, {last}"));
+        assert_eq!(
+            history.line(None, 0),
+            format!("{waits}, 0 restarts, {last}")
+        );
+        let restarted = LogKind::Restarted {
+            took: Duration::from_nanos(1),
+        };
+        history.note(
+            LogEvent::of(2, Some(pid(71)), restarted),
+            now,
+            Duration::ZERO,
+        );
+        assert_eq!(
+            history.line(label(2, 71), 1),
+            format!("instance 2 (pid 71), 1 restart, {last}")
+        );
     }
 }

@@ -54,42 +54,117 @@ pub struct LogEvent {
 /// The kinds of log events. The text in [`LogEvent::line`] explains each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogKind {
-    Warned { silent: Duration, limit: Duration, signal: Option<Signal>, then: Signal },
-    Unhealthy { after: Duration, then: Signal },
+    Warned {
+        silent: Duration,
+        limit: Duration,
+        signal: Option<Signal>,
+        then: Signal,
+    },
+    Unhealthy {
+        after: Duration,
+        then: Signal,
+    },
     BrieflyUnhealthy,
-    Recovered { silent: Duration, at: MonotonicTime },
-    Killed { silent: Duration, signal: Signal, grace: Option<Duration> },
-    KilledAfterHangSignal { hang_signal: Signal, after: Duration },
-    Dying { end: ExitStatus, grace: Duration },
+    Recovered {
+        silent: Duration,
+        at: MonotonicTime,
+    },
+    Killed {
+        silent: Duration,
+        signal: Signal,
+        grace: Option<Duration>,
+    },
+    KilledAfterHangSignal {
+        hang_signal: Signal,
+        after: Duration,
+    },
+    Dying {
+        end: ExitStatus,
+        grace: Duration,
+    },
     KilledWhileDying,
     Aborted,
-    KilledAfterAbort { grace: Duration },
-    Traced { traced: bool },
-    SignalRefused { signal: Signal, errno: i32 },
-    ToldToEnd { signal: Signal, sender: Option<Pid>, delivery: ForwardOutcome },
-    PassedOn { signal: Signal, sender: Option<Pid> },
-    GroupEnded { ended: usize, left: usize },
-    QuorumWarning { signal: Option<Signal>, after: Duration },
-    KilledForQuorum { warned_by: Option<Signal>, after: Duration },
+    KilledAfterAbort {
+        grace: Duration,
+    },
+    Traced {
+        traced: bool,
+    },
+    SignalRefused {
+        signal: Signal,
+        errno: i32,
+    },
+    ToldToEnd {
+        signal: Signal,
+        sender: Option<Pid>,
+        delivery: ForwardOutcome,
+    },
+    PassedOn {
+        signal: Signal,
+        sender: Option<Pid>,
+    },
+    GroupEnded {
+        ended: usize,
+        left: usize,
+    },
+    QuorumWarning {
+        signal: Option<Signal>,
+        after: Duration,
+    },
+    KilledForQuorum {
+        warned_by: Option<Signal>,
+        after: Duration,
+    },
     QuorumLost,
     QuorumBack,
-    CorosyncLost { loses_quorum: bool },
+    CorosyncLost {
+        loses_quorum: bool,
+    },
     CorosyncBack,
-    CorosyncStalled { silent: Duration },
-    Lost { status: ExitStatus, phase: Phase, reason: Option<WarnReason>, planned: bool, restarts: bool },
-    Left { limit: Option<Duration> },
-    Adopted { before: Option<Pid> },
+    CorosyncStalled {
+        silent: Duration,
+    },
+    Lost {
+        status: ExitStatus,
+        phase: Phase,
+        reason: Option<WarnReason>,
+        planned: bool,
+        restarts: bool,
+    },
+    Left {
+        limit: Option<Duration>,
+    },
+    Adopted {
+        before: Option<Pid>,
+    },
     OutOfReach,
     NoMoreProcesses,
-    Restarted { took: Duration },
-    LaunchFailed { errno: i32, pause: Duration },
-    Delayed { pause: Duration },
-    LimitReached { limit: RestartLimit },
-    NotifyFailed { errno: i32 },
+    Restarted {
+        took: Duration,
+    },
+    LaunchFailed {
+        errno: i32,
+        pause: Duration,
+    },
+    Delayed {
+        pause: Duration,
+    },
+    LimitReached {
+        limit: RestartLimit,
+    },
+    NotifyFailed {
+        errno: i32,
+    },
 }
 
 /// A log line: its priority and its id, the journal fields SAM_REASON and SAM_SIGNAL, and the text.
-struct LogLine(Priority, LogId, Option<&'static str>, Option<Signal>, String);
+struct LogLine(
+    Priority,
+    LogId,
+    Option<&'static str>,
+    Option<Signal>,
+    String,
+);
 
 /// Makes a `LogLine` from a row of the table below. It is a macro so that rustfmt leaves the layout of the table alone.
 macro_rules! line {
@@ -101,26 +176,49 @@ macro_rules! line {
 impl LogEvent {
     /// Makes an event about corosync, quorum or the service manager, which belongs to no single instance.
     pub const fn of_no_instance(kind: LogKind) -> LogEvent {
-        LogEvent { id: None, pid: None, kind, worker: None }
+        LogEvent {
+            id: None,
+            pid: None,
+            kind,
+            worker: None,
+        }
     }
 
     pub const fn of(id: u32, pid: Option<Pid>, kind: LogKind) -> LogEvent {
-        LogEvent { id: Some(id), pid, kind, worker: None }
+        LogEvent {
+            id: Some(id),
+            pid,
+            kind,
+            worker: None,
+        }
     }
 
     /// Returns the reason for the end of an instance, as the journal field SAM_REASON has it.
     pub fn reason(&self) -> Option<&'static str> {
-        if let LogKind::Lost { status, reason, .. } = self.kind { Some(cause(status, reason)) } else { None }
+        if let LogKind::Lost { status, reason, .. } = self.kind {
+            Some(cause(status, reason))
+        } else {
+            None
+        }
     }
 
     pub fn exit_status(&self) -> Option<ExitStatus> {
-        if let LogKind::Lost { status, .. } = self.kind { Some(status) } else { None }
+        if let LogKind::Lost { status, .. } = self.kind {
+            Some(status)
+        } else {
+            None
+        }
     }
 
     fn line(&self) -> LogLine {
         let it = InstanceLabel(self.id, self.pid);
         match self.kind {
-            LogKind::Warned { silent, limit, signal, then } => line! { Warning Warned Some("silent"), signal,
+            LogKind::Warned {
+                silent,
+                limit,
+                signal,
+                then,
+            } => line! { Warning Warned Some("silent"), signal,
             "{it} silent for {} ms (limit {}){}, {}", ms(silent), ms(limit),
             optional(self.worker, |name| format!(" in worker \"{name}\"")),
             warning(signal, then, limit, "without a heartbeat") },
@@ -130,13 +228,19 @@ impl LogEvent {
             "{it} failed its health check, recovered at once and runs on" },
             LogKind::Recovered { silent, .. } => line! { Notice Recovered None, None,
             "{it} recovered after at most {} ms of silence and runs on", ms(silent) },
-            LogKind::QuorumWarning { signal, after } => line! { Warning Warned Some("no-quorum"), signal,
-            "{it} must not run without quorum, {}", warning(signal, Signal::KILL, after, "unless it stops") },
+            LogKind::QuorumWarning { signal, after } => {
+                line! { Warning Warned Some("no-quorum"), signal,
+                "{it} must not run without quorum, {}", warning(signal, Signal::KILL, after, "unless it stops") }
+            }
             LogKind::Traced { traced: true } => line! { Notice Held Some("debugger"), None,
             "{it} is traced by a debugger, its heartbeats are not checked until that detaches (SAM_DEBUG_HOLD)" },
             LogKind::Traced { traced: false } => line! { Notice Released Some("debugger"), None,
             "{it} is no longer traced by a debugger, its heartbeats are checked again" },
-            LogKind::Killed { silent, signal, grace } => line! { Error Killed Some("silent"), Some(signal),
+            LogKind::Killed {
+                silent,
+                signal,
+                grace,
+            } => line! { Error Killed Some("silent"), Some(signal),
             "{it} still silent after {} ms, sent {signal}{}", ms(silent), optional(grace, |grace|
             format!(" (SAM_HANG_SIGNAL), SIGKILL follows in {} ms", ms(grace))) },
             LogKind::KilledAfterHangSignal { hang_signal, after } => {
@@ -149,8 +253,10 @@ impl LogEvent {
             "{it} is still dying, sent SIGKILL, its core file is incomplete (SAM_CORE_GRACE)" },
             LogKind::Aborted => line! { Error Aborted Some("aborted"), Some(Signal::TERM),
             "the service manager sent SIGABRT to the supervisor, which sent SIGTERM to {it} and ends with it" },
-            LogKind::KilledAfterAbort { grace } => line! { Error Killed Some("aborted"), Some(Signal::KILL),
-            "{it} did not end within {} s after SIGTERM, sent SIGKILL, the supervisor ends with it", grace.as_secs() },
+            LogKind::KilledAfterAbort { grace } => {
+                line! { Error Killed Some("aborted"), Some(Signal::KILL),
+                "{it} did not end within {} s after SIGTERM, sent SIGKILL, the supervisor ends with it", grace.as_secs() }
+            }
             LogKind::KilledForQuorum { warned_by, after } => {
                 line! { Error Killed Some("no-quorum"), Some(Signal::KILL),
                 "{it} still runs {} ms after the loss of quorum{}, sent SIGKILL", ms(after),
@@ -162,17 +268,39 @@ impl LogEvent {
                 libc::EAGAIN => " (too many signals are pending)", // the limit of sigqueue(3)
                 _ => "",
             }, if signal == Signal::KILL { "it runs on, trying again" } else { "the signal is lost" } },
-            LogKind::ToldToEnd { signal, sender, delivery } => {
+            LogKind::ToldToEnd {
+                signal,
+                sender,
+                delivery,
+            } => {
                 line! { Info Stopping Some("signal"), Some(signal),
                 "stopping: {signal}{} {}", from(sender), delivered(&it, signal, delivery) }
             }
-            LogKind::PassedOn { signal, sender } => line! { Notice PassedOn Some("signal"), Some(signal),
-            "{signal}{} passed on to {it}", from(sender) },
-            LogKind::Lost { status, phase, reason, planned, restarts } => {
-                let (priority, id, stopped) =
-                    if planned { (Info, LogId::Stopped, "stopped: ") } else { (Error, LogId::Lost, "") };
-                let next = if restarts { " and is restarted" } else { ", the supervisor ends" };
-                let text = format!("{stopped}{it} {status}{}{next}", circumstance(phase, reason, planned));
+            LogKind::PassedOn { signal, sender } => {
+                line! { Notice PassedOn Some("signal"), Some(signal),
+                "{signal}{} passed on to {it}", from(sender) }
+            }
+            LogKind::Lost {
+                status,
+                phase,
+                reason,
+                planned,
+                restarts,
+            } => {
+                let (priority, id, stopped) = if planned {
+                    (Info, LogId::Stopped, "stopped: ")
+                } else {
+                    (Error, LogId::Lost, "")
+                };
+                let next = if restarts {
+                    " and is restarted"
+                } else {
+                    ", the supervisor ends"
+                };
+                let text = format!(
+                    "{stopped}{it} {status}{}{next}",
+                    circumstance(phase, reason, planned)
+                );
                 LogLine(priority, id, self.reason(), status.signal(), text)
             }
             LogKind::Left { limit } => line! { Notice Left None, None,
@@ -223,10 +351,13 @@ impl LogEvent {
         match &mut self.kind {
             LogKind::Warned { signal, .. }
             | LogKind::QuorumWarning { signal, .. }
-            | LogKind::KilledForQuorum { warned_by: signal, .. } => *signal = wrapper.warn_signal,
-            LogKind::Lost { phase: phase @ (Phase::Registered | Phase::Waiting), .. } => {
-                *phase = Phase::Waiting
-            }
+            | LogKind::KilledForQuorum {
+                warned_by: signal, ..
+            } => *signal = wrapper.warn_signal,
+            LogKind::Lost {
+                phase: phase @ (Phase::Registered | Phase::Waiting),
+                ..
+            } => *phase = Phase::Waiting,
             LogKind::Lost { phase, .. } => *phase = Phase::Started,
             LogKind::Restarted { .. } => self.pid = None,
             LogKind::GroupEnded { left: 0, .. } => return None,
@@ -244,13 +375,20 @@ impl LogEvent {
         fields.extend(signal.map(|signal| ("SIGNAL", signal.to_string())));
         match self.exit_status() {
             Some(ExitStatus::Exited(code)) => fields.push(("EXIT_STATUS", code.to_string())),
-            Some(ExitStatus::Killed { core, .. }) => fields.push(("CORE", u8::from(core).to_string())),
+            Some(ExitStatus::Killed { core, .. }) => {
+                fields.push(("CORE", u8::from(core).to_string()))
+            }
             _ => {}
         }
         if let LogKind::ToldToEnd { sender, .. } | LogKind::PassedOn { sender, .. } = self.kind {
             fields.extend(sender.map(|sender| ("SENDER_PID", sender.to_string())));
         }
-        Entry { priority, id, text, fields }
+        Entry {
+            priority,
+            id,
+            text,
+            fields,
+        }
     }
 }
 
@@ -291,7 +429,9 @@ fn delivered(subject: &InstanceLabel, signal: Signal, delivery: ForwardOutcome) 
         ForwardOutcome::ByTerminal => format!("sent to {subject} by the terminal"),
         ForwardOutcome::Withheld => format!("not passed on to {subject} (SAM_FORWARD_SIGNALS=0)"),
         ForwardOutcome::NoInstance => {
-            return format!("arrived while no instance ran, {subject} is not started, the supervisor ends");
+            return format!(
+                "arrived while no instance ran, {subject} is not started, the supervisor ends"
+            );
         }
     };
     how + match signal {
@@ -319,7 +459,11 @@ fn processes(number: usize) -> String {
 }
 
 fn limit_of(RestartLimit { restarts, window }: RestartLimit) -> String {
-    format!("{restarts} restart{} within {} s", if restarts == 1 { "" } else { "s" }, window.as_secs())
+    format!(
+        "{restarts} restart{} within {} s",
+        if restarts == 1 { "" } else { "s" },
+        window.as_secs()
+    )
 }
 
 fn optional<T>(value: Option<T>, text: impl FnOnce(T) -> String) -> String {
@@ -345,18 +489,34 @@ impl fmt::Display for InstanceLabel {
 
 /// Returns the first log line of a supervisor, with its policy and settings. `pid` is the first instance.
 pub fn started(rules: &Rules, pid: Pid) -> Entry {
-    let Rules { policy, interval, settings } = *rules;
+    let Rules {
+        policy,
+        interval,
+        settings,
+    } = *rules;
     let pid = settings.wrapper.is_none().then_some(pid);
-    let mut text = format!("supervising {}: policy {policy}, ", InstanceLabel(Some(1), pid));
-    text += &interval.map_or("no interval".to_owned(), |interval| format!("interval {} ms", ms(interval)));
+    let mut text = format!(
+        "supervising {}: policy {policy}, ",
+        InstanceLabel(Some(1), pid)
+    );
+    text += &interval.map_or("no interval".to_owned(), |interval| {
+        format!("interval {} ms", ms(interval))
+    });
     let restarts = policy.recovery == Recovery::Restart;
     if let Some(limit) = settings.restart_limit.filter(|_| restarts) {
         text += &format!(", at most {}", limit_of(limit));
     }
     let delay = settings.restart_delay;
     if restarts && !delay.only_loops && !delay.last.is_zero() {
-        text += &format!(", restart delay {}..{} ms", delay.first.as_millis(), delay.last.as_millis());
-        if settings.restart_limit.is_some_and(|limit| !can_exceed(limit, delay)) {
+        text += &format!(
+            ", restart delay {}..{} ms",
+            delay.first.as_millis(),
+            delay.last.as_millis()
+        );
+        if settings
+            .restart_limit
+            .is_some_and(|limit| !can_exceed(limit, delay))
+        {
             text += " (too long to ever reach the limit)";
         }
     }
@@ -365,28 +525,54 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
     fields.extend(pid.map(|pid| ("PID", pid.to_string())));
     fields.extend([
         ("POLICY", policy.to_string()),
-        ("INTERVAL_MS", interval.unwrap_or_default().as_millis().to_string()),
+        (
+            "INTERVAL_MS",
+            interval.unwrap_or_default().as_millis().to_string(),
+        ),
         ("VERSION", VERSION.to_owned()),
     ]);
-    Entry { priority: Info, id: LogId::Started, text, fields }
+    Entry {
+        priority: Info,
+        id: LogId::Started,
+        text,
+        fields,
+    }
 }
 
 /// Returns the log line about threads that were started before `sam_register`. They stay in the supervisor.
 pub fn threads_left(threads: usize) -> Entry {
-    let (were, do_not) = if threads == 1 { ("thread was", "does not") } else { ("threads were", "do not") };
+    let (were, do_not) = if threads == 1 {
+        ("thread was", "does not")
+    } else {
+        ("threads were", "do not")
+    };
     let text = format!(
         "{threads} {were} started before sam_register and {do_not} exist in the instances: the program should start \
          threads after sam_register"
     );
-    Entry { priority: Notice, id: LogId::Threads, text, fields: vec![("THREADS", threads.to_string())] }
+    Entry {
+        priority: Notice,
+        id: LogId::Threads,
+        text,
+        fields: vec![("THREADS", threads.to_string())],
+    }
 }
 
 /// Returns the log line about a program whose real-time priority the supervisor cannot exceed.
 pub fn below_program(priority: i32, errno: i32) -> Entry {
-    let reason = if errno == libc::EINVAL { "there is none" } else { describe(errno) };
+    let reason = if errno == libc::EINVAL {
+        "there is none"
+    } else {
+        describe(errno)
+    };
     let text = format!(
         "the program has the real-time priority {priority}, and the supervisor cannot have a higher one ({reason}): it may not \
          notice a hang"
     );
-    Entry { priority: Warning, id: LogId::Priority, text, fields: vec![] }
+    Entry {
+        priority: Warning,
+        id: LogId::Priority,
+        text,
+        fields: vec![],
+    }
 }

@@ -35,7 +35,10 @@ pub const MAX_EFFECTS: usize = 16;
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
 /// The end of a supervisor that the service manager has aborted.
-const ABORTED: ExitStatus = ExitStatus::Killed { signal: Signal::ABRT, core: false };
+const ABORTED: ExitStatus = ExitStatus::Killed {
+    signal: Signal::ABRT,
+    core: false,
+};
 
 /// Something that has happened, such as the end of the instance. The event loop reports it to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,9 +176,17 @@ pub struct Machine {
 impl Machine {
     /// Makes the state machine of a supervisor that launches its first instance, which has the id 1.
     pub fn new(rules: Rules, warn_signal: Option<Signal>) -> Machine {
-        let restarts = RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay);
+        let restarts =
+            RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay);
         let cmap = CmapRequests::new(rules.interval);
-        Machine { rules, id: 1, warn_signal, restarts, cmap, ..Machine::default() }
+        Machine {
+            rules,
+            id: 1,
+            warn_signal,
+            restarts,
+            cmap,
+            ..Machine::default()
+        }
     }
 
     /// Returns the time at which the state machine needs the next [`Event::Tick`]. `None` if it needs none.
@@ -184,7 +195,11 @@ impl Machine {
             // While no instance lives, no spare is made and no heartbeat is published.
             return self.wake;
         }
-        self.wake.into_iter().chain(self.spare_due()).chain(self.cmap.due).min()
+        self.wake
+            .into_iter()
+            .chain(self.spare_due())
+            .chain(self.cmap.due)
+            .min()
     }
 
     pub fn note_fork(&mut self, took: Duration) {
@@ -193,7 +208,8 @@ impl Machine {
 
     /// Returns `true` if the program has received SIGTERM or SIGINT. No restart follows, however the instance ends.
     pub fn end_is_final(&self) -> bool {
-        self.termination.is_some_and(|told| told.signal != Signal::QUIT)
+        self.termination
+            .is_some_and(|told| told.signal != Signal::QUIT)
     }
 
     /// Returns `true` if an instance that ends with `status` ends because the program was told to. `reason` is that for
@@ -244,9 +260,13 @@ impl Machine {
             (State::Launching, Event::LaunchImpossible) => self.give_up_launching(cx),
             (State::Pausing, Event::Tick) if is_due => self.launch(cx),
 
-            (State::Watching, Event::Tick) if self.must_inspect(cx) => cx.effects.push(Effect::Inspect),
+            (State::Watching, Event::Tick) if self.must_inspect(cx) => {
+                cx.effects.push(Effect::Inspect)
+            }
             (State::Watching, Event::Tick) => self.evaluate(cx),
-            (State::Watching, Event::Inspected { traced, dying }) => self.inspected(traced, dying, cx),
+            (State::Watching, Event::Inspected { traced, dying }) => {
+                self.inspected(traced, dying, cx)
+            }
             (State::Watching, Event::Refused(signal, errno)) => self.refused(signal, errno, cx),
             (State::Watching, Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
                 cx.effects.push(Effect::Suspend);
@@ -262,7 +282,10 @@ impl Machine {
             (State::Watching, Event::Aborted) => self.aborted(cx),
             // Nothing lives that could end in its own way, as after SIGTERM.
             (State::Pausing, Event::Aborted) => {
-                let abort = Received { ends_program: true, ..Received::by_supervisor(Signal::ABRT) };
+                let abort = Received {
+                    ends_program: true,
+                    ..Received::by_supervisor(Signal::ABRT)
+                };
                 self.signal(abort, false, cx);
             }
             (_, Event::Aborted) => self.signal(Received::by_supervisor(Signal::TERM), false, cx),
@@ -283,7 +306,8 @@ impl Machine {
 
     /// Requests a log line about the instance, or about the next one if none lives.
     fn log(&self, kind: LogKind, cx: &mut EventContext) {
-        cx.effects.push(Effect::Log(LogEvent::of(self.id, self.watch.pid, kind)));
+        cx.effects
+            .push(Effect::Log(LogEvent::of(self.id, self.watch.pid, kind)));
     }
 
     fn enter(&mut self, state: State, wake: Option<MonotonicTime>) {
@@ -292,17 +316,30 @@ impl Machine {
 
     fn launch(&mut self, cx: &mut EventContext) {
         self.enter(State::Launching, None);
-        cx.effects.push(Effect::Launch { id: self.id, warn_signal: self.warn_signal });
+        cx.effects.push(Effect::Launch {
+            id: self.id,
+            warn_signal: self.warn_signal,
+        });
     }
 
     fn launched(&mut self, pid: Pid, cx: &mut EventContext) {
         let now = cx.now;
-        self.watch = WatchedInstance { pid: Some(pid), born: now, last_activity: now, ..Default::default() };
+        self.watch = WatchedInstance {
+            pid: Some(pid),
+            born: now,
+            last_activity: now,
+            ..Default::default()
+        };
         if let Some(lost_at) = self.lost_at {
             // The first instance gets signals at once, as a program without a supervisor would.
             self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
             self.restarted += 1;
-            self.log(LogKind::Restarted { took: now.saturating_since(lost_at) }, cx);
+            self.log(
+                LogKind::Restarted {
+                    took: now.saturating_since(lost_at),
+                },
+                cx,
+            );
         }
         self.stop_received = None;
         if self.rules.policy.recovery == Recovery::Quit {
@@ -318,7 +355,11 @@ impl Machine {
 
     fn give_up_launching(&mut self, cx: &mut EventContext) {
         self.log(LogKind::NoMoreProcesses, cx);
-        let state = if self.end_is_final() { CmapState::Gone } else { CmapState::Failed };
+        let state = if self.end_is_final() {
+            CmapState::Gone
+        } else {
+            CmapState::Failed
+        };
         self.close(self.last_status, state, cx);
     }
 
@@ -328,7 +369,13 @@ impl Machine {
         self.update_warn_signal(view);
         let status = match (status, self.watch.dying) {
             // SIGKILL after a crash hides its signal.
-            (ExitStatus::Killed { signal: Signal::KILL, .. }, Some(end)) if end != ExitStatus::Unknown => end,
+            (
+                ExitStatus::Killed {
+                    signal: Signal::KILL,
+                    ..
+                },
+                Some(end),
+            ) if end != ExitStatus::Unknown => end,
             _ => status,
         };
         self.last_status = status;
@@ -336,7 +383,8 @@ impl Machine {
 
         let (phase, reason) = (self.watch.phase(view), self.watch.reason);
         // A restart would not help a program whose first instance ends early, for example because of its configuration.
-        let is_early = matches!(phase, Phase::Registered | Phase::Waiting) && self.lost_at.is_some();
+        let is_early =
+            matches!(phase, Phase::Registered | Phase::Waiting) && self.lost_at.is_some();
         let has_obeyed = self.has_obeyed(status, reason);
         let is_final = has_obeyed
             || self.rules.policy.recovery == Recovery::Quit
@@ -344,10 +392,14 @@ impl Machine {
             // sam_mark_failed calls no recovery off, so it counts also after the decision to end the instance.
             || view.marked_failed;
         // The end is as intended after a termination signal, or with exit status 0 while health checking was off.
-        let is_orderly = status.signal().is_none_or(|signal| Signal::TERMINATION.contains(&signal));
+        let is_orderly = status
+            .signal()
+            .is_none_or(|signal| Signal::TERMINATION.contains(&signal));
         let said = phase != Phase::Started && status == ExitStatus::Exited(0);
-        let planned =
-            is_final && reason.is_none() && !view.marked_failed && (has_obeyed && is_orderly || said);
+        let planned = is_final
+            && reason.is_none()
+            && !view.marked_failed
+            && (has_obeyed && is_orderly || said);
         // Neither a hang nor a core dump is time in which the instance was well.
         let well_until = match reason {
             None if self.watch.dying.is_none() => now,
@@ -358,16 +410,35 @@ impl Machine {
         let has_failed = status != ExitStatus::Exited(0) || reason.is_some();
         let restart = (!is_final).then(|| self.restarts.count(now));
         let restarts = restart == Some(Ok(()));
-        self.log(LogKind::Lost { status, phase, reason, planned, restarts }, cx);
+        self.log(
+            LogKind::Lost {
+                status,
+                phase,
+                reason,
+                planned,
+                restarts,
+            },
+            cx,
+        );
         cx.effects.push(Effect::CleanUp(self.id));
         (self.watch, self.retry) = Default::default();
         match restart {
             Some(Ok(())) => {
-                self.publish(CmapRecord { state: CmapState::Stopped, last_updated: None }, cx);
+                self.publish(
+                    CmapRecord {
+                        state: CmapState::Stopped,
+                        last_updated: None,
+                    },
+                    cx,
+                );
                 self.lost_at = Some(now);
                 self.termination = None;
                 // An id is an int in C.
-                self.id = if self.id >= i32::MAX as u32 { 0 } else { self.id + 1 };
+                self.id = if self.id >= i32::MAX as u32 {
+                    0
+                } else {
+                    self.id + 1
+                };
                 match self.restarts.delay_after(ran, has_failed) {
                     Duration::ZERO => self.launch(cx),
                     pause => self.pause(pause, LogKind::Delayed { pause }, cx),
@@ -380,9 +451,14 @@ impl Machine {
             None => {
                 // An instance that ends after a termination signal has not failed.
                 let obeyed = has_obeyed && matches!(reason, None | Some(WarnReason::Aborted));
-                let failed =
-                    self.rules.policy.recovery == Recovery::Quit && phase == Phase::Started && !obeyed;
-                let state = if failed || view.marked_failed { CmapState::Failed } else { CmapState::Gone };
+                let failed = self.rules.policy.recovery == Recovery::Quit
+                    && phase == Phase::Started
+                    && !obeyed;
+                let state = if failed || view.marked_failed {
+                    CmapState::Failed
+                } else {
+                    CmapState::Gone
+                };
                 // A clean end of the instance must not look like a success of the program.
                 let is_aborted = reason == Some(WarnReason::Aborted);
                 self.close(if is_aborted { ABORTED } else { status }, state, cx);
@@ -399,7 +475,13 @@ impl Machine {
 
     /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
     fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut EventContext) {
-        if self.publish(CmapRecord { state, last_updated: Some(cx.now) }, cx) {
+        if self.publish(
+            CmapRecord {
+                state,
+                last_updated: Some(cx.now),
+            },
+            cx,
+        ) {
             self.enter(State::Closing(status), Some(cx.now + ACK_TIMEOUT));
         } else {
             self.finish(status, cx);

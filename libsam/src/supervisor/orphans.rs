@@ -18,17 +18,31 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the children of the supervisor but `others`, with `None` for each one that has just ended. Returns `None` if
 /// /proc does not list them. `page` and `born` are those of the last instance: only its descendants count as forked.
-pub fn list(page: &SupervisorSide, born: Duration, others: &[Pid]) -> Option<Vec<Option<ChildInfo>>> {
+pub fn list(
+    page: &SupervisorSide,
+    born: Duration,
+    others: &[Pid],
+) -> Option<Vec<Option<ChildInfo>>> {
     let children = proc::children();
     if children.is_empty() && process::has_children() {
         return None;
     }
-    Some(heap::gather(children.into_iter().filter(|pid| !others.contains(pid)).map(|pid| {
-        let info = ChildInfo::of(pid)?;
-        // In a container the supervisor may not see the memory of a process that has dropped its privileges.
-        let descends = || info.started + proc::tick() > born && page.0.is_shared_with(pid).unwrap_or(true);
-        Some(ChildInfo { is_as_forked: info.is_as_forked && descends(), ..info })
-    })))
+    Some(heap::gather(
+        children
+            .into_iter()
+            .filter(|pid| !others.contains(pid))
+            .map(|pid| {
+                let info = ChildInfo::of(pid)?;
+                // In a container the supervisor may not see the memory of a process that has dropped its privileges.
+                let descends = || {
+                    info.started + proc::tick() > born && page.0.is_shared_with(pid).unwrap_or(true)
+                };
+                Some(ChildInfo {
+                    is_as_forked: info.is_as_forked && descends(),
+                    ..info
+                })
+            }),
+    ))
 }
 
 /// Kills all children of the supervisor except `others`. Returns how many have ended within a second, and how many have
@@ -43,7 +57,11 @@ pub fn end_all(others: &mut Vec<Pid>) -> (usize, usize) {
         if found.is_empty() {
             return (ended, left);
         }
-        let killed = heap::gather(found.iter().map(|&pid| signals::kill(pid, Signal::KILL).is_ok()));
+        let killed = heap::gather(
+            found
+                .iter()
+                .map(|&pid| signals::kill(pid, Signal::KILL).is_ok()),
+        );
         for (pid, killed) in found.into_iter().zip(killed) {
             if killed && process::reap_until(pid, deadline) {
                 ended += 1;

@@ -45,9 +45,15 @@ impl Reporter {
             history: EventHistory::default(),
             program: program::name(),
             // No instance may write to the page.
-            status_page: page.and_then(|mut page| page.keep_to_this_process().map(|()| page)).ok(),
+            status_page: page
+                .and_then(|mut page| page.keep_to_this_process().map(|()| page))
+                .ok(),
             shown: None,
-            service_manager: ServiceManager::open(settings.notify, program::variable, process::own_pid()),
+            service_manager: ServiceManager::open(
+                settings.notify,
+                program::variable,
+                process::own_pid(),
+            ),
         })
     }
 
@@ -68,7 +74,9 @@ impl Reporter {
     }
 
     pub fn is_abort(&self, received: Received) -> bool {
-        self.service_manager.as_ref().is_some_and(|manager| manager.aborts_by(received, process::parent()))
+        self.service_manager
+            .as_ref()
+            .is_some_and(|manager| manager.aborts_by(received, process::parent()))
     }
 
     /// Returns the latest time for the next report.
@@ -90,7 +98,9 @@ impl Reporter {
     }
 
     fn tell_service_manager(&mut self, machine: &Machine, children: &Children) {
-        let Some(manager) = &mut self.service_manager else { return };
+        let Some(manager) = &mut self.service_manager else {
+            return;
+        };
         let (instance, view, now) = (children.living(), children.view(), clock::now());
         let stage = match (machine.activity().0, instance.map(|_| view.phase)) {
             (Activity::Over, _) => ProgramStage::IsOver,
@@ -100,26 +110,42 @@ impl Reporter {
         };
         let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
-        let program = machine.rules.settings.wrapper.map(|_| view.program.map(Pid::from_raw));
-        let label =
-            instance.map(|it| InstanceLabel(Some(machine.id), program.unwrap_or(Some(it.process.pid))));
+        let program = machine
+            .rules
+            .settings
+            .wrapper
+            .map(|_| view.program.map(Pid::from_raw));
+        let label = instance
+            .map(|it| InstanceLabel(Some(machine.id), program.unwrap_or(Some(it.process.pid))));
         let status = self.history.line(label, machine.restarted);
-        if let Err(error) = manager.tell(now, &ServiceStatus { status, stage, last_heartbeat }) {
+        if let Err(error) = manager.tell(
+            now,
+            &ServiceStatus {
+                status,
+                stage,
+                last_heartbeat,
+            },
+        ) {
             let errno = error.raw_os_error().unwrap_or(0);
-            self.log.write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
+            self.log
+                .write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
         }
     }
 
     fn write_status_page(&mut self, machine: &Machine, children: &Children) {
-        let Some(page) = &self.status_page else { return };
+        let Some(page) = &self.status_page else {
+            return;
+        };
         let (activity, until) = machine.activity();
         let instance = children.living();
-        let [pid, spare_pid] = [instance, children.spare.as_ref()].map(|it| Some(it?.process.pid.as_raw()));
+        let [pid, spare_pid] =
+            [instance, children.spare.as_ref()].map(|it| Some(it?.process.pid.as_raw()));
         let facts = (activity, until, machine.end_is_final(), [pid, spare_pid]);
         if self.shown.replace(facts) == Some(facts) {
             return;
         }
-        let (control_page_fd, control_page_inode) = instance.and_then(|it| it.control_page.0.file()).unzip();
+        let (control_page_fd, control_page_inode) =
+            instance.and_then(|it| it.control_page.0.file()).unzip();
         let (last, last_at) = self.history.last.unzip();
         let (end, end_at) = self.history.last_end.unzip();
         let reason = end.and_then(|end| end.reason());
@@ -131,7 +157,10 @@ impl Reporter {
         let status: Status<&dyn Display> = Status {
             library: Some(&env!("CARGO_PKG_VERSION")),
             policy: Some(&machine.rules.policy),
-            interval_ms: machine.rules.interval.map(|interval| interval.as_millis() as u64),
+            interval_ms: machine
+                .rules
+                .interval
+                .map(|interval| interval.as_millis() as u64),
             activity: Some(activity),
             until_ns: until.map(MonotonicTime::as_ns),
             instance: Some(machine.id),

@@ -31,7 +31,11 @@ pub struct RestartLimiter {
 
 impl RestartLimiter {
     pub fn new(limit: Option<RestartLimit>, delay: RestartDelay) -> RestartLimiter {
-        RestartLimiter { limit, delay, ..RestartLimiter::default() }
+        RestartLimiter {
+            limit,
+            delay,
+            ..RestartLimiter::default()
+        }
     }
 
     /// Reserves memory for as many restarts as the limit allows, because an allocation may fail later.
@@ -39,7 +43,8 @@ impl RestartLimiter {
     /// # Errors
     /// There is not enough memory.
     pub fn reserve(&mut self) -> Result<(), TryReserveError> {
-        self.latest.try_reserve_exact(self.limit.map_or(0, |limit| limit.restarts))
+        self.latest
+            .try_reserve_exact(self.limit.map_or(0, |limit| limit.restarts))
     }
 
     /// Records a restart.
@@ -47,16 +52,29 @@ impl RestartLimiter {
     /// # Errors
     /// The limit, if this restart would exceed it.
     pub fn count(&mut self, now: MonotonicTime) -> Result<(), RestartLimit> {
-        let Some(limit) = self.limit else { return Ok(()) };
-        while self.latest.front().is_some_and(|&at| now.saturating_since(at) >= limit.window) {
+        let Some(limit) = self.limit else {
+            return Ok(());
+        };
+        while self
+            .latest
+            .front()
+            .is_some_and(|&at| now.saturating_since(at) >= limit.window)
+        {
             self.latest.pop_front();
         }
-        (self.latest.len() < limit.restarts).then(|| self.latest.push_back(now)).ok_or(limit)
+        (self.latest.len() < limit.restarts)
+            .then(|| self.latest.push_back(now))
+            .ok_or(limit)
     }
 
     /// Returns the delay before the next instance. `ran` is the time for which the last one was well.
     pub fn delay_after(&mut self, ran: Duration, has_failed: bool) -> Duration {
-        let RestartDelay { first, last, reset, only_loops } = self.delay;
+        let RestartDelay {
+            first,
+            last,
+            reset,
+            only_loops,
+        } = self.delay;
         if only_loops && !has_failed {
             self.succeeded += ran;
             return Duration::ZERO;
@@ -76,7 +94,10 @@ impl RestartLimiter {
 /// Returns `true` if a program that always fails at once exceeds the limit. With long delays it never does.
 pub fn can_exceed(limit: RestartLimit, delay: RestartDelay) -> bool {
     let mut backoff = Backoff::default();
-    (0..limit.restarts).map(|_| backoff.advance([delay.first, delay.last])).sum::<Duration>() < limit.window
+    (0..limit.restarts)
+        .map(|_| backoff.advance([delay.first, delay.last]))
+        .sum::<Duration>()
+        < limit.window
 }
 
 #[cfg(test)]
@@ -92,7 +113,10 @@ mod tests {
     }
 
     /// Returns the delays in ms after instances that ran for these times in ms, and whether each of them failed.
-    fn delays(restarts: &mut RestartLimiter, ends: impl IntoIterator<Item = (u64, bool)>) -> Vec<u128> {
+    fn delays(
+        restarts: &mut RestartLimiter,
+        ends: impl IntoIterator<Item = (u64, bool)>,
+    ) -> Vec<u128> {
         ends.into_iter()
             .map(|(ran, has_failed)| restarts.delay_after(ms(ran), has_failed).as_millis())
             .collect()
@@ -111,7 +135,10 @@ mod tests {
         assert_eq!(delays(&mut restarts, [(999, true); 10]), [0; 10]);
         let pauses = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
         assert_eq!(delays(&mut restarts, [(0, true); 9]), pauses);
-        assert_eq!(delays(&mut restarts, [(9999, true), (10_000, true)]), [1000, 0]);
+        assert_eq!(
+            delays(&mut restarts, [(9999, true), (10_000, true)]),
+            [1000, 0]
+        );
         // The count of quick failures starts at zero again.
         assert_eq!(delays(&mut restarts, [(0, true); 12])[9..], [0, 10, 20]);
     }
@@ -121,7 +148,11 @@ mod tests {
         for (end, pauses) in [((0, false), [0, 10, 0]), ((1000, true), [10, 20, 40])] {
             let mut restarts = RestartLimiter::new(None, RestartDelay::default());
             assert_eq!(delays(&mut restarts, [end; 1000]), [0; 1000], "{end:?}");
-            assert_eq!(delays(&mut restarts, [(0, true), end].repeat(11))[19..], pauses, "{end:?}");
+            assert_eq!(
+                delays(&mut restarts, [(0, true), end].repeat(11))[19..],
+                pauses,
+                "{end:?}"
+            );
         }
     }
 
@@ -135,11 +166,18 @@ mod tests {
 
     #[test]
     fn restart_beyond_the_limit_within_the_window_is_refused() {
-        let limit = RestartLimit { restarts: 3, window: Duration::from_secs(10) };
+        let limit = RestartLimit {
+            restarts: 3,
+            window: Duration::from_secs(10),
+        };
         let mut restarts = RestartLimiter::new(Some(limit), RestartDelay::NONE);
         // The supervisor gives up for ever; the window itself slides on.
-        let seconds = [100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000];
-        let refused = seconds.into_iter().filter(|&second| restarts.count(at(second)) == Err(limit));
+        let seconds = [
+            100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000,
+        ];
+        let refused = seconds
+            .into_iter()
+            .filter(|&second| restarts.count(at(second)) == Err(limit));
         assert_eq!(refused.collect::<Vec<_>>(), [114, 118, 124, 1000]);
     }
 
@@ -150,21 +188,40 @@ mod tests {
     #[test]
     fn delay_doubles_up_to_the_longest() {
         let mut restarts = RestartLimiter::new(None, delay(100, 500));
-        assert_eq!(delays(&mut restarts, [(0, true); 6]), [100, 200, 400, 500, 500, 500]);
-        assert_eq!(delays(&mut RestartLimiter::new(None, delay(70, 70)), [(0, true); 5]), [70; 5]);
+        assert_eq!(
+            delays(&mut restarts, [(0, true); 6]),
+            [100, 200, 400, 500, 500, 500]
+        );
+        assert_eq!(
+            delays(
+                &mut RestartLimiter::new(None, delay(70, 70)),
+                [(0, true); 5]
+            ),
+            [70; 5]
+        );
     }
 
     #[test]
     fn only_an_instance_that_ran_for_the_time_of_the_reset_brings_the_first_delay_back() {
         let mut restarts = RestartLimiter::new(None, delay(100, 1600));
         // Success makes no difference.
-        let ends = [(0, true), (9999, true), (9999, false), (10, true), (10_000, true), (0, false)];
+        let ends = [
+            (0, true),
+            (9999, true),
+            (9999, false),
+            (10, true),
+            (10_000, true),
+            (0, false),
+        ];
         assert_eq!(delays(&mut restarts, ends), [100, 200, 400, 800, 100, 200]);
     }
 
     #[test]
     fn limit_can_be_exceeded_unless_the_delays_take_longer_than_its_window() {
-        let limit = |restarts, seconds| RestartLimit { restarts, window: Duration::from_secs(seconds) };
+        let limit = |restarts, seconds| RestartLimit {
+            restarts,
+            window: Duration::from_secs(seconds),
+        };
         assert!(can_exceed(limit(5, 60), delay(100, 5000)));
         // 100 + 200 + 400 ms
         assert!(can_exceed(limit(3, 1), delay(100, 5000)));

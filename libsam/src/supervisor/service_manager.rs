@@ -73,10 +73,16 @@ struct SdNotifyState {
 impl SdNotifyState {
     /// Returns the message that is due at `now`, and takes it as sent. The message is empty if there is nothing new.
     fn next(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
-        let is_due = |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
+        let is_due =
+            |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
         let mut message = String::new();
-        let waits = self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
-        let status = format!("{}{}", if waits { "waiting for quorum: " } else { "" }, current.status);
+        let waits =
+            self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
+        let status = format!(
+            "{}{}",
+            if waits { "waiting for quorum: " } else { "" },
+            current.status
+        );
         if std::mem::replace(&mut self.status, status) != self.status {
             message += &format!("STATUS={}\n", self.status);
         }
@@ -95,17 +101,25 @@ impl SdNotifyState {
                 message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
                 self.state = Readiness::Reloads(at);
             }
-            (Readiness::Reloads(at), ProgramStage::HasStarted) if current.last_heartbeat > Some(at) => {
+            (Readiness::Reloads(at), ProgramStage::HasStarted)
+                if current.last_heartbeat > Some(at) =>
+            {
                 message += "READY=1\n";
                 self.state = Readiness::Runs;
             }
-            (Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_), ProgramStage::IsOver) => {
+            (
+                Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_),
+                ProgramStage::IsOver,
+            ) => {
                 message += "STOPPING=1\n";
                 self.state = Readiness::NotReporting;
             }
             _ => {}
         }
-        if self.watchdog.is_some_and(|period| is_due(self.alive_at, period)) {
+        if self
+            .watchdog
+            .is_some_and(|period| is_due(self.alive_at, period))
+        {
             message += "WATCHDOG=1\n";
             self.alive_at = Some(now);
         }
@@ -116,8 +130,13 @@ impl SdNotifyState {
     fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let polls = !matches!(self.state, Readiness::NotReporting | Readiness::Runs);
         // After a wait for quorum, the cluster helper wakes the supervisor.
-        let start = self.extended_at.map(|at| at + EXTENSION_PERIOD).or(polls.then_some(now + START_POLL));
-        let alive = self.watchdog.map(|period| self.alive_at.map_or(now, |at| at + period));
+        let start = self
+            .extended_at
+            .map(|at| at + EXTENSION_PERIOD)
+            .or(polls.then_some(now + START_POLL));
+        let alive = self
+            .watchdog
+            .map(|period| self.alive_at.map_or(now, |at| at + period));
         start.into_iter().chain(alive).min()
     }
 }
@@ -147,29 +166,52 @@ pub struct ServiceManager {
 impl ServiceManager {
     /// Opens the connection to the service manager. Returns `None` if NOTIFY_SOCKET names none, or if SAM_NOTIFY does
     /// not ask for messages. `variable` returns the value of an environment variable.
-    pub fn open(notify: Notify, variable: impl Fn(&str) -> Option<Vec<u8>>, own_pid: Pid) -> Option<Self> {
-        let address = notify_address(&variable("NOTIFY_SOCKET")?).filter(|_| notify != Notify::Nothing)?;
+    pub fn open(
+        notify: Notify,
+        variable: impl Fn(&str) -> Option<Vec<u8>>,
+        own_pid: Pid,
+    ) -> Option<Self> {
+        let address =
+            notify_address(&variable("NOTIFY_SOCKET")?).filter(|_| notify != Notify::Nothing)?;
         let number = |name| String::from_utf8(variable(name)?).ok()?.parse::<u64>().ok();
         let is_ours = variable("WATCHDOG_PID").is_none()
             || number("WATCHDOG_PID") == u64::try_from(own_pid.as_raw()).ok();
         let limit = number("WATCHDOG_USEC").filter(|&limit| is_ours && limit >= SHORTEST_WATCHDOG);
         let watchdog = limit.map(|limit| Duration::from_micros(limit) / 2);
-        let state = if notify == Notify::Readiness { Readiness::StartsUp } else { Readiness::NotReporting };
-        let last_sent = SdNotifyState { state, watchdog, ..SdNotifyState::default() };
+        let state = if notify == Notify::Readiness {
+            Readiness::StartsUp
+        } else {
+            Readiness::NotReporting
+        };
+        let last_sent = SdNotifyState {
+            state,
+            watchdog,
+            ..SdNotifyState::default()
+        };
         let socket = log::datagram_socket().ok();
-        Some(ServiceManager { address, socket, last_sent, retry_at: None, is_out_of_reach: false })
+        Some(ServiceManager {
+            address,
+            socket,
+            last_sent,
+            retry_at: None,
+            is_out_of_reach: false,
+        })
     }
 
     /// Returns the time at which the supervisor has to call [`tell`](ServiceManager::tell), at the latest.
     pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.last_sent.due(now).map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
+        self.last_sent
+            .due(now)
+            .map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
     }
 
     /// Returns `true` if `received` is the SIGABRT by which the service manager ends the program, usually because its
     /// watchdog found the supervisor late (WatchdogSignal= in systemd.service(5)). `parent` is the parent of the supervisor,
     /// which is the service manager.
     pub fn aborts_by(&self, received: Received, parent: Option<Pid>) -> bool {
-        received.is_from(parent) && received.signal == Signal::ABRT && self.last_sent.watchdog.is_some()
+        received.is_from(parent)
+            && received.signal == Signal::ABRT
+            && self.last_sent.watchdog.is_some()
     }
 
     /// Sends the message that is due, if there is one, and tries again later if it cannot be sent.
@@ -195,7 +237,9 @@ impl ServiceManager {
     fn send(&mut self, message: &str) -> io::Result<()> {
         if !message.is_empty() {
             let socket = self.socket.take().map_or_else(log::datagram_socket, Ok)?;
-            self.socket.insert(socket).send_to_addr(message.as_bytes(), &self.address)?;
+            self.socket
+                .insert(socket)
+                .send_to_addr(message.as_bytes(), &self.address)?;
         }
         Ok(())
     }
@@ -205,9 +249,18 @@ impl ServiceManager {
     /// answer it.
     pub fn note_signal(&mut self, now: MonotonicTime, received: Received, parent: Option<Pid>) {
         // It sends these to end the program.
-        let ends =
-            [Signal::TERM, Signal::INT, Signal::QUIT, Signal::ABRT, Signal::CONT].contains(&received.signal);
-        let is_ready = matches!(self.last_sent.state, Readiness::Runs | Readiness::Reloads(_));
+        let ends = [
+            Signal::TERM,
+            Signal::INT,
+            Signal::QUIT,
+            Signal::ABRT,
+            Signal::CONT,
+        ]
+        .contains(&received.signal);
+        let is_ready = matches!(
+            self.last_sent.state,
+            Readiness::Runs | Readiness::Reloads(_)
+        );
         if received.is_from(parent) && !ends && is_ready {
             self.last_sent.state = Readiness::IsToReload(now);
         }
@@ -231,12 +284,24 @@ mod tests {
 
     /// Opens the connection in an environment such as `A=1 B=2`.
     fn open(notify: Notify, environment: &str) -> Option<ServiceManager> {
-        let found = |name: &str| environment.split(' ').find_map(|it| it.strip_prefix(&format!("{name}=")));
-        ServiceManager::open(notify, |name| found(name).map(Vec::from), Pid::from_raw(4711))
+        let found = |name: &str| {
+            environment
+                .split(' ')
+                .find_map(|it| it.strip_prefix(&format!("{name}=")))
+        };
+        ServiceManager::open(
+            notify,
+            |name| found(name).map(Vec::from),
+            Pid::from_raw(4711),
+        )
     }
 
     fn manager(notify: Notify, environment: &str) -> ServiceManager {
-        open(notify, &format!("NOTIFY_SOCKET=@nobody/listens {environment}")).unwrap()
+        open(
+            notify,
+            &format!("NOTIFY_SOCKET=@nobody/listens {environment}"),
+        )
+        .unwrap()
     }
 
     const fn ms(ms: u64) -> MonotonicTime {
@@ -244,20 +309,37 @@ mod tests {
     }
 
     fn current(stage: ProgramStage, last_heartbeat: Option<MonotonicTime>) -> ServiceStatus {
-        ServiceStatus { status: String::new(), stage, last_heartbeat }
+        ServiceStatus {
+            status: String::new(),
+            stage,
+            last_heartbeat,
+        }
     }
 
     #[test]
     fn ready_and_stopping_are_sent_once_and_a_wait_for_quorum_asks_for_more_time() {
-        let [mut ready, mut state] = [Notify::Readiness, Notify::State].map(|it| manager(it, "").last_sent);
-        assert_eq!(ready.clone().next(ms(1), &current(IsOver, None)), "", "it was never ready");
-        assert_eq!(ready.clone().next(ms(1), &current(HasStarted, None)), "READY=1\n");
+        let [mut ready, mut state] =
+            [Notify::Readiness, Notify::State].map(|it| manager(it, "").last_sent);
+        assert_eq!(
+            ready.clone().next(ms(1), &current(IsOver, None)),
+            "",
+            "it was never ready"
+        );
+        assert_eq!(
+            ready.clone().next(ms(1), &current(HasStarted, None)),
+            "READY=1\n"
+        );
         let waits = "STATUS=waiting for quorum: \nEXTEND_TIMEOUT_USEC=30000000\n";
         for (at, stage, message, due) in [
             (5, Prepares, "", Some(105)),
             (100, WaitsForQuorum, waits, Some(10_100)),
             (9_000, WaitsForQuorum, "", Some(10_100)),
-            (10_100, WaitsForQuorum, "EXTEND_TIMEOUT_USEC=30000000\n", Some(20_100)),
+            (
+                10_100,
+                WaitsForQuorum,
+                "EXTEND_TIMEOUT_USEC=30000000\n",
+                Some(20_100),
+            ),
             (11_000, HasStarted, "STATUS=\nREADY=1\n", None),
             (11_001, HasStarted, "", None),
             // The instance is restarted. RuntimeMaxSec= is not to be extended.
@@ -267,9 +349,17 @@ mod tests {
             (13_000, IsOver, "STOPPING=1\n", None),
             (33_000, IsOver, "", None),
         ] {
-            assert_eq!(ready.next(ms(at), &current(stage, None)), message, "at {at} ms");
+            assert_eq!(
+                ready.next(ms(at), &current(stage, None)),
+                message,
+                "at {at} ms"
+            );
             assert_eq!(ready.due(ms(at)), due.map(ms), "at {at} ms");
-            assert_eq!(state.next(ms(at), &current(stage, None)), "", "SAM_NOTIFY=1 at {at} ms");
+            assert_eq!(
+                state.next(ms(at), &current(stage, None)),
+                "",
+                "SAM_NOTIFY=1 at {at} ms"
+            );
         }
     }
 
@@ -278,8 +368,14 @@ mod tests {
         let mut manager = manager(Notify::Readiness, "");
         let current = current(ProgramStage::HasStarted, None);
         for now in [ms(0), ms(1000)] {
-            let error = manager.tell(now, &current).map_err(|error| error.raw_os_error());
-            let expected = if now == ms(0) { Err(Some(libc::ECONNREFUSED)) } else { Ok(()) };
+            let error = manager
+                .tell(now, &current)
+                .map_err(|error| error.raw_os_error());
+            let expected = if now == ms(0) {
+                Err(Some(libc::ECONNREFUSED))
+            } else {
+                Ok(())
+            };
             assert_eq!(error, expected, "it is told once");
             assert_eq!(
                 (manager.due(now), &manager.last_sent.state),
@@ -291,8 +387,14 @@ mod tests {
     #[test]
     fn reload_is_answered_in_two_messages_and_done_after_a_heartbeat() {
         let manager = Some(Pid::from_raw(1));
-        let sent_by = |sender, signal| Received { sender, ..Received::by_supervisor(signal) };
-        let terminal = Received { by_kernel: true, ..sent_by(None, Signal::HUP) };
+        let sent_by = |sender, signal| Received {
+            sender,
+            ..Received::by_supervisor(signal)
+        };
+        let terminal = Received {
+            by_kernel: true,
+            ..sent_by(None, Signal::HUP)
+        };
         let other = Pid::from_raw(70);
         for (received, parent, is_reload) in [
             (sent_by(manager, Signal::HUP), manager, true),
@@ -307,17 +409,39 @@ mod tests {
         ] {
             let mut manager = self::manager(Notify::Readiness, "");
             let message = |manager: &mut ServiceManager, now, last_heartbeat| {
-                manager.last_sent.next(now, &current(HasStarted, last_heartbeat))
+                manager
+                    .last_sent
+                    .next(now, &current(HasStarted, last_heartbeat))
             };
             manager.note_signal(ms(1), received, parent);
-            assert_eq!(message(&mut manager, ms(2), None), "READY=1\n", "no reload during the start");
+            assert_eq!(
+                message(&mut manager, ms(2), None),
+                "READY=1\n",
+                "no reload during the start"
+            );
             manager.note_signal(ms(3), received, parent);
-            let reloading = if is_reload { "RELOADING=1\nMONOTONIC_USEC=3000\n" } else { "" };
-            assert_eq!(message(&mut manager, ms(4), Some(ms(3))), reloading, "{received:?}");
-            assert_eq!(message(&mut manager, ms(104), Some(ms(3))), "", "it may still reload");
+            let reloading = if is_reload {
+                "RELOADING=1\nMONOTONIC_USEC=3000\n"
+            } else {
+                ""
+            };
+            assert_eq!(
+                message(&mut manager, ms(4), Some(ms(3))),
+                reloading,
+                "{received:?}"
+            );
+            assert_eq!(
+                message(&mut manager, ms(104), Some(ms(3))),
+                "",
+                "it may still reload"
+            );
             assert_eq!(manager.last_sent.due(ms(104)), is_reload.then_some(ms(204)));
             let ready = if is_reload { "READY=1\n" } else { "" };
-            assert_eq!(message(&mut manager, ms(204), Some(ms(150))), ready, "{received:?}");
+            assert_eq!(
+                message(&mut manager, ms(204), Some(ms(150))),
+                ready,
+                "{received:?}"
+            );
             assert_eq!(message(&mut manager, ms(304), Some(ms(250))), "");
         }
     }
@@ -327,7 +451,10 @@ mod tests {
         let opens = |address| open(Notify::State, &format!("NOTIFY_SOCKET={address}")).is_some();
         assert!(opens("/run/systemd/notify") && opens("@/org/systemd/notify"));
         let long = "/x".repeat(100);
-        assert_eq!(["", "@", "/", "run/notify", "vsock:2:1234", &long].map(opens), [false; 6]);
+        assert_eq!(
+            ["", "@", "/", "run/notify", "vsock:2:1234", &long].map(opens),
+            [false; 6]
+        );
         assert!(open(Notify::State, "WATCHDOG_USEC=1000000").is_none());
         assert!(open(Notify::Nothing, "NOTIFY_SOCKET=/run/systemd/notify").is_none());
     }
@@ -335,20 +462,34 @@ mod tests {
     #[test]
     fn watchdog_that_names_this_process_is_fed_twice_per_period() {
         let with = |limit| manager(Notify::State, &format!("WATCHDOG_USEC={limit}")).last_sent;
-        for limit in ["", "0", "999", "-1", "soon", "9000 WATCHDOG_PID=4712", "9000 WATCHDOG_PID="] {
+        for limit in [
+            "",
+            "0",
+            "999",
+            "-1",
+            "soon",
+            "9000 WATCHDOG_PID=4712",
+            "9000 WATCHDOG_PID=",
+        ] {
             assert_eq!(with(limit).watchdog, None, "{limit:?}");
         }
         for mut last_sent in ["30000000", "30000000 WATCHDOG_PID=4711"].map(with) {
             let sent = |at| last_sent.next(ms(at), &current(HasStarted, None));
             let alive = "WATCHDOG=1\n";
-            assert_eq!([0, 14_999, 15_000, 29_999, 31_000].map(sent), [alive, "", alive, "", alive]);
+            assert_eq!(
+                [0, 14_999, 15_000, 29_999, 31_000].map(sent),
+                [alive, "", alive, "", alive]
+            );
         }
     }
 
     #[test]
     fn sigabrt_of_the_parent_is_the_watchdogs_only_while_it_watches_the_supervisor() {
         let parent = Some(Pid::from_raw(1));
-        let sent_by = |signal, sender| Received { sender, ..Received::by_supervisor(signal) };
+        let sent_by = |signal, sender| Received {
+            sender,
+            ..Received::by_supervisor(signal)
+        };
         let watched = manager(Notify::State, "WATCHDOG_USEC=1000000");
         assert!(watched.aborts_by(sent_by(Signal::ABRT, parent), parent));
         assert!(!watched.aborts_by(sent_by(Signal::ABRT, Some(Pid::from_raw(70))), parent));

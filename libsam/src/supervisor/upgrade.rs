@@ -20,7 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// Kills the parent of this process, a new supervisor, if the parent and its own parent are supervisors that only wait. Called
 /// before the first instance exists, which may execute the next version soon.
 pub fn end_needless_supervisor() {
-    let Some((first, between)) = waiting_supervisors() else { return };
+    let Some((first, between)) = waiting_supervisors() else {
+        return;
+    };
     // The end of the parent is not that of the program.
     process::signal_on_death_of_parent(None);
     if signals::kill(between, Signal::KILL).is_ok() {
@@ -38,13 +40,17 @@ fn waiting_supervisors() -> Option<(Pid, Pid)> {
     let between = process::parent().filter(|&parent| is_supervisor(parent))?;
     let first = proc::parent_of(between)?;
     finalized(between, process::own_pid())?;
-    finalized(first, between)?.takes_successor?.then_some((first, between))
+    finalized(first, between)?
+        .takes_successor?
+        .then_some((first, between))
 }
 
 /// Returns the child of this supervisor that is a supervisor itself and goes on after the end of the instance. `others` are
 /// the children that no instance has left behind.
 pub fn find_successor(others: &[Pid]) -> Option<Pid> {
-    proc::children().into_iter().find(|pid| !others.contains(pid) && is_supervisor(*pid))
+    proc::children()
+        .into_iter()
+        .find(|pid| !others.contains(pid) && is_supervisor(*pid))
 }
 
 fn is_supervisor(process: Pid) -> bool {
@@ -55,9 +61,14 @@ fn is_supervisor(process: Pid) -> bool {
 fn finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>> {
     let folder = PathBuf::from(format!("/proc/{supervisor}/fd"));
     let is_status_page = |path: &PathBuf| is_memory_file(path, status_page::FILE);
-    let page = fs::read_dir(&folder).ok()?.flatten().map(|entry| entry.path()).find(is_status_page)?;
+    let page = fs::read_dir(&folder)
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path())
+        .find(is_status_page)?;
     let status = Status::read(&fs::read(page).ok()?);
     let link = folder.join(status.control_page_fd?.to_string());
-    let view = is_memory_file(&link, control_page::FILE).then(|| View::read(&File::open(&link).ok()?))??;
+    let view = is_memory_file(&link, control_page::FILE)
+        .then(|| View::read(&File::open(&link).ok()?))??;
     (status.pid == Some(instance.as_raw()) && view.phase == Phase::Finalized).then_some(status)
 }

@@ -18,7 +18,12 @@ pub static DEFAULTS: OnceBox<Vec<(&str, String)>> = OnceBox::new();
 
 /// Returns the value of an environment variable, or else its default. For the variables that are not part of `Settings`.
 pub fn setting(name: &str) -> Option<Vec<u8>> {
-    let default = || DEFAULTS.get()?.iter().find(|(variable, _)| *variable == name);
+    let default = || {
+        DEFAULTS
+            .get()?
+            .iter()
+            .find(|(variable, _)| *variable == name)
+    };
     program::variable(name).or_else(|| Some(default()?.1.clone().into_bytes()))
 }
 
@@ -41,7 +46,11 @@ pub fn set_nonblocking(fd: BorrowedFd<'_>) -> nix::Result<()> {
 
 /// Waits until a read would not block. Returns `false` after `timeout`, or when a signal arrives.
 pub fn wait_readable(fd: BorrowedFd<'_>, timeout: Duration) -> nix::Result<bool> {
-    match ppoll(&mut [PollFd::new(fd, PollFlags::POLLIN)], Some(clock::time_spec(timeout)), None) {
+    match ppoll(
+        &mut [PollFd::new(fd, PollFlags::POLLIN)],
+        Some(clock::time_spec(timeout)),
+        None,
+    ) {
         Err(Errno::EINTR) => Ok(false),
         ready => Ok(ready? > 0),
     }

@@ -35,7 +35,10 @@ pub fn processor_time() -> Duration {
 
 #[inline]
 fn read(clock: libc::clockid_t) -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
     // SAFETY: the kernel writes to a structure that is ours.
     unsafe { libc::clock_gettime(clock, &mut time) };
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
@@ -49,12 +52,18 @@ pub fn time_spec(duration: Duration) -> TimeSpec {
 
 /// Returns the local date and time in the format of syslog, such as `Nov 22 04:05:06`.
 pub fn local_date() -> String {
-    date_at(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
+    date_at(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs(),
+    )
 }
 
 fn date_at(seconds: u64) -> String {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+    const MONTHS: [&str; 12] = [
+        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+    ];
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
     // SAFETY: the call gets valid pointers; where the time does not fit into a tm it stays zeroed.
     let date = unsafe {
@@ -63,7 +72,10 @@ fn date_at(seconds: u64) -> String {
         date
     };
     let month = MONTHS[date.tm_mon as usize % MONTHS.len()];
-    format!("{month} {:2} {:02}:{:02}:{:02}", date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec)
+    format!(
+        "{month} {:2} {:02}:{:02}:{:02}",
+        date.tm_mday, date.tm_hour, date.tm_min, date.tm_sec
+    )
 }
 
 #[cfg(target_pointer_width = "64")]
@@ -85,13 +97,24 @@ mod tests {
     fn date_after_2038_is_right() {
         // 2100-07-15 12:00 UTC. No time zone is more than a day away.
         let date = date_at(4_119_336_000);
-        assert!(["Jul 14", "Jul 15", "Jul 16"].iter().any(|day| date.starts_with(day)), "{date}");
+        assert!(
+            ["Jul 14", "Jul 15", "Jul 16"]
+                .iter()
+                .any(|day| date.starts_with(day)),
+            "{date}"
+        );
     }
 
     #[test]
     fn duration_beyond_the_system_calls_is_the_longest_they_take() {
         let time = time_spec(Duration::MAX);
-        assert_eq!((time.tv_sec(), time.tv_nsec()), (libc::time_t::MAX, 999_999_999));
-        assert_eq!(time_spec(Duration::from_millis(2500)).tv_nsec(), 500_000_000);
+        assert_eq!(
+            (time.tv_sec(), time.tv_nsec()),
+            (libc::time_t::MAX, 999_999_999)
+        );
+        assert_eq!(
+            time_spec(Duration::from_millis(2500)).tv_nsec(),
+            500_000_000
+        );
     }
 }

@@ -30,7 +30,11 @@ const INVALID_PARAM: Refusal = Refusal(7);
 const NOT_EXIST: Refusal = Refusal(12);
 
 pub fn result_of(code: c_int) -> Result<(), Refusal> {
-    if code == OK { Ok(()) } else { Err(Refusal(code)) }
+    if code == OK {
+        Ok(())
+    } else {
+        Err(Refusal(code))
+    }
 }
 
 fn open(name: &str) -> Result<Library, Refusal> {
@@ -104,7 +108,12 @@ impl Quorum {
             call!(library, c"quorum_initialize", &mut handle => *mut u64, &mut callbacks => *mut Callbacks,
                 &mut provider => *mut u32)?;
         }
-        let mut quorum = Connection { library, handle, fd: -1, finalize: c"quorum_finalize" };
+        let mut quorum = Connection {
+            library,
+            handle,
+            fd: -1,
+            finalize: c"quorum_finalize",
+        };
         // SAFETY: the handle is open, and the pointer is valid during the call, which writes the descriptor there.
         unsafe {
             call!(quorum.library, c"quorum_fd_get", handle => u64, &mut quorum.fd => *mut c_int)?;
@@ -119,7 +128,9 @@ impl Quorum {
         const CS_DISPATCH_ONE_NONBLOCKING: c_int = 4;
         loop {
             // SAFETY: the handle is open. The library calls `notify`, whose type is quorum_notification_fn_t.
-            match unsafe { call!(on self.0, c"quorum_dispatch", CS_DISPATCH_ONE_NONBLOCKING => c_int) } {
+            match unsafe {
+                call!(on self.0, c"quorum_dispatch", CS_DISPATCH_ONE_NONBLOCKING => c_int)
+            } {
                 Err(TRY_AGAIN) => return Ok(IS_QUORATE.get()),
                 dispatched => dispatched?,
             }
@@ -135,7 +146,12 @@ impl Cmap {
         let mut handle = 0;
         // SAFETY: the pointer is valid during the call, which writes the handle there.
         unsafe { call!(library, c"cmap_initialize", &mut handle => *mut u64)? };
-        let mut cmap = Connection { library, handle, fd: -1, finalize: c"cmap_finalize" };
+        let mut cmap = Connection {
+            library,
+            handle,
+            fd: -1,
+            finalize: c"cmap_finalize",
+        };
         // SAFETY: the handle is open, and the pointer is valid during the call, which writes the descriptor there.
         unsafe { call!(cmap.library, c"cmap_fd_get", handle => u64, &mut cmap.fd => *mut c_int)? };
         Ok(Cmap(cmap))

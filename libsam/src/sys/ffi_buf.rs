@@ -22,7 +22,11 @@ impl InBuf<'_> {
     /// `start` points to `length` readable bytes as long as the result is used. If `length` is 0, or if the function
     /// that gets the result refuses such a length, `start` may be anything.
     pub unsafe fn new(start: *const u8, length: usize) -> Self {
-        InBuf { start, length, _lent: PhantomData }
+        InBuf {
+            start,
+            length,
+            _lent: PhantomData,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -33,19 +37,27 @@ impl InBuf<'_> {
     pub fn part(&self, range: Range<usize>) -> Self {
         let start = range.start.min(self.length);
         let length = range.end.clamp(start, self.length) - start;
-        InBuf { start: self.start.wrapping_add(start), length, _lent: PhantomData }
+        InBuf {
+            start: self.start.wrapping_add(start),
+            length,
+            _lent: PhantomData,
+        }
     }
 
     /// Reads one byte of each memory page. Called before the library blocks all signals: an application that handles
     /// SIGSEGV to make its pages accessible does so now.
     pub fn touch(&self) {
         // SAFETY: new() was promised readable bytes.
-        self.pages().for_each(|byte| _ = unsafe { byte.read_volatile() });
+        self.pages()
+            .for_each(|byte| _ = unsafe { byte.read_volatile() });
     }
 
     /// Returns a byte of each memory page.
     fn pages(&self) -> impl Iterator<Item = *const u8> {
-        (0..self.length).step_by(PAGE).chain(self.length.checked_sub(1)).map(|at| self.start.wrapping_add(at))
+        (0..self.length)
+            .step_by(PAGE)
+            .chain(self.length.checked_sub(1))
+            .map(|at| self.start.wrapping_add(at))
     }
 
     /// Copies all bytes to `target`.
@@ -76,7 +88,11 @@ impl OutBuf<'_> {
     /// `start` points to as many writable bytes as the call writes, which are `length` at most. Nothing else uses them
     /// during the call.
     pub unsafe fn new(start: *mut u8, length: usize) -> Self {
-        OutBuf(InBuf { start, length, _lent: PhantomData })
+        OutBuf(InBuf {
+            start,
+            length,
+            _lent: PhantomData,
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -91,7 +107,9 @@ impl OutBuf<'_> {
     /// Writes one byte of each memory page, without changing it, for the same reason as [`InBuf::touch`].
     pub fn touch(&mut self) {
         // SAFETY: new() was promised writable bytes, which are the call's alone.
-        self.0.pages().for_each(|byte| unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) });
+        self.0
+            .pages()
+            .for_each(|byte| unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) });
     }
 
     /// Fills the whole room with bytes from `source`.
@@ -100,7 +118,12 @@ impl OutBuf<'_> {
     /// `source` has as many readable bytes, and does not overlap the room.
     pub(crate) unsafe fn fill(&mut self, source: *const u8) {
         // SAFETY: new() was promised the room, this function the source.
-        unsafe { self.0.start.cast_mut().copy_from_nonoverlapping(source, self.0.length) };
+        unsafe {
+            self.0
+                .start
+                .cast_mut()
+                .copy_from_nonoverlapping(source, self.0.length)
+        };
     }
 }
 

@@ -16,7 +16,9 @@ const FUTEX: libc::c_long = 422;
 /// May also return without a reason (spurious wake-up), so the caller must check the word again.
 pub fn wait(word: &AtomicU32, expected: u32, timeout: Option<Duration>) {
     let timeout = timeout.map(|timeout| [timeout.as_secs(), timeout.subsec_nanos().into()]);
-    let timeout = timeout.as_ref().map_or(ptr::null(), |timeout: &[u64; 2]| timeout.as_ptr());
+    let timeout = timeout
+        .as_ref()
+        .map_or(ptr::null(), |timeout: &[u64; 2]| timeout.as_ptr());
     // SAFETY: the reference guarantees that `word` is a valid and aligned u32. The kernel reads it, and the timeout, which
     // has the layout of its structure __kernel_timespec.
     unsafe { libc::syscall(FUTEX, word.as_ptr(), libc::FUTEX_WAIT, expected, timeout) };

@@ -32,7 +32,10 @@ unsafe impl Sync for Heap {}
 #[allow(clippy::new_without_default)] // it is for a static variable
 impl Heap {
     pub const fn new() -> Heap {
-        Heap { used: [const { AtomicU64::new(0) }; ARENAS], memory: Memory(UnsafeCell::new([0; BYTES])) }
+        Heap {
+            used: [const { AtomicU64::new(0) }; ARENAS],
+            memory: Memory(UnsafeCell::new([0; BYTES])),
+        }
     }
 }
 
@@ -45,10 +48,14 @@ unsafe impl GlobalAlloc for Heap {
         for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
             let (blocks, mut first) = (layout.size().div_ceil(size), 0);
             let take = |used: u64| {
-                first = (0..=64_usize.checked_sub(blocks)?).find(|&at| used & bits(at, blocks) == 0)?;
+                first =
+                    (0..=64_usize.checked_sub(blocks)?).find(|&at| used & bits(at, blocks) == 0)?;
                 (layout.align() <= align_of::<Memory>()).then(|| used | bits(first, blocks))
             };
-            if used.fetch_update(Ordering::Acquire, Ordering::Relaxed, take).is_ok() {
+            if used
+                .fetch_update(Ordering::Acquire, Ordering::Relaxed, take)
+                .is_ok()
+            {
                 return start.wrapping_add(first * size);
             }
             start = start.wrapping_add(64 * size);
@@ -62,7 +69,10 @@ unsafe impl GlobalAlloc for Heap {
         let mut offset = block.addr().wrapping_sub(self.memory.0.get().addr());
         for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
             if offset < 64 * size {
-                used.fetch_and(!bits(offset / size, layout.size().div_ceil(size)), Ordering::Release);
+                used.fetch_and(
+                    !bits(offset / size, layout.size().div_ceil(size)),
+                    Ordering::Release,
+                );
                 return;
             }
             offset -= 64 * size;
@@ -83,7 +93,8 @@ fn bits(first: usize, blocks: usize) -> u64 {
 /// There is not enough memory.
 pub fn reserve<T>(count: usize) -> Result<Vec<T>> {
     let mut list = Vec::new();
-    list.try_reserve_exact(count).map_err(|_| Error::System(libc::ENOMEM))?;
+    list.try_reserve_exact(count)
+        .map_err(|_| Error::System(libc::ENOMEM))?;
     Ok(list)
 }
 
@@ -107,7 +118,10 @@ mod tests {
     fn each_allocation_has_a_block_of_its_own_that_fits_and_is_free_again_afterwards() {
         static HEAP: Heap = Heap::new();
         let heap = &HEAP;
-        let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145].into_iter().cycle().take(700);
+        let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145]
+            .into_iter()
+            .cycle()
+            .take(700);
         let mut blocks: Vec<(usize, Layout)> = vec![];
         for size in sizes {
             let layout = Layout::from_size_align(size, 64).unwrap();
@@ -120,8 +134,11 @@ mod tests {
             assert!(start != 0 && !blocks.iter().any(overlaps), "{size} bytes");
             blocks.push((start, layout));
         }
-        let used =
-            |heap: &Heap| heap.used.each_ref().map(|used| used.load(Ordering::Relaxed).count_ones() as usize);
+        let used = |heap: &Heap| {
+            heap.used
+                .each_ref()
+                .map(|used| used.load(Ordering::Relaxed).count_ones() as usize)
+        };
         assert_eq!(used(heap), [64; 4]);
         for (block, layout) in blocks {
             // SAFETY: allocated above, with this layout.

@@ -22,16 +22,29 @@ pub fn stat(file: &impl AsFd) -> nix::Result<libc::stat64> {
 /// Creates a memory file with these `seals`, which /proc shows with `name`. No process can shorten it under the mapping of
 /// a reader, or add a seal.
 pub fn in_memory(name: &CStr, length: u64, seals: SealFlag) -> nix::Result<OwnedFd> {
-    let fd = super::above_standard(memfd_create(name, MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?)?;
+    let fd = super::above_standard(memfd_create(
+        name,
+        MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING,
+    )?)?;
     set_length(&fd, length)?;
-    fcntl(&fd, FcntlArg::F_ADD_SEALS(seals | SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_SEAL))?;
+    fcntl(
+        &fd,
+        FcntlArg::F_ADD_SEALS(seals | SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_SEAL),
+    )?;
     Ok(fd)
 }
 
 /// Maps the beginning of a file, or anonymous memory, for reading and writing.
-pub fn map(file: Option<BorrowedFd<'_>>, length: usize, flags: MapFlags) -> nix::Result<NonNull<c_void>> {
+pub fn map(
+    file: Option<BorrowedFd<'_>>,
+    length: usize,
+    flags: MapFlags,
+) -> nix::Result<NonNull<c_void>> {
     let length = length.try_into().map_err(|_| Errno::EINVAL)?;
-    let (access, flags) = (ProtFlags::PROT_READ | ProtFlags::PROT_WRITE, flags - MapFlags::MAP_FIXED);
+    let (access, flags) = (
+        ProtFlags::PROT_READ | ProtFlags::PROT_WRITE,
+        flags - MapFlags::MAP_FIXED,
+    );
     match file {
         // SAFETY: without MAP_FIXED the kernel chooses an unused address, so no existing memory changes.
         Some(file) => unsafe { mmap(None, length, access, flags, file, 0) },
@@ -54,7 +67,9 @@ pub fn allocate(file: &impl AsFd, how: FallocateFlags, range: Range<u64>) -> nix
 }
 
 fn resized(result: libc::c_int) -> nix::Result<()> {
-    Errno::result(result).map(drop).map_err(super::signals::forget_signal_of)
+    Errno::result(result)
+        .map(drop)
+        .map_err(super::signals::forget_signal_of)
 }
 
 fn offset(bytes: u64) -> nix::Result<libc::off64_t> {
@@ -75,16 +90,29 @@ mod tests {
         allocate(&file, FallocateFlags::empty(), LENGTH - 1..LENGTH).unwrap();
         let found = stat(&file).unwrap();
         let expected = std::fs::File::from(file).metadata().unwrap();
-        assert_eq!((found.st_dev, found.st_ino), (expected.dev(), expected.ino()));
-        assert_eq!((found.st_size as u64, found.st_blocks as u64), (LENGTH, expected.blocks()));
-        assert!((1..1 << 15).contains(&found.st_blocks), "{} blocks", found.st_blocks);
+        assert_eq!(
+            (found.st_dev, found.st_ino),
+            (expected.dev(), expected.ino())
+        );
+        assert_eq!(
+            (found.st_size as u64, found.st_blocks as u64),
+            (LENGTH, expected.blocks())
+        );
+        assert!(
+            (1..1 << 15).contains(&found.st_blocks),
+            "{} blocks",
+            found.st_blocks
+        );
     }
 
     #[test]
     fn length_that_the_kernel_cannot_express_is_refused() {
         let file = in_memory(c"sam-test", 0, SealFlag::empty()).unwrap();
         assert_eq!(set_length(&file, u64::MAX), Err(Errno::EFBIG));
-        assert_eq!(allocate(&file, FallocateFlags::empty(), 0..1 << 63), Err(Errno::EFBIG));
+        assert_eq!(
+            allocate(&file, FallocateFlags::empty(), 0..1 << 63),
+            Err(Errno::EFBIG)
+        );
         assert_eq!(stat(&file).unwrap().st_size, 0);
     }
 }

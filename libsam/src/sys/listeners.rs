@@ -30,7 +30,11 @@ pub fn release() {
 
 /// Opens /dev/null, or a file in memory if the root directory has no devices.
 pub fn null() -> nix::Result<OwnedFd> {
-    let null = open(c"/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty());
+    let null = open(
+        c"/dev/null",
+        OFlag::O_RDWR | OFlag::O_CLOEXEC,
+        Mode::empty(),
+    );
     null.or_else(|_| memfd_create(c"sam-null", MFdFlags::MFD_CLOEXEC))
 }
 
@@ -43,7 +47,9 @@ fn is_listening(fd: RawFd) -> bool {
 mod tests {
     use std::os::unix::net::{UnixDatagram, UnixStream};
 
-    use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, UnixAddr, bind, listen, socket};
+    use nix::sys::socket::{
+        AddressFamily, Backlog, SockFlag, SockType, UnixAddr, bind, listen, socket,
+    };
 
     use super::*;
 

@@ -46,8 +46,16 @@ impl<T> Lock<T> {
         let held = fork::generation();
         let mut expected = FREE;
         loop {
-            match self.state.compare_exchange(expected, held, Ordering::Acquire, Ordering::Relaxed) {
-                Ok(_) => return Some(Locked { lock: self, blocked }),
+            match self
+                .state
+                .compare_exchange(expected, held, Ordering::Acquire, Ordering::Relaxed)
+            {
+                Ok(_) => {
+                    return Some(Locked {
+                        lock: self,
+                        blocked,
+                    });
+                }
                 Err(now) if now == held | CLOSED => return None,
                 Err(now) if now == held => {
                     expected = FREE;
@@ -68,7 +76,9 @@ impl<T> Locked<'_, T> {
     /// Makes [`Lock::lock`] return `None` in all threads until the lock is freed. `sam_register` closes the locks
     /// before it forks, because the handlers of pthread_atfork(3) may call the library, or wait for a thread that does.
     pub fn close(&self) {
-        self.lock.state.store(fork::generation() | CLOSED, Ordering::Release);
+        self.lock
+            .state
+            .store(fork::generation() | CLOSED, Ordering::Release);
     }
 }
 
@@ -125,7 +135,10 @@ mod tests {
 
     #[test]
     fn lock_that_another_process_has_taken_is_free() {
-        let lock = Lock { state: FREE.into(), value: 7.into() };
+        let lock = Lock {
+            state: FREE.into(),
+            value: 7.into(),
+        };
         let other = fork::generation() + 1;
         for state in [other, other | CLOSED] {
             lock.state.store(state, Ordering::Relaxed);

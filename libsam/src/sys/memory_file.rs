@@ -57,12 +57,21 @@ impl MemoryFile {
     /// # Errors
     /// `DescriptorLost` if the application has closed the descriptor, whose number may belong to another file by now.
     pub fn file(&self) -> Result<Option<(BorrowedFd<'_>, usize)>> {
-        let Some((fd, identity)) = self.file else { return Ok(None) };
+        let Some((fd, identity)) = self.file else {
+            return Ok(None);
+        };
         // SAFETY: the number is not -1. Where it is no open descriptor, the next call says EBADF.
         let file = unsafe { BorrowedFd::borrow_raw(fd) };
-        let stat = large_file::stat(&file).ok().filter(|stat| [stat.st_dev, stat.st_ino] == identity);
+        let stat = large_file::stat(&file)
+            .ok()
+            .filter(|stat| [stat.st_dev, stat.st_ino] == identity);
         let size = stat.map(|stat| stat.st_size.min(stat.st_blocks.saturating_mul(512)));
-        Ok(Some((file, size.ok_or(Error::DescriptorLost)?.try_into().unwrap_or(usize::MAX))))
+        Ok(Some((
+            file,
+            size.ok_or(Error::DescriptorLost)?
+                .try_into()
+                .unwrap_or(usize::MAX),
+        )))
     }
 
     /// Copies `data` to the memory, from the byte `start` on.
@@ -96,13 +105,17 @@ impl MemoryFile {
         self.reach(length)?;
         target.reserve(length)?;
         // SAFETY: the mapping has that many bytes, and stays as it is until they are copied: `target` is another file.
-        target.write(0, unsafe { InBuf::new(self.mapping.load(Ordering::Relaxed), length) })
+        target.write(0, unsafe {
+            InBuf::new(self.mapping.load(Ordering::Relaxed), length)
+        })
     }
 
     fn place(&self, start: usize, length: usize) -> Result<*mut u8> {
         match start.checked_add(length) {
             Some(0) => Ok(std::ptr::dangling_mut()),
-            Some(end) if self.reaches(end) => Ok(self.mapping.load(Ordering::Relaxed).wrapping_add(start)),
+            Some(end) if self.reaches(end) => {
+                Ok(self.mapping.load(Ordering::Relaxed).wrapping_add(start))
+            }
             _ => Err(Error::Internal),
         }
     }
@@ -118,7 +131,10 @@ impl MemoryFile {
     /// of mmap(2).
     pub fn reach(&self, length: usize) -> Result<()> {
         if !self.reaches(length) {
-            let (file, _) = self.file()?.filter(|&(_, size)| size >= length).ok_or(Error::Internal)?;
+            let (file, _) = self
+                .file()?
+                .filter(|&(_, size)| size >= length)
+                .ok_or(Error::Internal)?;
             self.replace_mapping(map(Some(file), length)?, length);
         }
         Ok(())
@@ -140,15 +156,24 @@ impl MemoryFile {
         }
         // An eighth more than asked for, so that data that grows a little with each store is not mapped each time.
         const PAGE: usize = 4096;
-        let room = length.saturating_add(length / 8).min(memory).checked_next_multiple_of(PAGE);
+        let room = length
+            .saturating_add(length / 8)
+            .min(memory)
+            .checked_next_multiple_of(PAGE);
         let room = room.ok_or(Error::NoMemory)?;
         // The mapping first: where the address space has no room for it, no memory is taken.
         let mapping = map(file, room)?;
         if let Some(file) = &file {
-            large_file::allocate(file, FallocateFlags::empty(), 0..room as u64).map_err(|errno| {
-                unmap(mapping.as_ptr(), room);
-                if matches!(errno, Errno::ENOSPC | Errno::EFBIG) { Error::NoMemory } else { errno.into() }
-            })?;
+            large_file::allocate(file, FallocateFlags::empty(), 0..room as u64).map_err(
+                |errno| {
+                    unmap(mapping.as_ptr(), room);
+                    if matches!(errno, Errno::ENOSPC | Errno::EFBIG) {
+                        Error::NoMemory
+                    } else {
+                        errno.into()
+                    }
+                },
+            )?;
             // SAFETY: the mapping is new and as long as that. The kernel makes its pages accessible, and changes
             // nothing in them. Before Linux 5.14 this fails, and each page becomes accessible when it is used.
             let _ = unsafe { madvise(mapping, room, MmapAdvise::MADV_POPULATE_WRITE) };
@@ -174,7 +199,8 @@ impl MemoryFile {
 
     fn replace_mapping(&self, mapping: NonNull<c_void>, length: usize) {
         self.unmap_from(0);
-        self.mapping.store(mapping.as_ptr().cast(), Ordering::Relaxed);
+        self.mapping
+            .store(mapping.as_ptr().cast(), Ordering::Relaxed);
         // After the mapping, also for a process that another thread forks now.
         self.mapped.store(length, Ordering::Release);
     }
@@ -184,7 +210,13 @@ impl MemoryFile {
         if let Some(length) = mapped.checked_sub(start).filter(|&length| length > 0) {
             // Before the memory is gone, also for a process that another thread forks now.
             self.mapped.store(start, Ordering::SeqCst);
-            unmap(self.mapping.load(Ordering::Relaxed).wrapping_add(start).cast(), length);
+            unmap(
+                self.mapping
+                    .load(Ordering::Relaxed)
+                    .wrapping_add(start)
+                    .cast(),
+                length,
+            );
         }
     }
 
@@ -226,7 +258,15 @@ impl Drop for MemoryFile {
 
 fn map(file: Option<BorrowedFd<'_>>, length: usize) -> Result<NonNull<c_void>> {
     let private = MapFlags::MAP_PRIVATE | MapFlags::MAP_POPULATE;
-    Ok(large_file::map(file, length, if file.is_some() { MapFlags::MAP_SHARED } else { private })?)
+    Ok(large_file::map(
+        file,
+        length,
+        if file.is_some() {
+            MapFlags::MAP_SHARED
+        } else {
+            private
+        },
+    )?)
 }
 
 fn unmap(mapping: *mut c_void, length: usize) {
@@ -239,10 +279,15 @@ fn unmap(mapping: *mut c_void, length: usize) {
 /// May be called in a signal handler that has interrupted malloc(3), and with little stack.
 fn available_memory() -> usize {
     // A filter of system calls may refuse it.
-    let info = nix::sys::sysinfo::sysinfo().map(|it| (it.swap_free(), it.ram_total() + it.swap_total()));
+    let info =
+        nix::sys::sysinfo::sysinfo().map(|it| (it.swap_free(), it.ram_total() + it.swap_total()));
     let (free_swap, total) = info.unwrap_or((0, u64::MAX));
     // It has the memory that the kernel can take from its caches, in the third line.
-    let file = open(c"/proc/meminfo", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
+    let file = open(
+        c"/proc/meminfo",
+        OFlag::O_RDONLY | OFlag::O_CLOEXEC,
+        Mode::empty(),
+    );
     let mut text = [0; 256];
     let length = file.and_then(|file| read(&file, &mut text)).unwrap_or(0);
     let memory = available_in(&text[..length]).map(|available| available.saturating_add(free_swap));
@@ -261,9 +306,13 @@ mod tests {
 
     #[test]
     fn available_memory_is_what_proc_says() {
-        let text = b"MemTotal:  100 kB\nMemFree:  7 kB\nMemAvailable:   2048 kB\nBuffers: 1 kB\nCach";
+        let text =
+            b"MemTotal:  100 kB\nMemFree:  7 kB\nMemAvailable:   2048 kB\nBuffers: 1 kB\nCach";
         assert_eq!(available_in(text), Some(2 << 20));
-        assert_eq!([&b""[..], b"nonsense", b"MemAvailable: x kB\n"].map(available_in), [None; 3]);
+        assert_eq!(
+            [&b""[..], b"nonsense", b"MemAvailable: x kB\n"].map(available_in),
+            [None; 3]
+        );
     }
 
     fn read(file: &MemoryFile, start: usize, length: usize) -> Result<Vec<u8>> {
@@ -278,7 +327,10 @@ mod tests {
 
     #[test]
     fn what_is_written_is_read_after_growing() {
-        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::default()] {
+        for file in [
+            MemoryFile::create(c"sam-test").unwrap(),
+            MemoryFile::default(),
+        ] {
             for data in [&b"small"[..], &[7; 300_000], b"", b"again small"] {
                 write(&file, data).unwrap();
                 assert_eq!(read(&file, 0, data.len()).unwrap(), data);
@@ -299,14 +351,22 @@ mod tests {
     #[test]
     fn memory_given_back_is_gone_and_the_rest_stays() {
         const LARGE: usize = 10 * KEPT;
-        for file in [MemoryFile::create(c"sam-test").unwrap(), MemoryFile::default()] {
+        for file in [
+            MemoryFile::create(c"sam-test").unwrap(),
+            MemoryFile::default(),
+        ] {
             for kept in [0, 5, UNIT, 3 * KEPT] {
                 write(&file, &vec![7; LARGE]).unwrap();
-                assert!(file.is_wasteful(0) && file.is_wasteful(LARGE / 4) && !file.is_wasteful(LARGE));
+                assert!(
+                    file.is_wasteful(0) && file.is_wasteful(LARGE / 4) && !file.is_wasteful(LARGE)
+                );
                 file.give_back(kept);
                 assert!(!file.is_wasteful(kept), "{kept} bytes");
                 file.survey();
-                assert!(!file.is_wasteful(kept) && !file.reaches(kept + UNIT), "{kept} bytes");
+                assert!(
+                    !file.is_wasteful(kept) && !file.reaches(kept + UNIT),
+                    "{kept} bytes"
+                );
                 file.reach(kept).unwrap();
                 assert_eq!(read(&file, 0, kept).unwrap(), vec![7; kept]);
             }
@@ -316,8 +376,12 @@ mod tests {
     #[test]
     fn memory_that_another_process_reserved_is_found() {
         let file = MemoryFile::create(c"sam-test").unwrap();
-        large_file::allocate(&file.file().unwrap().unwrap().0, FallocateFlags::empty(), 0..10 * KEPT as u64)
-            .unwrap();
+        large_file::allocate(
+            &file.file().unwrap().unwrap().0,
+            FallocateFlags::empty(),
+            0..10 * KEPT as u64,
+        )
+        .unwrap();
         assert!(!file.is_wasteful(0));
         file.survey();
         assert!(file.is_wasteful(0));
@@ -328,7 +392,11 @@ mod tests {
     #[test]
     fn parts_are_written_and_read_at_their_place() {
         let file = MemoryFile::create(c"sam-test").unwrap();
-        assert_eq!(file.write(0, b"x"[..].into()), Err(Error::Internal), "nothing is reserved");
+        assert_eq!(
+            file.write(0, b"x"[..].into()),
+            Err(Error::Internal),
+            "nothing is reserved"
+        );
         write(&file, b"one, two").unwrap();
         file.write(5, b"TWO"[..].into()).unwrap();
         assert_eq!(read(&file, 2, 6).unwrap(), b"e, TWO");

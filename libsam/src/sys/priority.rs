@@ -28,14 +28,20 @@ fn of(thread: Pid) -> (i32, i32) {
     // SAFETY: the kernel writes to the structure during the call.
     unsafe {
         libc::sched_getparam(thread.as_raw(), &mut parameters);
-        (libc::sched_getscheduler(thread.as_raw()), parameters.sched_priority)
+        (
+            libc::sched_getscheduler(thread.as_raw()),
+            parameters.sched_priority,
+        )
     }
 }
 
 fn set(thread: Pid, (policy, priority): (i32, i32)) -> nix::Result<()> {
-    let parameters = libc::sched_param { sched_priority: priority };
+    let parameters = libc::sched_param {
+        sched_priority: priority,
+    };
     // SAFETY: the kernel reads the structure during the call.
-    Errno::result(unsafe { libc::sched_setscheduler(thread.as_raw(), policy, &parameters) }).map(drop)
+    Errno::result(unsafe { libc::sched_setscheduler(thread.as_raw(), policy, &parameters) })
+        .map(drop)
 }
 
 /// Notes the policy and the priority of the calling thread as those of the program. Returns the highest real-time priority of
@@ -62,8 +68,17 @@ fn highest() -> i32 {
     let flag = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() };
     let is_alone = flag.is_some_and(|flag| flag.load(Relaxed) != 0);
     // The first look of a process at /proc would slow each restart down.
-    let threads = if is_alone { Vec::new() } else { proc::threads() };
-    threads.into_iter().chain([THIS]).map(|thread| of(thread).1).max().unwrap_or(0)
+    let threads = if is_alone {
+        Vec::new()
+    } else {
+        proc::threads()
+    };
+    threads
+        .into_iter()
+        .chain([THIS])
+        .map(|thread| of(thread).1)
+        .max()
+        .unwrap_or(0)
 }
 
 /// Gives the calling thread the policy and the priority of the program back, after it has inherited those of the supervisor.
@@ -79,5 +94,9 @@ pub fn restore() {
 /// # Errors
 /// `EPERM` without the right to do so, `EINVAL` if no priority is higher.
 pub fn raise_above(program: i32, supervisor: Pid) -> nix::Result<()> {
-    if of(supervisor).1 > program { Ok(()) } else { set(supervisor, (libc::SCHED_FIFO, program + 1)) }
+    if of(supervisor).1 > program {
+        Ok(())
+    } else {
+        set(supervisor, (libc::SCHED_FIFO, program + 1))
+    }
 }

@@ -30,7 +30,9 @@ pub fn shows_our_pids() -> bool {
 
 /// Returns the text of the file /proc/PID/`name`.
 pub fn read(process: Pid, name: &str) -> String {
-    let text = shows_our_pids().then(|| fs::read(format!("/proc/{process}/{name}")).ok()).flatten();
+    let text = shows_our_pids()
+        .then(|| fs::read(format!("/proc/{process}/{name}")).ok())
+        .flatten();
     String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
 }
 
@@ -42,8 +44,14 @@ pub fn memory_is_accounted_strictly() -> bool {
 /// Returns the lines of /proc/PID/maps. There are none if the first thread of the process has ended, or if this process may
 /// not see its memory (ptrace(2)).
 fn mappings(process: Pid) -> impl Iterator<Item = Vec<u8>> {
-    let file = File::open(format!("/proc/{process}/maps")).ok().filter(|_| shows_our_pids());
-    file.into_iter().flat_map(|file| BufReader::with_capacity(2048, file).split(b'\n').map_while(Result::ok))
+    let file = File::open(format!("/proc/{process}/maps"))
+        .ok()
+        .filter(|_| shows_our_pids());
+    file.into_iter().flat_map(|file| {
+        BufReader::with_capacity(2048, file)
+            .split(b'\n')
+            .map_while(Result::ok)
+    })
 }
 
 /// Returns `true` if `process` has the same file or shared memory mapped at `address` as this process. `None` if /proc does
@@ -78,7 +86,9 @@ pub fn parent_of(process: Pid) -> Option<Pid> {
 
 /// Returns the values of the lines `name`, such as S for the line `State: S`.
 pub fn values<'a>(status: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    status.lines().filter_map(move |line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
+    status
+        .lines()
+        .filter_map(move |line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
 }
 
 /// The state of the instance in /proc. The supervisor reads it before it warns or kills a silent instance.
@@ -107,11 +117,17 @@ impl Inspection {
         let is_exiting = field(stat, 9).is_some_and(|flags| flags & EXITING != 0)
             && values(status, "State").any(|state| !lives_on(state));
         let end = match Signal::from_number(libc::WTERMSIG(end)) {
-            Some(signal) => ExitStatus::Killed { signal, core: is_dumping },
+            Some(signal) => ExitStatus::Killed {
+                signal,
+                core: is_dumping,
+            },
             None if end != 0 => ExitStatus::Exited(libc::WEXITSTATUS(end)),
             None => ExitStatus::Unknown,
         };
-        Inspection { traced, dying: (is_dumping || is_exiting).then_some(end) }
+        Inspection {
+            traced,
+            dying: (is_dumping || is_exiting).then_some(end),
+        }
     }
 }
 
@@ -169,8 +185,13 @@ pub fn tick() -> Duration {
 /// Returns the pids of all children that are not reaped yet. If memory is short, some are missing.
 pub fn children() -> Vec<Pid> {
     let list = |thread| read(Pid::this(), &format!("task/{thread}/children"));
-    let pids =
-        |list: String| heap::gather(list.split(' ').filter_map(|pid| pid.parse().ok()).map(Pid::from_raw));
+    let pids = |list: String| {
+        heap::gather(
+            list.split(' ')
+                .filter_map(|pid| pid.parse().ok())
+                .map(Pid::from_raw),
+        )
+    };
     let listed = heap::gather(threads().into_iter().map(list).flat_map(pids));
     if !listed.is_empty() || !process::has_children() || !shows_our_pids() {
         return listed;
@@ -195,14 +216,26 @@ pub fn descriptors() -> Vec<RawFd> {
 /// opendir(3) is not used: it needs the heap of the application, which may be full or damaged. `sam_start`
 /// gets here, also on the small stack of a signal handler.
 fn numbers(folder: &CStr) -> Vec<i32> {
-    let Ok(folder) = open(folder, OFlag::O_CLOEXEC, Mode::empty()) else { return Vec::new() };
+    let Ok(folder) = open(folder, OFlag::O_CLOEXEC, Mode::empty()) else {
+        return Vec::new();
+    };
     let some = iter::from_fn(|| {
         let mut room = [0; 256];
         // SAFETY: the kernel writes to room, and no more than its length.
-        let length =
-            unsafe { libc::syscall(libc::SYS_getdents64, folder.as_raw_fd(), room.as_mut_ptr(), room.len()) };
-        let entries = room.get(..usize::try_from(length).ok()?).filter(|entries| !entries.is_empty())?;
-        Some(heap::gather(names(entries).filter_map(|name| name.to_str().ok()?.parse().ok())))
+        let length = unsafe {
+            libc::syscall(
+                libc::SYS_getdents64,
+                folder.as_raw_fd(),
+                room.as_mut_ptr(),
+                room.len(),
+            )
+        };
+        let entries = room
+            .get(..usize::try_from(length).ok()?)
+            .filter(|entries| !entries.is_empty())?;
+        Some(heap::gather(
+            names(entries).filter_map(|name| name.to_str().ok()?.parse().ok()),
+        ))
     });
     heap::gather(some.flatten())
 }
@@ -237,12 +270,31 @@ mod tests {
         assert_eq!(lives("S (sleeping)", 12), (true, None));
         assert_eq!(lives("t (tracing stop)", 0), (true, None));
         assert_eq!(lives("T (stopped)", 0), (false, None));
-        let crashed = ExitStatus::Killed { signal: Signal::SEGV, core: true };
-        assert_eq!(inspect("D (disk sleep)", 0, 0, 1, 11), (false, Some(crashed)));
-        assert_eq!(inspect("R (running)", EXITING, 0, 0, 0x300), (false, Some(ExitStatus::Exited(3))));
-        assert_eq!(inspect("R (running)", EXITING, 0, 0, 0), (false, Some(ExitStatus::Unknown)));
-        assert_eq!(inspect("Z (zombie)", EXITING, 0, 0, 0), (false, None), "its other threads may go on");
-        assert_eq!([1, -1].map(|pid| self::inspect(Pid::from_raw(pid))), [Inspection::default(); 2]);
+        let crashed = ExitStatus::Killed {
+            signal: Signal::SEGV,
+            core: true,
+        };
+        assert_eq!(
+            inspect("D (disk sleep)", 0, 0, 1, 11),
+            (false, Some(crashed))
+        );
+        assert_eq!(
+            inspect("R (running)", EXITING, 0, 0, 0x300),
+            (false, Some(ExitStatus::Exited(3)))
+        );
+        assert_eq!(
+            inspect("R (running)", EXITING, 0, 0, 0),
+            (false, Some(ExitStatus::Unknown))
+        );
+        assert_eq!(
+            inspect("Z (zombie)", EXITING, 0, 0, 0),
+            (false, None),
+            "its other threads may go on"
+        );
+        assert_eq!(
+            [1, -1].map(|pid| self::inspect(Pid::from_raw(pid))),
+            [Inspection::default(); 2]
+        );
     }
 
     #[test]
@@ -250,34 +302,54 @@ mod tests {
         let page = super::super::shared_page::SharedPage::new().unwrap();
         let address = std::ptr::from_ref(page.words()).addr();
         assert_eq!(shares_mapping(Pid::this(), address), Some(true));
-        assert_eq!(shares_mapping(Pid::this(), address + 1), None, "no mapping begins here");
-        let mut child = std::process::Command::new("sleep").arg("100").spawn().unwrap();
+        assert_eq!(
+            shares_mapping(Pid::this(), address + 1),
+            None,
+            "no mapping begins here"
+        );
+        let mut child = std::process::Command::new("sleep")
+            .arg("100")
+            .spawn()
+            .unwrap();
         // spawn() returns shortly before the child has memory of its own.
         let shares = || shares_mapping(Pid::from_raw(child.id() as i32), address);
         super::super::clock::poll_until(Duration::from_secs(60), || shares() == Some(false));
         assert_eq!(shares(), Some(false));
         child.kill().unwrap();
         child.wait().unwrap();
-        assert_ne!(shares_mapping(Pid::from_raw(child.id() as i32), address), Some(true));
+        assert_ne!(
+            shares_mapping(Pid::from_raw(child.id() as i32), address),
+            Some(true)
+        );
     }
 
     #[test]
     fn child_that_executed_a_program_is_not_as_forked() {
-        let mut child = std::process::Command::new("sleep").arg("100").spawn().unwrap();
+        let mut child = std::process::Command::new("sleep")
+            .arg("100")
+            .spawn()
+            .unwrap();
         let pid = Pid::from_raw(child.id() as i32);
         // spawn() returns shortly before the kernel has changed all facts.
         let patience = std::time::Instant::now() + Duration::from_secs(60);
         let executed = iter::repeat_with(|| ChildInfo::of(pid).unwrap())
             .find(|info| !info.is_as_forked || std::time::Instant::now() > patience);
         let info = executed.unwrap();
-        assert!(!info.is_as_forked && !info.leads_session && info.users[0] == info.users[1], "{info:?}");
+        assert!(
+            !info.is_as_forked && !info.leads_session && info.users[0] == info.users[1],
+            "{info:?}"
+        );
         assert!(children().contains(&pid) && threads().contains(&Pid::this()));
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!(ChildInfo::of(pid), None);
         let stat = "7 (a) (b) S 1 2 7 0 0 64 0 0 0 0 0 0 0 0 0 0 0 0 500 0";
-        let info = ChildInfo::in_text(Pid::from_raw(7), stat, "Name:\tx\nUid:\t1\t2\t3\t4\n").unwrap();
-        assert_eq!((info.is_as_forked, info.leads_session, info.users), (true, true, [1, 3]));
+        let info =
+            ChildInfo::in_text(Pid::from_raw(7), stat, "Name:\tx\nUid:\t1\t2\t3\t4\n").unwrap();
+        assert_eq!(
+            (info.is_as_forked, info.leads_session, info.users),
+            (true, true, [1, 3])
+        );
         assert_eq!(info.started, tick() * 500);
     }
 }

@@ -29,7 +29,11 @@ use crate::time::MonotonicTime;
 ///
 /// # Errors
 /// The errors of fork(2).
-pub fn fork_helper<const N: usize>(name: &CStr, kept: [RawFd; N], body: impl FnOnce()) -> nix::Result<Pid> {
+pub fn fork_helper<const N: usize>(
+    name: &CStr,
+    kept: [RawFd; N],
+    body: impl FnOnce(),
+) -> nix::Result<Pid> {
     // SAFETY: the child takes no lock of the application: it uses the allocator, which fork(3) keeps usable, its own copy
     // of the library's memory, and the client libraries of corosync, which it opens itself.
     if let Some(child) = unsafe { fork() }? {
@@ -58,7 +62,10 @@ pub struct ProcessHandle {
 
 impl ProcessHandle {
     pub fn open(pid: Pid) -> ProcessHandle {
-        ProcessHandle { pid, pidfd: pidfd(pid).ok() }
+        ProcessHandle {
+            pid,
+            pidfd: pidfd(pid).ok(),
+        }
     }
 
     /// Sends a signal, if possible through the pidfd: the pid may belong to another process by now.
@@ -67,7 +74,8 @@ impl ProcessHandle {
             return signals::kill(self.pid, signal);
         };
         // SAFETY: pidfd_send_signal touches no memory of ours where it is given no info.
-        let sent = unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), 0_usize, 0) };
+        let sent =
+            unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), 0_usize, 0) };
         match Errno::result(sent) {
             // A filter of system calls (seccomp(2)) may allow kill(2) alone.
             Err(errno) if errno != Errno::ESRCH => signals::kill(self.pid, signal),
@@ -88,12 +96,16 @@ pub enum ChildChange {
 pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     let info = wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
     // SAFETY: waitid(2) has filled in these fields, or has left them 0.
-    let (pid, user, status, code) = unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
+    let (pid, user, status, code) =
+        unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
     let change = match (code, Signal::from_number(status)) {
         _ if pid == 0 => return None,
         (libc::CLD_EXITED, _) => ChildChange::Ended(ExitStatus::Exited(status)),
         (libc::CLD_KILLED | libc::CLD_DUMPED, Some(signal)) => {
-            ChildChange::Ended(ExitStatus::Killed { signal, core: code == libc::CLD_DUMPED })
+            ChildChange::Ended(ExitStatus::Killed {
+                signal,
+                core: code == libc::CLD_DUMPED,
+            })
         }
         (libc::CLD_KILLED | libc::CLD_DUMPED, None) => ChildChange::Ended(ExitStatus::Unknown),
         (_, signal) => ChildChange::Stopped(signal.unwrap_or(Signal::STOP)),
@@ -114,7 +126,12 @@ fn wait(kind: libc::idtype_t, child: libc::id_t, options: i32) -> nix::Result<li
     // SAFETY: info is plain data that the kernel fills in.
     unsafe {
         let mut info = std::mem::zeroed();
-        Errno::result(libc::waitid(kind, child, &mut info, options | libc::WEXITED | libc::WNOHANG))?;
+        Errno::result(libc::waitid(
+            kind,
+            child,
+            &mut info,
+            options | libc::WEXITED | libc::WNOHANG,
+        ))?;
         Ok(info)
     }
 }
@@ -144,7 +161,9 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
         if left.is_zero() {
             return false;
         }
-        let mut fd = ending.as_ref().map(|ending| PollFd::new(ending.as_fd(), PollFlags::POLLIN));
+        let mut fd = ending
+            .as_ref()
+            .map(|ending| PollFd::new(ending.as_fd(), PollFlags::POLLIN));
         let pause = if fd.is_some() { left } else { left.min(PAUSE) };
         let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(pause)), None);
     }
@@ -164,7 +183,10 @@ impl ChildSignal {
         let default = SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty());
         // SAFETY: the default disposition runs no code.
         let before = unsafe { sigaction(SIGCHLD, &default) }?;
-        Ok(ChildSignal { before, generation: super::fork::generation() })
+        Ok(ChildSignal {
+            before,
+            generation: super::fork::generation(),
+        })
     }
 }
 
@@ -249,12 +271,18 @@ pub fn signal_on_death_of_parent_now() -> Option<Signal> {
 
 /// Returns `true` if new children are in another PID namespace than this process, see unshare(2) and setns(2).
 pub fn children_are_apart() -> bool {
-    children_are_in_another(Path::new("/proc/self/ns/pid"), Path::new("/proc/self/ns/pid_for_children"))
+    children_are_in_another(
+        Path::new("/proc/self/ns/pid"),
+        Path::new("/proc/self/ns/pid_for_children"),
+    )
 }
 
 /// Returns `true` if new children are in another time namespace, where CLOCK_MONOTONIC may show another time.
 pub fn children_have_another_clock() -> bool {
-    children_are_in_another(Path::new("/proc/self/ns/time"), Path::new("/proc/self/ns/time_for_children"))
+    children_are_in_another(
+        Path::new("/proc/self/ns/time"),
+        Path::new("/proc/self/ns/time_for_children"),
+    )
 }
 
 /// Compares two links to namespaces (namespaces(7)). Without both links, which older kernels do not have, children are
@@ -301,7 +329,12 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
     }
     close_range(first, RawFd::MAX);
     // SAFETY: the path is a string; the descriptors that open returns are the lowest free ones.
-    unsafe { while (0..2).contains(&libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC)) {} }
+    unsafe {
+        while (0..2).contains(&libc::open(
+            c"/dev/null".as_ptr(),
+            libc::O_RDWR | libc::O_CLOEXEC,
+        )) {}
+    }
 }
 
 fn close_range(first: RawFd, last: RawFd) {
@@ -348,7 +381,9 @@ pub fn exit_as(status: ExitStatus) -> ! {
 /// Ends the supervisor by the signal that [`exit_as`] has chosen, if any. This is the destructor of the library, which
 /// runs after the exit handlers of the application.
 extern "C" fn raise_final_signal() {
-    let Some(signal) = Signal::from_number(FINAL_SIGNAL.load(Ordering::Relaxed)) else { return };
+    let Some(signal) = Signal::from_number(FINAL_SIGNAL.load(Ordering::Relaxed)) else {
+        return;
+    };
     // SAFETY: fflush accepts NULL and flushes all streams. exit(3) does it after the destructors, which the signal prevents.
     unsafe { libc::fflush(ptr::null_mut()) };
     die_of(signal);
@@ -362,7 +397,13 @@ pub fn die_of(signal: Signal) {
     // SAFETY: setrlimit reads a structure. All zeros is a valid sigset_t, and the pointers are
     // valid during the calls. The default disposition runs no handler.
     unsafe {
-        libc::setrlimit(libc::RLIMIT_CORE, &libc::rlimit { rlim_cur: 0, rlim_max: 0 });
+        libc::setrlimit(
+            libc::RLIMIT_CORE,
+            &libc::rlimit {
+                rlim_cur: 0,
+                rlim_max: 0,
+            },
+        );
         libc::signal(signal.number(), libc::SIG_DFL);
         let mut set = std::mem::zeroed::<libc::sigset_t>();
         libc::sigemptyset(&mut set);

@@ -18,7 +18,9 @@ const MAX_BYTES: usize = 1024;
 /// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name by which the program was
 /// called, without directories, or that of its script. Control characters become `?`.
 pub fn name() -> String {
-    if let Some(chosen) = super::application::setting("SAM_NAME").filter(|chosen| !chosen.is_empty()) {
+    if let Some(chosen) =
+        super::application::setting("SAM_NAME").filter(|chosen| !chosen.is_empty())
+    {
         return in_one_line(&chosen);
     }
     // SAFETY: the C library sets the pointer to a C string before main (program_invocation_name(3)). A program that
@@ -30,7 +32,9 @@ pub fn name() -> String {
 /// Returns the name of the script that the process runs, if it is an interpreter.
 fn script() -> Option<String> {
     let mut line = [0; MAX_BYTES];
-    let length = File::open("/proc/self/cmdline").and_then(|mut file| file.read(&mut line)).ok()?;
+    let length = File::open("/proc/self/cmdline")
+        .and_then(|mut file| file.read(&mut line))
+        .ok()?;
     script::name_in(line[..length].split(|&byte| byte == 0))
 }
 
@@ -53,16 +57,26 @@ pub fn variables() -> impl Iterator<Item = String> {
     let entries = (0..).map_while(|place| {
         // SAFETY: `environ` is NULL or an array of C strings that ends with NULL (environ(7)), where the iterator stops. As
         // with getenv(3), the application must not change the environment meanwhile.
-        unsafe { if environ.is_null() { None } else { beginning(*environ.add(place)) } }
+        unsafe {
+            if environ.is_null() {
+                None
+            } else {
+                beginning(*environ.add(place))
+            }
+        }
     });
     let names = entries.filter_map(|entry| std::str::from_utf8(entry).ok()?.split('=').next());
-    names.filter(|name| variable(name).is_some()).map(str::to_owned)
+    names
+        .filter(|name| variable(name).is_some())
+        .map(str::to_owned)
 }
 
 /// # Safety
 /// `text` is NULL, or a C string that is valid for `'a`.
 unsafe fn beginning<'a>(text: *const c_char) -> Option<&'a [u8]> {
     // SAFETY: the caller promises that.
-    let text = (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) })?.to_bytes();
+    let text = (!text.is_null())
+        .then(|| unsafe { CStr::from_ptr(text) })?
+        .to_bytes();
     Some(&text[..text.len().min(MAX_BYTES)])
 }

@@ -46,7 +46,10 @@ impl RobustFutex {
     /// Returns the thread that holds the futex. `None` once the futex is marked.
     pub fn holder(&self) -> Option<Pid> {
         let thread = self.holder.load(Ordering::Relaxed) & libc::FUTEX_TID_MASK;
-        i32::try_from(thread).ok().filter(|&thread| thread != 0).map(Pid::from_raw)
+        i32::try_from(thread)
+            .ok()
+            .filter(|&thread| thread != 0)
+            .map(Pid::from_raw)
     }
 
     /// Makes the kernel mark this futex, and no other one, when the calling thread ends.
@@ -56,18 +59,27 @@ impl RobustFutex {
     pub fn hold(&self) {
         let end = end_of_list();
         self.next.store(end, Ordering::Relaxed);
-        HELD.next.store(ptr::from_ref(self).cast_mut(), Ordering::Release);
+        HELD.next
+            .store(ptr::from_ref(self).cast_mut(), Ordering::Release);
         // SAFETY: the head is static and has the layout of the kernel's structure. The list goes through memory that is
         // shared with an untrusted instance, which may write anything there. That is safe: at the end of this thread
         // the kernel copies each link with checks, follows at most 2048 links (ROBUST_LIST_LIMIT), and marks only words
         // that hold the id of this thread. If the call fails, the instance still gets the parent-death signal.
-        unsafe { libc::syscall(libc::SYS_set_robust_list, &raw const HELD, size_of::<Head>()) };
+        unsafe {
+            libc::syscall(
+                libc::SYS_set_robust_list,
+                &raw const HELD,
+                size_of::<Head>(),
+            )
+        };
     }
 
     /// Removes the futex from the list, so that the kernel does not mark it. Called before its memory is unmapped.
     pub(super) fn release(&self) {
         let this = ptr::from_ref(self).cast_mut();
-        let _ = HELD.next.compare_exchange(this, end_of_list(), Ordering::AcqRel, Ordering::Relaxed);
+        let _ =
+            HELD.next
+                .compare_exchange(this, end_of_list(), Ordering::AcqRel, Ordering::Relaxed);
     }
 
     /// Marks the futex as the kernel does. Called when an instance has ended, so that the processes which it left
@@ -92,9 +104,19 @@ pub struct RobustList {
 
 impl RobustList {
     pub fn current() -> RobustList {
-        let mut list = RobustList { head: ptr::null_mut(), size: 0 };
+        let mut list = RobustList {
+            head: ptr::null_mut(),
+            size: 0,
+        };
         // SAFETY: both pointers are valid during the call, and the kernel writes one word to each (get_robust_list(2)).
-        unsafe { libc::syscall(libc::SYS_get_robust_list, 0, &raw mut list.head, &raw mut list.size) };
+        unsafe {
+            libc::syscall(
+                libc::SYS_get_robust_list,
+                0,
+                &raw mut list.head,
+                &raw mut list.size,
+            )
+        };
         list
     }
 

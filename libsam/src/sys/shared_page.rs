@@ -62,13 +62,23 @@ impl SharedPage {
     fn map(file: Option<(OwnedFd, u64)>) -> nix::Result<SharedPage> {
         // MAP_POPULATE avoids a page fault at the first write.
         let flags = MapFlags::MAP_SHARED | MapFlags::MAP_POPULATE;
-        let address = large_file::map(file.as_ref().map(|(fd, _)| fd.as_fd()), size_of::<Layout>(), flags)?;
-        Ok(SharedPage { layout: address.cast(), file, sole_owner: None })
+        let address = large_file::map(
+            file.as_ref().map(|(fd, _)| fd.as_fd()),
+            size_of::<Layout>(),
+            flags,
+        )?;
+        Ok(SharedPage {
+            layout: address.cast(),
+            file,
+            sole_owner: None,
+        })
     }
 
     /// Returns the descriptor and the inode number of the memory file, if it is open.
     pub fn file(&self) -> Option<(RawFd, u64)> {
-        self.file.as_ref().map(|(fd, inode)| (fd.as_raw_fd(), *inode))
+        self.file
+            .as_ref()
+            .map(|(fd, inode)| (fd.as_raw_fd(), *inode))
     }
 
     /// Returns `true` if `process` has this page, at the same address as this process. `None` if /proc does not tell.
@@ -84,7 +94,13 @@ impl SharedPage {
     pub fn keep_to_this_process(&mut self) -> nix::Result<()> {
         // SAFETY: MADV_DONTFORK changes nothing in this process. In a forked process the page is not mapped. The
         // callers never access it there, and `drop` returns early there.
-        unsafe { madvise(self.layout.cast(), size_of::<Layout>(), MmapAdvise::MADV_DONTFORK)? };
+        unsafe {
+            madvise(
+                self.layout.cast(),
+                size_of::<Layout>(),
+                MmapAdvise::MADV_DONTFORK,
+            )?
+        };
         self.sole_owner = Some(fork::generation());
         Ok(())
     }
@@ -114,7 +130,10 @@ impl SharedPage {
 
 impl Drop for SharedPage {
     fn drop(&mut self) {
-        if self.sole_owner.is_some_and(|sole_owner| sole_owner != fork::generation()) {
+        if self
+            .sole_owner
+            .is_some_and(|sole_owner| sole_owner != fork::generation())
+        {
             return;
         }
         self.robust_futex().release();
@@ -140,7 +159,10 @@ mod tests {
         /// Maps one page twice, so that a test can act for two processes.
         pub fn mapped_twice() -> (SharedPage, SharedPage) {
             let page = SharedPage::in_file(c"sam-test").unwrap();
-            let file = page.file.as_ref().map(|(fd, inode)| (fd.try_clone().unwrap(), *inode));
+            let file = page
+                .file
+                .as_ref()
+                .map(|(fd, inode)| (fd.try_clone().unwrap(), *inode));
             (page, SharedPage::map(file).unwrap())
         }
     }
@@ -163,7 +185,11 @@ mod tests {
         let page = SharedPage::in_file(c"sam-test").unwrap();
         let (descriptor, _) = page.file().unwrap();
         let path = format!("/proc/self/fd/{descriptor}");
-        let file = std::fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
+        let file = std::fs::OpenOptions::new()
+            .read(true)
+            .write(true)
+            .open(path)
+            .unwrap();
         let length = SharedPage::FILE_BYTES;
         assert_eq!(file.metadata().unwrap().len(), length);
         for other in [0, length - 1, length + 1, 1 << 40] {
@@ -177,7 +203,10 @@ mod tests {
         let mut page = SharedPage::in_file(c"sam-test").unwrap();
         page.words()[0].store(7, Ordering::Relaxed);
         page.close_file();
-        assert_eq!((page.file(), page.words()[0].load(Ordering::Relaxed)), (None, 7));
+        assert_eq!(
+            (page.file(), page.words()[0].load(Ordering::Relaxed)),
+            (None, 7)
+        );
         assert_eq!(SharedPage::new().unwrap().file(), None);
     }
 }

@@ -13,7 +13,8 @@ use crate::signal::{Pid, Received, Signal};
 /// Sets the signals that the calling thread blocks, and returns the former ones.
 pub fn set_mask(mask: &SigSet) -> SigSet {
     // Fails for a wrong first argument only.
-    mask.thread_swap_mask(SigmaskHow::SIG_SETMASK).unwrap_or(*mask)
+    mask.thread_swap_mask(SigmaskHow::SIG_SETMASK)
+        .unwrap_or(*mask)
 }
 
 /// Blocks all signals in the calling thread until it is dropped.
@@ -26,7 +27,10 @@ pub struct Blocked {
 
 impl Blocked {
     pub fn all() -> Blocked {
-        Blocked { before: set_mask(&SigSet::all()), _thread: PhantomData }
+        Blocked {
+            before: set_mask(&SigSet::all()),
+            _thread: PhantomData,
+        }
     }
 }
 
@@ -60,7 +64,10 @@ pub(super) fn forget_signal_of(errno: Errno) -> Errno {
 pub(super) fn discard(signals: &SigSet) {
     /// The most signals that one call discards. Other processes may send signals without end.
     const MOST: usize = 1 << 20;
-    let at_once = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    let at_once = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
     // SAFETY: both pointers are valid during the call, which does not wait.
     let take = || unsafe { libc::sigtimedwait(signals.as_ref(), ptr::null_mut(), &at_once) > 0 };
     let _ = (0..MOST).take_while(|_| take()).count();
@@ -92,11 +99,16 @@ impl SignalQueue {
             let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
             super::above_standard(SignalFd::with_flags(signals, flags)?.into())
         };
-        let urgent = SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
+        let urgent =
+            SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let mut others = SigSet::all();
         urgent.iter().for_each(|signal| others.remove(signal));
         let ignored = Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal));
-        Ok(SignalQueue { urgent: open(&urgent)?, others: open(&others)?, ignored })
+        Ok(SignalQueue {
+            urgent: open(&urgent)?,
+            others: open(&others)?,
+            ignored,
+        })
     }
 
     /// Reads the signals for the program that have arrived at one of the two descriptors.
@@ -108,7 +120,8 @@ impl SignalQueue {
                 value: (info.ssi_code == libc::SI_QUEUE).then_some(info.ssi_ptr),
                 by_kernel: info.ssi_code == libc::SI_KERNEL,
                 sender: sender(info.ssi_code, info.ssi_pid),
-                ends_program: Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)),
+                ends_program: Signal::TERMINATION.contains(&signal)
+                    && !self.ignored.contains(&Some(signal)),
             })
         })
     }
@@ -136,13 +149,24 @@ fn next(fd: &OwnedFd) -> Option<libc::signalfd_siginfo> {
 /// Returns the pid of the process that sent a signal, if its `si_code` says that a process did (sigaction(2)).
 fn sender(code: i32, pid: u32) -> Option<Pid> {
     let names_sender = [libc::SI_USER, libc::SI_QUEUE, libc::SI_TKILL].contains(&code);
-    i32::try_from(pid).ok().filter(|&pid| names_sender && pid > 0).map(Pid::from_raw)
+    i32::try_from(pid)
+        .ok()
+        .filter(|&pid| names_sender && pid > 0)
+        .map(Pid::from_raw)
 }
 
 /// Returns `true` if the signal comes from a child, a timer or a resource limit of the supervisor itself.
 fn concerns_receiver_alone(signal: Signal, code: i32) -> bool {
-    let own = [Signal::ALRM, Signal::VTALRM, Signal::PROF, Signal::XCPU, Signal::XFSZ];
-    signal == Signal::CHLD || code == libc::SI_TIMER || own.contains(&signal) && code == libc::SI_KERNEL
+    let own = [
+        Signal::ALRM,
+        Signal::VTALRM,
+        Signal::PROF,
+        Signal::XCPU,
+        Signal::XFSZ,
+    ];
+    signal == Signal::CHLD
+        || code == libc::SI_TIMER
+        || own.contains(&signal) && code == libc::SI_KERNEL
 }
 
 /// Sends a signal to the process with this pid. A `ProcessHandle` is safer: another process may
@@ -164,7 +188,9 @@ pub fn send_to_self(signal: Signal) {
 /// # Errors
 /// The errors of sigqueue(3): the signal did not arrive.
 pub fn queue(process: Pid, signal: Signal, value: u64) -> nix::Result<()> {
-    let value = libc::sigval { sival_ptr: ptr::without_provenance_mut(value as usize) };
+    let value = libc::sigval {
+        sival_ptr: ptr::without_provenance_mut(value as usize),
+    };
     // SAFETY: sigqueue touches no memory of ours; the value is passed as the number that it came as.
     Errno::result(unsafe { libc::sigqueue(process.as_raw(), signal.number(), value) }).map(drop)
 }

@@ -21,7 +21,9 @@ pub(super) fn remember() {
 
 /// Returns the device and the inode number of standard error. `None` if it is closed.
 pub fn identity() -> Option<(u64, u64)> {
-    large_file::stat(&std::io::stderr()).ok().map(|stat| (stat.st_dev, stat.st_ino))
+    large_file::stat(&std::io::stderr())
+        .ok()
+        .map(|stat| (stat.st_dev, stat.st_ino))
 }
 
 /// Returns `true` if standard error is this file, in the form of `JOURNAL_STREAM` (systemd.exec(5)).
@@ -61,7 +63,11 @@ pub fn write_lines(lines: &OwnedFd, patience: PollTimeout) {
     let mut is_missing = false;
     while let Ok(length @ 1..) = nix::unistd::read(lines, &mut line) {
         is_missing = is_missing
-            && write(b"sam: lines are missing here, which could not be written\n", patience).is_err();
+            && write(
+                b"sam: lines are missing here, which could not be written\n",
+                patience,
+            )
+            .is_err();
         is_missing = is_missing || write(&line[..length], patience).is_err();
     }
 }

@@ -20,8 +20,12 @@ impl Stream {
     /// Returns the two ends of a new connection. Each read(2) at the second end returns one record, and 0 bytes once
     /// the first end is closed.
     pub fn pair() -> nix::Result<(Stream, OwnedFd)> {
-        let (ours, theirs) = socket::socketpair(Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
-        Ok((Stream(super::above_standard(ours)?), super::above_standard(theirs)?))
+        let (ours, theirs) =
+            socket::socketpair(Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
+        Ok((
+            Stream(super::above_standard(ours)?),
+            super::above_standard(theirs)?,
+        ))
     }
 
     /// Sends a record, and never waits for room in the socket.
@@ -30,8 +34,16 @@ impl Stream {
     /// `EAGAIN` if the socket has no room, and nothing was sent. After all other errors the caller must drop the
     /// connection.
     pub fn send(&self, record: &[u8]) -> nix::Result<()> {
-        let sent = socket::send(self.0.as_raw_fd(), record, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL)?;
-        if sent == record.len() { Ok(()) } else { Err(Errno::EPIPE) }
+        let sent = socket::send(
+            self.0.as_raw_fd(),
+            record,
+            MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL,
+        )?;
+        if sent == record.len() {
+            Ok(())
+        } else {
+            Err(Errno::EPIPE)
+        }
     }
 }
 

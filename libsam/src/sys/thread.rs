@@ -34,7 +34,11 @@ impl Uncancelled {
         let (mut kind, mut state) = (CANCEL_DEFERRED, CANCEL_ENABLE);
         pthread_setcanceltype(CANCEL_DEFERRED, &mut kind);
         pthread_setcancelstate(CANCEL_DISABLE, &mut state);
-        Uncancelled { state, kind, _thread: PhantomData }
+        Uncancelled {
+            state,
+            kind,
+            _thread: PhantomData,
+        }
     }
 
     /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may end in this call: the
@@ -77,6 +81,8 @@ pub fn spawn_detached(body: fn()) -> Result<(), i32> {
         >(run);
         let mut thread = 0;
         let failed = libc::pthread_create(&mut thread, ptr::null(), run, body as *mut c_void);
-        (failed == 0).then(|| _ = libc::pthread_detach(thread)).ok_or(failed)
+        (failed == 0)
+            .then(|| _ = libc::pthread_detach(thread))
+            .ok_or(failed)
     }
 }

@@ -35,12 +35,23 @@ impl Program {
             .env("TEST_PROGRAM", name)
             .env("SAM_LOG", "stderr")
             .envs(variables.iter().copied());
-        command.arg("127.0.0.1:0").stdout(OwnedFd::from(stdout.1)).stderr(OwnedFd::from(stderr.1));
-        Program { supervisor: command.spawn().unwrap(), stdout: BufReader::new(stdout.0), stderr: stderr.0 }
+        command
+            .arg("127.0.0.1:0")
+            .stdout(OwnedFd::from(stdout.1))
+            .stderr(OwnedFd::from(stderr.1));
+        Program {
+            supervisor: command.spawn().unwrap(),
+            stdout: BufReader::new(stdout.0),
+            stderr: stderr.0,
+        }
     }
 
     fn line(&mut self) -> String {
-        (&mut self.stdout).lines().next().expect("the program has ended").unwrap()
+        (&mut self.stdout)
+            .lines()
+            .next()
+            .expect("the program has ended")
+            .unwrap()
     }
 
     /// Waits for the name that sam-status shows.
@@ -51,7 +62,8 @@ impl Program {
                 .flatten()
                 .map(|fd| fd.path());
             let page = files.find(|fd| {
-                fs::read_link(fd).is_ok_and(|file| file.to_string_lossy().contains("memfd:sam-status"))
+                fs::read_link(fd)
+                    .is_ok_and(|file| file.to_string_lossy().contains("memfd:sam-status"))
             });
             if let Some(name) = page.and_then(|page| Status::read(&fs::read(page).ok()?).program) {
                 return name;
@@ -66,7 +78,10 @@ impl Program {
         let printed = io::read_to_string((&mut self.stdout).take(4096)).unwrap();
         assert_eq!(printed, output);
         let log = io::read_to_string(&self.stderr).unwrap();
-        assert!(errors.iter().all(|error| log.contains(error)), "expected {errors:?} in:\n{log}");
+        assert!(
+            errors.iter().all(|error| log.contains(error)),
+            "expected {errors:?} in:\n{log}"
+        );
         self.supervisor.wait().unwrap()
     }
 }
@@ -98,8 +113,14 @@ fn survives(example: &str, threads: usize, errors: &[&str]) {
         assert_eq!(ask(fault), "");
         // Other threads go on serving until the restart. Without them, this client comes while there is no instance.
         let early = (threads == 1).then(|| ask("hello"));
-        assert_eq!(server.line(), format!("instance {next} begins at {}", next - 1));
-        assert_eq!(early.unwrap_or_else(|| ask("hello")), format!("visitor {next}\n"));
+        assert_eq!(
+            server.line(),
+            format!("instance {next} begins at {}", next - 1)
+        );
+        assert_eq!(
+            early.unwrap_or_else(|| ask("hello")),
+            format!("visitor {next}\n")
+        );
     }
     (0..threads).for_each(|_| assert_eq!(ask("quit"), ""));
     assert!(server.finish("", errors).success());
@@ -120,41 +141,81 @@ fn worker_that_panics_or_hangs_restarts_the_server() {
 fn refusal_that_leaves_main_is_a_sentence() {
     for (program, sentence) in [
         ("thread", "cannot register a process with 2 threads"),
-        ("runtime", "cannot register a process that holds an epoll descriptor"),
+        (
+            "runtime",
+            "cannot register a process that holds an epoll descriptor",
+        ),
         ("twice", "this process has called register before"),
-        ("zero interval", "the interval is 0ns, expected 1 ms to 24 days"),
+        (
+            "zero interval",
+            "the interval is 0ns, expected 1 ms to 24 days",
+        ),
         ("endless interval", "the interval is 18446744073709551615"),
-        ("bad default", "the program's default for SAM_RESTART_LIMIT is \"0/1000ms\", expected"),
+        (
+            "bad default",
+            "the program's default for SAM_RESTART_LIMIT is \"0/1000ms\", expected",
+        ),
         ("check without interval", "a health check needs an interval"),
         ("failed without cmap", "mark_failed needs Supervisor::cmap"),
-        ("worker after the end", "the program has ended its supervision"),
+        (
+            "worker after the end",
+            "the program has ended its supervision",
+        ),
     ] {
-        assert_eq!(run(program, "", &[&format!("Error: {sentence}")]).code(), Some(1), "{program}");
+        assert_eq!(
+            run(program, "", &[&format!("Error: {sentence}")]).code(),
+            Some(1),
+            "{program}"
+        );
     }
     let program = Program::start("plain", &[("SAM_NOTIFY", "2")]);
-    assert_eq!(program.finish("", &["Error: SAM_NOTIFY is \"2\", expected 0, 1 or ready"]).code(), Some(1));
+    assert_eq!(
+        program
+            .finish("", &["Error: SAM_NOTIFY is \"2\", expected 0, 1 or ready"])
+            .code(),
+        Some(1)
+    );
 }
 
 fn register_works_after_a_failure_and_after_a_thread_has_ended() {
     assert!(
-        run("second attempt", "cannot start the supervisor: Too many open files (os error 24)\n", &[])
-            .success()
+        run(
+            "second attempt",
+            "cannot start the supervisor: Too many open files (os error 24)\n",
+            &[]
+        )
+        .success()
     );
 }
 
 fn error_panic_and_return_restart_but_end_does_not() {
     let own_reports = ["Error: my error", "panicked at", "\nmy panic\n"];
-    assert!(run("ends", "once None\nSome([1])\nSome([2])\nNone\n", &own_reports).success());
+    assert!(
+        run(
+            "ends",
+            "once None\nSome([1])\nSome([2])\nNone\n",
+            &own_reports
+        )
+        .success()
+    );
 }
 
 fn environment_overrides_defaults_of_the_program() {
-    let variables = [("SAM_NAME", "store"), ("SAM_RESTART_LIMIT", "2/600"), ("SAM_WARN_SIGNAL", "USR2")];
-    for (variables, name, instances, signal) in
-        [(&variables[..], "store", "1\n2\n3\n", libc::SIGUSR2), (&[], "shop", "1\n2\n", libc::SIGUSR1)]
-    {
+    let variables = [
+        ("SAM_NAME", "store"),
+        ("SAM_RESTART_LIMIT", "2/600"),
+        ("SAM_WARN_SIGNAL", "USR2"),
+    ];
+    for (variables, name, instances, signal) in [
+        (&variables[..], "store", "1\n2\n3\n", libc::SIGUSR2),
+        (&[], "shop", "1\n2\n", libc::SIGUSR1),
+    ] {
         let mut program = Program::start("defaults", variables);
         let shown = program.name();
-        assert_eq!((program.finish(instances, &[]).signal(), shown.as_str()), (Some(signal), name));
+        assert_eq!(
+            (program.finish(instances, &[]).signal(), shown.as_str()),
+            (Some(signal), name)
+        );
     }
 }
 
@@ -167,9 +228,11 @@ fn health_check_keeps_alive_until_it_fails_panics_or_is_stopped() {
 }
 
 fn log_names_the_worker_that_fell_silent_first() {
-    for (program, name) in
-        [("all hang", "first??one?"), ("main hangs", "main"), ("only worker hangs beside a check", "only")]
-    {
+    for (program, name) in [
+        ("all hang", "first??one?"),
+        ("main hangs", "main"),
+        ("only worker hangs beside a check", "only"),
+    ] {
         assert_eq!(
             run(program, "", &[&format!("worker \"{name}\"")]).signal(),
             Some(libc::SIGTERM),

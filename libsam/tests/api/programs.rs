@@ -55,7 +55,10 @@ pub fn run(name: &str) -> Result<()> {
         "zero interval" => Supervisor::new(Duration::ZERO).register()?.end(),
         "endless interval" => Supervisor::new(Duration::MAX).register()?.end(),
         "bad default" => supervisor().restart_limit(0, INTERVAL).register()?.end(),
-        "check without interval" => Supervisor::without_interval().register()?.start_with(|| true)?.end(),
+        "check without interval" => Supervisor::without_interval()
+            .register()?
+            .start_with(|| true)?
+            .end(),
         "failed without cmap" => once()?.mark_failed().map(drop),
         "second attempt" => {
             let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
@@ -79,7 +82,10 @@ pub fn run(name: &str) -> Result<()> {
         }
         "defaults" => {
             let limited = supervisor().name("shop").restart_limit(1, 600 * INTERVAL);
-            println!("{}", limited.warn_signal(Signal::USR1).register()?.start()?.id());
+            println!(
+                "{}",
+                limited.warn_signal(Signal::USR1).register()?.start()?.id()
+            );
             hang()
         }
         "waits" => {
@@ -89,7 +95,9 @@ pub fn run(name: &str) -> Result<()> {
             thread::spawn(move || sleeper.sleep(4 * INTERVAL).map(|()| peer.write(b"x")));
             assert!(!alive.wait_readable(&socket, INTERVAL * 3 / 2)?);
             alive.wait_for_workers()?;
-            assert!(begin.elapsed() >= 4 * INTERVAL && alive.wait_readable(&socket, Duration::ZERO)?);
+            assert!(
+                begin.elapsed() >= 4 * INTERVAL && alive.wait_readable(&socket, Duration::ZERO)?
+            );
             let stopped = alive.stop()?;
             thread::sleep(INTERVAL * 3 / 2);
             stopped.start()?.end()
@@ -117,7 +125,10 @@ pub fn run(name: &str) -> Result<()> {
         }
         "main hangs" => once()?.worker("busy").sleep(Duration::MAX),
         "only worker hangs beside a check" => {
-            let alive = supervisor().recovery(Recovery::Quit).register()?.start_with(|| true)?;
+            let alive = supervisor()
+                .recovery(Recovery::Quit)
+                .register()?
+                .start_with(|| true)?;
             let _worker = alive.worker("only");
             hang()
         }

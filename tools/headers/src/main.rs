@@ -4,7 +4,9 @@
 use std::{env, error::Error, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    Ok(headers()?.into_iter().try_for_each(|(path, text)| fs::write(path, text))?)
+    Ok(headers()?
+        .into_iter()
+        .try_for_each(|(path, text)| fs::write(path, text))?)
 }
 
 /// Enters the folder of the sources. Returns the path and the text of each header.
@@ -13,10 +15,23 @@ fn headers() -> Result<Vec<(String, String)>, Box<dyn Error>> {
     let generate = |(name, source)| {
         let style = cbindgen::Config::from_file(format!("include/{name}.toml"))?;
         let mut text = Vec::new();
-        cbindgen::Builder::new().with_src(source).with_config(style).generate()?.write(&mut text);
-        Ok((format!("include/corosync/{name}.h"), polished(&String::from_utf8(text)?)))
+        cbindgen::Builder::new()
+            .with_src(source)
+            .with_config(style)
+            .generate()?
+            .write(&mut text);
+        Ok((
+            format!("include/corosync/{name}.h"),
+            polished(&String::from_utf8(text)?),
+        ))
     };
-    [("sam", "src/capi.rs"), ("corotypes", "src/capi/corotypes.rs")].into_iter().map(generate).collect()
+    [
+        ("sam", "src/capi.rs"),
+        ("corotypes", "src/capi/corotypes.rs"),
+    ]
+    .into_iter()
+    .map(generate)
+    .collect()
 }
 
 /// Makes cbindgen's text fit for C89 and C++98, and short.
@@ -38,7 +53,13 @@ fn polished(header: &str) -> String {
             }
             // C89 knows no such comments, not even in what the preprocessor skips.
             line if line.contains("// ") => {
-                text.push(line.split("// ").next().unwrap_or_default().trim_end().to_owned());
+                text.push(
+                    line.split("// ")
+                        .next()
+                        .unwrap_or_default()
+                        .trim_end()
+                        .to_owned(),
+                );
             }
             _ => {
                 // No comma behind the last value of an enum.
@@ -56,6 +77,9 @@ fn polished(header: &str) -> String {
 #[test]
 fn committed_headers_are_the_generated_ones() {
     for (path, text) in headers().unwrap() {
-        assert!(fs::read_to_string(&path).unwrap() == text, "{path} is out of date: run `make header`");
+        assert!(
+            fs::read_to_string(&path).unwrap() == text,
+            "{path} is out of date: run `make header`"
+        );
     }
 }

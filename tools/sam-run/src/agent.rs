@@ -83,7 +83,13 @@ pub fn run(
     let mut log = setup.log();
     let _ = prctl::set_name(c"sam-agent");
     if let Err(error) = prctl::set_child_subreaper(true) {
-        give_up(log, (program::FAILED, format!("cannot become a subreaper: {error}")));
+        give_up(
+            log,
+            (
+                program::FAILED,
+                format!("cannot become a subreaper: {error}"),
+            ),
+        );
     }
     let service_manager = ServiceManager::from_environment();
     program::clear_environment();
@@ -99,7 +105,10 @@ pub fn run(
         Ok(pid) => ProcessHandle::open(pid),
         Err(error) => give_up(log, program::explain(&setup.options.command[0], &error)),
     };
-    setup.session.page().inspect(|page| page.set_program(main.pid.as_raw()));
+    setup
+        .session
+        .page()
+        .inspect(|page| page.set_program(main.pid.as_raw()));
     if setup.options.restart == Restart::Never {
         setup.sockets.release();
     }
@@ -170,7 +179,9 @@ impl Agent {
             self.wait();
             // Messages come before the end of their sender is noticed, so that the sender can still be looked up.
             for _ in 0..BATCH {
-                let Some(received) = self.notify.receive() else { break };
+                let Some(received) = self.notify.receive() else {
+                    break;
+                };
                 self.received(&received);
             }
             self.read_channel();
@@ -189,21 +200,53 @@ impl Agent {
     /// Sleeps until something happens, or something is due.
     fn wait(&mut self) {
         let now = self.now();
-        let own = self.own_period.filter(|_| self.state.agent_sends_heartbeats(now)).map(|_| self.next_own);
-        let check = self.check.as_ref().filter(|_| self.state.wants_checks()).map(Check::due);
-        let daemonizing = self.daemonizing.as_ref().map(|_| now + Duration::from_millis(5));
+        let own = self
+            .own_period
+            .filter(|_| self.state.agent_sends_heartbeats(now))
+            .map(|_| self.next_own);
+        let check = self
+            .check
+            .as_ref()
+            .filter(|_| self.state.wants_checks())
+            .map(Check::due);
+        let daemonizing = self
+            .daemonizing
+            .as_ref()
+            .map(|_| now + Duration::from_millis(5));
         let hold = self.own_period.map(|period| now + period);
-        let unsent = self.service_manager.as_ref().is_some_and(ServiceManager::has_unsent);
+        let unsent = self
+            .service_manager
+            .as_ref()
+            .is_some_and(ServiceManager::has_unsent);
         let retry = unsent.then(|| now + RETRY_PAUSE);
-        let due = self.state.due().into_iter().chain(own).chain(check).chain(daemonizing).chain(hold);
+        let due = self
+            .state
+            .due()
+            .into_iter()
+            .chain(own)
+            .chain(check)
+            .chain(daemonizing)
+            .chain(hold);
         let due = due.chain(retry).min();
         let sleep = due.map(|due| due.saturating_duration_since(now).min(LONGEST_SLEEP));
         // poll(2) takes ms. One more, so that the time has come when it returns.
         let timeout = sleep.and_then(|sleep| PollTimeout::try_from(sleep.as_millis() + 1).ok());
         // The end of a child is told by SIGCHLD.
-        let main = self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none()).map(AsFd::as_fd);
-        let fds = [self.signals.as_fd(), self.notify.socket.as_fd(), self.channel.as_fd()];
-        process::wait_for_input(fds.into_iter().chain(main), timeout.unwrap_or(PollTimeout::NONE));
+        let main = self
+            .main
+            .pidfd
+            .as_ref()
+            .filter(|_| self.daemonizing.is_none())
+            .map(AsFd::as_fd);
+        let fds = [
+            self.signals.as_fd(),
+            self.notify.socket.as_fd(),
+            self.channel.as_fd(),
+        ];
+        process::wait_for_input(
+            fds.into_iter().chain(main),
+            timeout.unwrap_or(PollTimeout::NONE),
+        );
         let slept = self.now().saturating_duration_since(now);
         let late = slept.saturating_sub(sleep.unwrap_or(slept));
         if self.is_held() {
@@ -230,7 +273,10 @@ impl Agent {
     fn run_due(&mut self) {
         self.handle(Event::Tick);
         let now = self.now();
-        if let Some(period) = self.own_period.filter(|_| self.state.agent_sends_heartbeats(now)) {
+        if let Some(period) = self
+            .own_period
+            .filter(|_| self.state.agent_sends_heartbeats(now))
+        {
             if now >= self.next_own {
                 self.call(Call::Beat);
                 self.next_own = now + period;
@@ -240,7 +286,9 @@ impl Agent {
             let line = check.run_due(now, self.state.is_excused(now), &self.setup.inherited);
             line.into_iter().for_each(|line| self.log.warn(line));
         }
-        self.service_manager.iter_mut().for_each(ServiceManager::send_unsent);
+        self.service_manager
+            .iter_mut()
+            .for_each(ServiceManager::send_unsent);
         self.look_for_daemon(now);
     }
 
@@ -280,7 +328,10 @@ impl Agent {
             if length == 0 {
                 self.end_without_guard();
             }
-            for signal in signals[..length].iter().filter_map(|&number| Signal::from_number(number.into())) {
+            for signal in signals[..length]
+                .iter()
+                .filter_map(|&number| Signal::from_number(number.into()))
+            {
                 self.signalled(signal);
             }
         }
@@ -295,18 +346,26 @@ impl Agent {
                 return;
             }
         }
-        self.handle(if signal.number() == warning() { Event::Warned } else { Event::Signal(signal) });
+        self.handle(if signal.number() == warning() {
+            Event::Warned
+        } else {
+            Event::Signal(signal)
+        });
     }
 
     fn received(&mut self, received: &Received) {
         let sender = received.sender.pid;
         let admitted = self.admit(&received.sender);
-        let message = match admitted.and_then(|()| Message::parse(&received.bytes).ok_or("it is malformed")) {
+        let message = match admitted
+            .and_then(|()| Message::parse(&received.bytes).ok_or("it is malformed"))
+        {
             Ok(message) => message,
             Err(reason) => {
                 if !self.refused.contains(&reason) {
                     self.refused.push(reason);
-                    self.log.warn(format_args!("ignored a notification of pid {sender}: {reason}"));
+                    self.log.warn(format_args!(
+                        "ignored a notification of pid {sender}: {reason}"
+                    ));
                 }
                 return;
             }
@@ -318,11 +377,17 @@ impl Agent {
                 statement => self.handle(Event::Said(statement)),
             }
         }
-        let Some(service_manager) = &mut self.service_manager else { return };
+        let Some(service_manager) = &mut self.service_manager else {
+            return;
+        };
         // A program that ends to be started again is not stopping, as a service manager sees it.
         let is_final = self.state.is_told_to_end() || self.setup.options.restart == Restart::Never;
         let mut text = message.relayed;
-        text.extend(if is_stopping && is_final { b"STOPPING=1\n".as_slice() } else { b"" });
+        text.extend(if is_stopping && is_final {
+            b"STOPPING=1\n".as_slice()
+        } else {
+            b""
+        });
         if !text.is_empty() {
             service_manager.send(text);
         }
@@ -356,27 +421,44 @@ impl Agent {
         }
         match process::open_descendant(pid) {
             Ok(main) => {
-                self.setup.session.page().inspect(|page| page.set_program(pid.as_raw()));
-                self.log.warn(format_args!("pid {pid} is the main process of the program now"));
+                self.setup
+                    .session
+                    .page()
+                    .inspect(|page| page.set_program(pid.as_raw()));
+                self.log.warn(format_args!(
+                    "pid {pid} is the main process of the program now"
+                ));
                 (self.main, self.daemonizing) = (main, None);
                 if self.state.is_told_to_end() {
                     // The signal went to the process before it.
-                    _ = self.main.send(self.setup.options.stop_signal.unwrap_or(Signal::TERM));
+                    _ = self
+                        .main
+                        .send(self.setup.options.stop_signal.unwrap_or(Signal::TERM));
                 }
             }
-            Err(reason) => self.log.warn(format_args!("ignored MAINPID={pid}: {reason}")),
+            Err(reason) => self
+                .log
+                .warn(format_args!("ignored MAINPID={pid}: {reason}")),
         }
     }
 
     fn reap(&mut self) {
         // Before the children are reaped: after that, the kernel has forgotten the name.
-        let pidfd = self.main.pidfd.as_ref().filter(|_| self.daemonizing.is_none());
+        let pidfd = self
+            .main
+            .pidfd
+            .as_ref()
+            .filter(|_| self.daemonizing.is_none());
         let is_over = pidfd.is_some_and(process::has_ended);
         let name = is_over.then(|| process::name_of(self.main.pid)).flatten();
         while let Some((pid, _, change)) = next_change() {
             match change {
-                ChildChange::Ended(status) if pid == self.main.pid => return self.main_ended(status, name),
-                ChildChange::Stopped(signal) if pid == self.main.pid => self.stopped(signal.number()),
+                ChildChange::Ended(status) if pid == self.main.pid => {
+                    return self.main_ended(status, name);
+                }
+                ChildChange::Stopped(signal) if pid == self.main.pid => {
+                    self.stopped(signal.number())
+                }
                 ChildChange::Ended(status) => self.check_ended(pid, status),
                 ChildChange::Stopped(_) => {}
             }
@@ -395,14 +477,20 @@ impl Agent {
         self.status = status;
         if matches!(status, ExitStatus::Killed { core: true, .. }) {
             // The supervisor sees the guard, which ends in the same way and without a core file.
-            self.log.warn(format_args!("program (pid {}) {status}", self.main.pid));
+            self.log
+                .warn(format_args!("program (pid {}) {status}", self.main.pid));
         }
-        let is_namesake =
-            |name: &String| self.left_behind().any(|pid| process::name_of(pid).as_ref() == Some(name));
+        let is_namesake = |name: &String| {
+            self.left_behind()
+                .any(|pid| process::name_of(pid).as_ref() == Some(name))
+        };
         let may_go_on = status == ExitStatus::Exited(0) && !self.state.is_ending();
         match name.filter(|name| may_go_on && is_namesake(name)) {
             Some(name) => {
-                self.daemonizing = Some(Daemonizing { name, until: self.now() + DAEMONIZE_TIMEOUT })
+                self.daemonizing = Some(Daemonizing {
+                    name,
+                    until: self.now() + DAEMONIZE_TIMEOUT,
+                })
             }
             None => self.finish(),
         }
@@ -411,14 +499,19 @@ impl Agent {
     /// Returns the processes that the program has left behind.
     fn left_behind(&self) -> impl Iterator<Item = Pid> + use<> {
         let check = self.check.as_ref().and_then(Check::pid);
-        engine::children().into_iter().filter(move |&pid| Some(pid) != check && engine::is_alive(pid))
+        engine::children()
+            .into_iter()
+            .filter(move |&pid| Some(pid) != check && engine::is_alive(pid))
     }
 
     /// Looks whether the program goes on in the background, as daemon(3) makes it: with its name, in another session.
     fn look_for_daemon(&mut self, now: Instant) {
-        let Some(Daemonizing { name, until }) = &self.daemonizing else { return };
-        let is_daemon =
-            |pid: &Pid| process::has_left_session(*pid) && process::name_of(*pid).as_ref() == Some(name);
+        let Some(Daemonizing { name, until }) = &self.daemonizing else {
+            return;
+        };
+        let is_daemon = |pid: &Pid| {
+            process::has_left_session(*pid) && process::name_of(*pid).as_ref() == Some(name)
+        };
         if let Some(pid) = self.left_behind().find(is_daemon) {
             self.follow(pid);
         } else if now >= *until {
@@ -432,7 +525,9 @@ impl Agent {
 
     fn check_ended(&mut self, pid: Pid, status: ExitStatus) {
         let is_excused = self.state.is_excused(self.now());
-        let Some(check) = self.check.as_mut().filter(|check| check.pid() == Some(pid)) else { return };
+        let Some(check) = self.check.as_mut().filter(|check| check.pid() == Some(pid)) else {
+            return;
+        };
         let line = check.ended(status, is_excused);
         line.into_iter().for_each(|line| self.log.warn(line));
         if status == ExitStatus::Exited(0) {
@@ -443,7 +538,12 @@ impl Agent {
     /// Follows a stop of the program by its terminal: the shell waits for the supervisor's job to stop.
     fn stopped(&mut self, signal: i32) {
         let by_terminal = [SIGTSTP, SIGTTIN, SIGTTOU];
-        let Some(signal) = by_terminal.into_iter().find(|known| *known as i32 == signal) else { return };
+        let Some(signal) = by_terminal
+            .into_iter()
+            .find(|known| *known as i32 == signal)
+        else {
+            return;
+        };
         let terminal = &self.setup.terminal;
         let wants_terminal = signal != SIGTSTP;
         // The job may have come to the foreground, and the shell tells nobody.
@@ -463,15 +563,28 @@ impl Agent {
     /// Ends what the program has left behind, and then the agent as the program has ended.
     fn finish(&mut self) -> ! {
         let has_failed = matches!(self.status, ExitStatus::Exited(1..)) && !self.state.is_ending();
-        if has_failed && self.is_first && self.now() < self.started + EARLY && self.setup.sockets.has_own() {
+        if has_failed
+            && self.is_first
+            && self.now() < self.started + EARLY
+            && self.setup.sockets.has_own()
+        {
             self.log.warn(
                 "program failed at its start. If its address is in use: --listen has opened the port, and the program must \
                  take the socket from descriptor 3, see LISTEN_FDS in sam-run(1)",
             );
         }
-        let is_quit =
-            matches!(self.status, ExitStatus::Exited(_) | ExitStatus::Killed { signal: Signal::QUIT, .. });
-        self.handle(Event::Ended { is_clean: self.status == ExitStatus::Exited(0), is_quit });
+        let is_quit = matches!(
+            self.status,
+            ExitStatus::Exited(_)
+                | ExitStatus::Killed {
+                    signal: Signal::QUIT,
+                    ..
+                }
+        );
+        self.handle(Event::Ended {
+            is_clean: self.status == ExitStatus::Exited(0),
+            is_quit,
+        });
         // Where /proc cannot be read, only the group is found.
         let group = getpgrp();
         if setpgid(Pid::from_raw(0), getppid()).is_ok() && group != getpgrp() {

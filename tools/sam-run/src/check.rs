@@ -44,25 +44,48 @@ impl Check {
         now: Instant,
     ) -> Check {
         let command = command.to_string_lossy().into_owned();
-        Check { command, words, every, timeout, due: now, running: None, has_passed: false, said: None }
+        Check {
+            command,
+            words,
+            every,
+            timeout,
+            due: now,
+            running: None,
+            has_passed: false,
+            said: None,
+        }
     }
 
     /// Returns when to call `run_due`.
     pub fn due(&self) -> Instant {
-        self.running.map_or(self.due, |(_, started)| started + self.timeout)
+        self.running
+            .map_or(self.due, |(_, started)| started + self.timeout)
     }
 
     /// Starts the check, or ends one that takes too long. Returns a line for the log.
-    pub fn run_due(&mut self, now: Instant, is_excused: bool, inherited: &Inherited) -> Option<String> {
+    pub fn run_due(
+        &mut self,
+        now: Instant,
+        is_excused: bool,
+        inherited: &Inherited,
+    ) -> Option<String> {
         if now < self.due() {
             return None;
         }
         if let Some((pid, _)) = self.running.take() {
             let _ = kill(pid, Signal::SIGTERM);
             self.due = self.due.max(now);
-            return self.failed(format!("was killed after {}", show_time(self.timeout)), is_excused);
+            return self.failed(
+                format!("was killed after {}", show_time(self.timeout)),
+                is_excused,
+            );
         }
-        self.due = now + if self.has_passed { self.every } else { self.every.min(START_PAUSE) };
+        self.due = now
+            + if self.has_passed {
+                self.every
+            } else {
+                self.every.min(START_PAUSE)
+            };
         // SAFETY: this process has one thread, so the new process may call any function.
         match unsafe { fork() } {
             Ok(ForkResult::Child) => run(self.words, inherited),
@@ -80,14 +103,18 @@ impl Check {
         match status {
             ExitStatus::Exited(0) => {
                 (self.has_passed, self.due) = (true, started + self.every);
-                self.said.take().map(|_| format!("check `{}` succeeds again", self.command))
+                self.said
+                    .take()
+                    .map(|_| format!("check `{}` succeeds again", self.command))
             }
-            ExitStatus::Exited(126) => {
-                self.failed("exited 126, as for a file that is not executable".into(), false)
-            }
-            ExitStatus::Exited(127) => {
-                self.failed("exited 127, as for a command that is not found".into(), false)
-            }
+            ExitStatus::Exited(126) => self.failed(
+                "exited 126, as for a file that is not executable".into(),
+                false,
+            ),
+            ExitStatus::Exited(127) => self.failed(
+                "exited 127, as for a command that is not found".into(),
+                false,
+            ),
             status => self.failed(status.to_string(), is_excused),
         }
     }
@@ -117,7 +144,9 @@ fn run(words: &[OsString], inherited: &Inherited) -> ! {
     command.args(&words[1..]);
     let null = || engine::null().map_or_else(|_| Stdio::null(), Stdio::from);
     command.stdin(null()).stdout(null()).stderr(null());
-    command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC");
+    command
+        .env_remove("NOTIFY_SOCKET")
+        .env_remove("WATCHDOG_USEC");
     command.process_group(0);
     inherited.pass_on(&mut command, || Ok(()));
     let main = match command.spawn() {

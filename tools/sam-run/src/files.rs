@@ -22,7 +22,10 @@ pub fn remove_at_exit(sockets: &'static Sockets, notify: &'static NotifySocket) 
 }
 
 extern "C" fn at_exit() {
-    if FILES.get().is_some_and(|(supervisor, ..)| *supervisor == getpid()) {
+    if FILES
+        .get()
+        .is_some_and(|(supervisor, ..)| *supervisor == getpid())
+    {
         remove();
     }
 }

@@ -28,11 +28,18 @@ const LOST_GRACE: Duration = Duration::from_millis(500);
 
 /// Runs the program by an agent, and ends as it ends.
 pub fn run(setup: &'static Setup, instance: u32) -> ! {
-    let rules = Rules::new(&setup.options, &setup.settings, instance, &setup.inherited.ignored);
+    let rules = Rules::new(
+        &setup.options,
+        &setup.settings,
+        instance,
+        &setup.inherited.ignored,
+    );
     let is_first = rules.is_first;
     let started = begin(setup, &rules).and_then(|signals| {
         let (channel, agent_side) = UnixStream::pair().map_err(|error| error.to_string())?;
-        let is_nonblocking = channel.set_nonblocking(true).and(agent_side.set_nonblocking(true));
+        let is_nonblocking = channel
+            .set_nonblocking(true)
+            .and(agent_side.set_nonblocking(true));
         is_nonblocking.map_err(|error| error.to_string())?;
         let notify = match setup.notify.prepare_for_start() {
             Ok(None) => setup.notify,
@@ -50,7 +57,13 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
                 if setup.options.restart == Restart::Never {
                     setup.sockets.release();
                 }
-                Ok(Guard { setup, signals, channel, agent: child, deadline: None })
+                Ok(Guard {
+                    setup,
+                    signals,
+                    channel,
+                    agent: child,
+                    deadline: None,
+                })
             }
         }
     });
@@ -75,8 +88,13 @@ fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT] {
         at_start.remove(signal);
     }
-    at_start.thread_set_mask().map_err(|error| format!("cannot block signals: {error}"))?;
-    setup.session.page().inspect(|page| page.set_starting(rules.begins_unproven()));
+    at_start
+        .thread_set_mask()
+        .map_err(|error| format!("cannot block signals: {error}"))?;
+    setup
+        .session
+        .page()
+        .inspect(|page| page.set_starting(rules.begins_unproven()));
     if rules.begin_with_supervision() {
         setup.session.start().map_err(|error| error.to_string())?;
     }
@@ -88,7 +106,10 @@ fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
         // While SIGCHLD is ignored, the kernel discards the exit status of children.
         program::set_ignored(Signal::SIGCHLD, false)?;
         // It reads the signals of whichever process reads it, so the agent uses it as well.
-        SignalFd::with_flags(&SigSet::all(), SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
+        SignalFd::with_flags(
+            &SigSet::all(),
+            SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK,
+        )
     };
     prepare().map_err(|error| format!("cannot prepare the start: {error}"))
 }
@@ -115,21 +136,38 @@ impl Guard {
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
             }
-            if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                self.finish(ExitStatus::Killed { signal: engine::Signal::KILL, core: false });
+            if self
+                .deadline
+                .is_some_and(|deadline| Instant::now() >= deadline)
+            {
+                self.finish(ExitStatus::Killed {
+                    signal: engine::Signal::KILL,
+                    core: false,
+                });
             }
         }
     }
 
     fn wait(&mut self) {
-        let supervisor_pidfd = self.setup.supervisor_pidfd.as_ref().filter(|_| self.deadline.is_none());
-        let fds =
-            [self.signals.as_fd(), self.channel.as_fd()].into_iter().chain(supervisor_pidfd.map(AsFd::as_fd));
-        let timeout = if self.deadline.is_some() { PollTimeout::from(10_u8) } else { PollTimeout::NONE };
+        let supervisor_pidfd = self
+            .setup
+            .supervisor_pidfd
+            .as_ref()
+            .filter(|_| self.deadline.is_none());
+        let fds = [self.signals.as_fd(), self.channel.as_fd()]
+            .into_iter()
+            .chain(supervisor_pidfd.map(AsFd::as_fd));
+        let timeout = if self.deadline.is_some() {
+            PollTimeout::from(10_u8)
+        } else {
+            PollTimeout::NONE
+        };
         process::wait_for_input(fds, timeout);
         if supervisor_pidfd.is_some_and(process::has_ended) {
             self.deadline = Some(Instant::now() + LOST_GRACE);
-            self.setup.log().warn("supervisor was killed, so the program is told to end");
+            self.setup
+                .log()
+                .warn("supervisor was killed, so the program is told to end");
             self.pass_on(libc::SIGTERM);
         }
     }

@@ -69,11 +69,18 @@ fn run(options: Options) -> Result<Infallible, String> {
     process::occupy_standard_descriptors()
         .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
     let has_shell = access(values::SHELL, AccessFlags::X_OK).is_ok();
-    let check_words =
-        options.check.as_deref().map(|check| values::check_words(check, has_shell)).transpose()?;
-    let inherited = Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
+    let check_words = options
+        .check
+        .as_deref()
+        .map(|check| values::check_words(check, has_shell))
+        .transpose()?;
+    let inherited =
+        Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
     let settings = options.settings(engine::variable)?;
-    let sockets: &Sockets = Box::leak(Box::new(Sockets::open(&options.listen, options.socket_mode)?));
+    let sockets: &Sockets = Box::leak(Box::new(Sockets::open(
+        &options.listen,
+        options.socket_mode,
+    )?));
     let notify: &NotifySocket = match NotifySocket::open() {
         Ok(notify) => Box::leak(Box::new(notify)),
         Err(error) => {
@@ -86,15 +93,35 @@ fn run(options: Options) -> Result<Infallible, String> {
         // SAFETY: this process has one thread.
         unsafe { env::set_var("SAM_NAME", options.name()) };
     }
-    let recovery = if options.restart == Restart::Never { Recovery::Quit } else { Recovery::Restart };
+    let recovery = if options.restart == Restart::Never {
+        Recovery::Quit
+    } else {
+        Recovery::Restart
+    };
     // The agent sends the warning signal to the program.
-    let wrapper = Some(Wrapper { warn_signal: state::warn_signal(&settings) });
-    let of_supervisor = Settings { warn_signal: Some(warning()), wrapper, ..settings };
-    let (first_start, terminal) = (FirstStart::record(sockets.end(), options.non_blocking), Terminal::open());
+    let wrapper = Some(Wrapper {
+        warn_signal: state::warn_signal(&settings),
+    });
+    let of_supervisor = Settings {
+        warn_signal: Some(warning()),
+        wrapper,
+        ..settings
+    };
+    let (first_start, terminal) = (
+        FirstStart::record(sockets.end(), options.non_blocking),
+        Terminal::open(),
+    );
     let (supervisor, supervisor_pidfd) = (getpid(), engine::pidfd(getpid()).ok());
-    let builder = options.interval().map_or_else(Supervisor::without_interval, Supervisor::new);
-    let builder = builder.recovery(recovery).quorum(options.quorum).cmap(options.cmap);
-    let instance = builder.register_with(of_supervisor).map_err(|error| format!("{error:?}"))?;
+    let builder = options
+        .interval()
+        .map_or_else(Supervisor::without_interval, Supervisor::new);
+    let builder = builder
+        .recovery(recovery)
+        .quorum(options.quorum)
+        .cmap(options.cmap);
+    let instance = builder
+        .register_with(of_supervisor)
+        .map_err(|error| format!("{error:?}"))?;
     engine::log_panics();
     let setup = Setup {
         session: instance.session(),

@@ -56,7 +56,9 @@ impl Message {
         }
         let mut message = Message::default();
         for line in text.split(|&byte| byte == b'\n') {
-            let Some(end) = line.iter().position(|&byte| byte == b'=') else { continue };
+            let Some(end) = line.iter().position(|&byte| byte == b'=') else {
+                continue;
+            };
             let (name, value) = (&line[..end], &line[end + 1..]);
             match Statement::parse(name, value) {
                 Some(main @ Statement::MainPid(_)) => message.statements.insert(0, main),
@@ -80,9 +82,9 @@ impl Statement {
             (b"STOPPING", b"1") => Some(Statement::Stopping),
             (b"WATCHDOG", b"1") => Some(Statement::Beat),
             (b"WATCHDOG", b"trigger") => Some(Statement::Failed),
-            (b"WATCHDOG_USEC", _) => {
-                time().filter(|time| *time >= Duration::from_millis(1)).map(Statement::Interval)
-            }
+            (b"WATCHDOG_USEC", _) => time()
+                .filter(|time| *time >= Duration::from_millis(1))
+                .map(Statement::Interval),
             (b"EXTEND_TIMEOUT_USEC", _) => time().map(Statement::Extend),
             (b"MAINPID", _) => {
                 let pid = number().and_then(|pid| i32::try_from(pid).ok());
@@ -103,10 +105,17 @@ mod tests {
 
     #[test]
     fn message_has_one_assignment_per_line() {
-        let message = Message::parse(b"READY=1\nSTATUS=a=b\nMAINPID=4711\nWATCHDOG=1\nX_OWN=1").unwrap();
-        assert_eq!(message.statements, [Statement::MainPid(4711), Statement::Ready, Statement::Beat]);
+        let message =
+            Message::parse(b"READY=1\nSTATUS=a=b\nMAINPID=4711\nWATCHDOG=1\nX_OWN=1").unwrap();
+        assert_eq!(
+            message.statements,
+            [Statement::MainPid(4711), Statement::Ready, Statement::Beat]
+        );
         assert_eq!(message.relayed, b"READY=1\nSTATUS=a=b\n");
-        assert_eq!(statements(b"STOPPING=1\nWATCHDOG=trigger\n"), [Statement::Stopping, Statement::Failed]);
+        assert_eq!(
+            statements(b"STOPPING=1\nWATCHDOG=trigger\n"),
+            [Statement::Stopping, Statement::Failed]
+        );
         let ms = Duration::from_millis;
         assert_eq!(
             statements(b"EXTEND_TIMEOUT_USEC=5000\nWATCHDOG_USEC=2000000"),
@@ -134,7 +143,12 @@ mod tests {
         ];
         for other in others {
             let text = [other, b"READY=1"].join(&b'\n');
-            assert_eq!(statements(&text), [Statement::Ready], "{}", other.escape_ascii());
+            assert_eq!(
+                statements(&text),
+                [Statement::Ready],
+                "{}",
+                other.escape_ascii()
+            );
         }
     }
 

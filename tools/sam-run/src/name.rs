@@ -17,10 +17,23 @@ const WRAPPERS: [(&str, &[&str], usize); 16] = [
     ("nohup", &[], 0),
     ("numactl", &["-C", "-N", "-i", "-m", "-p"], 0),
     ("prlimit", &[], 0),
-    ("runuser", &["-u", "--user", "-g", "--group", "-G", "--supp-group"], 0),
+    (
+        "runuser",
+        &["-u", "--user", "-g", "--group", "-G", "--supp-group"],
+        0,
+    ),
     (
         "setpriv",
-        &["--reuid", "--regid", "--ruid", "--euid", "--rgid", "--egid", "--groups", "--pdeathsig"],
+        &[
+            "--reuid",
+            "--regid",
+            "--ruid",
+            "--euid",
+            "--rgid",
+            "--egid",
+            "--groups",
+            "--pdeathsig",
+        ],
         0,
     ),
     ("setsid", &[], 0),
@@ -32,8 +45,16 @@ const WRAPPERS: [(&str, &[&str], usize); 16] = [
 
 /// Returns the file name of the program that `command` runs in the end, or of the script if that is an interpreter.
 pub fn name_of(command: &[OsString]) -> String {
-    let file = |word: &OsString| Path::new(word).file_name().unwrap_or(word).to_string_lossy().into_owned();
-    let Some(first) = command.first().map(file) else { return String::new() };
+    let file = |word: &OsString| {
+        Path::new(word)
+            .file_name()
+            .unwrap_or(word)
+            .to_string_lossy()
+            .into_owned()
+    };
+    let Some(first) = command.first().map(file) else {
+        return String::new();
+    };
     let wrapper = WRAPPERS.iter().find(|(name, ..)| *name == first);
     if let Some(program) =
         wrapper.and_then(|(_, with_value, before)| wrapped(&command[1..], with_value, *before))
@@ -44,7 +65,11 @@ pub fn name_of(command: &[OsString]) -> String {
 }
 
 /// Returns the command behind the options of a wrapper, variables such as `A=b`, and `before` more words.
-fn wrapped<'a>(words: &'a [OsString], with_value: &[&str], before: usize) -> Option<&'a [OsString]> {
+fn wrapped<'a>(
+    words: &'a [OsString],
+    with_value: &[&str],
+    before: usize,
+) -> Option<&'a [OsString]> {
     let (first, rest) = words.split_first()?;
     let is_variable = || before == 0 && first.as_bytes().contains(&b'=');
     if first == "--" {
@@ -68,8 +93,14 @@ mod tests {
             ("/usr/sbin/nginx -g x", "nginx"),
             ("python3 /srv/feed.py", "feed.py"),
             ("env NGINX=3; /usr/sbin/nginx", "nginx"),
-            ("/usr/bin/env -i -u A B=c nice -n 5 python3 /srv/feed.py", "feed.py"),
-            ("setpriv --reuid=33 --regid 33 --clear-groups server --x=y", "server"),
+            (
+                "/usr/bin/env -i -u A B=c nice -n 5 python3 /srv/feed.py",
+                "feed.py",
+            ),
+            (
+                "setpriv --reuid=33 --regid 33 --clear-groups server --x=y",
+                "server",
+            ),
             ("runuser -u www-data -- server", "server"),
             ("gosu mysql mariadbd", "mariadbd"),
             ("chroot --userspec=1 /srv /bin/server", "server"),

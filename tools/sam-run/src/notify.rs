@@ -63,7 +63,9 @@ impl NotifySocket {
     /// network namespace. It is abstract only if no directory is suitable.
     pub fn open() -> io::Result<NotifySocket> {
         for base in base_directories() {
-            let path = base.join(format!("{PREFIX}{}", random_name()?)).join(random_name()?);
+            let path = base
+                .join(format!("{PREFIX}{}", random_name()?))
+                .join(random_name()?);
             // The path must fit into sun_path, or the program could not send to it.
             if UnixAddr::new(&path).is_err() {
                 continue;
@@ -83,11 +85,15 @@ impl NotifySocket {
         match &self.file {
             Some(file) if !file.exists() => {
                 let replacement = NotifySocket::open_at(file.path());
-                replacement.or_else(|_| NotifySocket::open_abstract()).map(Some)
+                replacement
+                    .or_else(|_| NotifySocket::open_abstract())
+                    .map(Some)
             }
             _ => {
                 // The limit keeps a process that never stops sending from delaying the start.
-                iter::from_fn(|| self.receive()).take(MAX_DISCARDED).for_each(drop);
+                iter::from_fn(|| self.receive())
+                    .take(MAX_DISCARDED)
+                    .for_each(drop);
                 Ok(None)
             }
         }
@@ -157,7 +163,12 @@ impl NotifySocket {
         let name = format!("{PREFIX}{}", random_name()?);
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
         setsockopt(&socket, sockopt::PassCred, &true)?;
-        Ok(NotifySocket { socket, name: format!("@{name}").into(), file: None, _lock: None })
+        Ok(NotifySocket {
+            socket,
+            name: format!("@{name}").into(),
+            file: None,
+            _lock: None,
+        })
     }
 
     /// Returns the next message. `None`: there is none.
@@ -166,13 +177,20 @@ impl NotifySocket {
         let mut bytes = vec![0_u8; MAX_BYTES + 2];
         // Of words, because the kernel aligns what it writes here.
         let mut control = [0_u64; (MAX_FDS * size_of::<i32>() + 128) / 8];
-        let mut sender = libc::ucred { pid: 0, uid: libc::uid_t::MAX, gid: libc::gid_t::MAX };
+        let mut sender = libc::ucred {
+            pid: 0,
+            uid: libc::uid_t::MAX,
+            gid: libc::gid_t::MAX,
+        };
         let mut fds = Vec::new();
         // nix has no way to close the descriptors of a message whose list was cut off, because this process has no more.
         // SAFETY: all zeros is a valid message header, the buffers outlive the calls, and the kernel has made the
         // descriptors for this process. The CMSG functions stay in the part of `control` that the kernel has filled.
         unsafe {
-            let mut iov = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
+            let mut iov = libc::iovec {
+                iov_base: bytes.as_mut_ptr().cast(),
+                iov_len: bytes.len(),
+            };
             let mut header = std::mem::zeroed::<libc::msghdr>();
             (header.msg_iov, header.msg_iovlen) = (&raw mut iov, 1);
             (header.msg_control, header.msg_controllen) =
@@ -190,7 +208,8 @@ impl NotifySocket {
                         let numbers = data.cast::<i32>();
                         let number = |index| numbers.add(index).read_unaligned();
                         fds.extend(
-                            (0..size / size_of::<i32>()).map(|index| OwnedFd::from_raw_fd(number(index))),
+                            (0..size / size_of::<i32>())
+                                .map(|index| OwnedFd::from_raw_fd(number(index))),
                         );
                     }
                     _ => {}
@@ -198,7 +217,11 @@ impl NotifySocket {
                 part = libc::CMSG_NXTHDR(&header, part);
             }
         }
-        Some(Received { sender, bytes, _fds: fds })
+        Some(Received {
+            sender,
+            bytes,
+            _fds: fds,
+        })
     }
 }
 
@@ -220,7 +243,8 @@ fn directory_of(socket: &Path) -> &Path {
 
 /// Returns `true` if `path` is a directory of this user, and not a link to one.
 fn is_own_directory(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw())
+    fs::symlink_metadata(path)
+        .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw())
 }
 
 /// Returns 128 random bits in hexadecimal digits.
@@ -244,14 +268,19 @@ impl ServiceManager {
     /// Returns the service manager that NOTIFY_SOCKET names.
     pub fn from_environment() -> Option<ServiceManager> {
         let address = notify_address(env::var_os("NOTIFY_SOCKET")?.as_bytes())?;
-        Some(ServiceManager { socket: datagram_socket().ok()?, address, unsent: VecDeque::new() })
+        Some(ServiceManager {
+            socket: datagram_socket().ok()?,
+            address,
+            unsent: VecDeque::new(),
+        })
     }
 
     /// Sends a message, or keeps it for [`Self::send_unsent`].
     pub fn send(&mut self, text: Vec<u8>) {
         // Of those that only show a text, the last one counts.
-        let is_status =
-            |text: &Vec<u8>| text.starts_with(b"STATUS=") && text.split(|&byte| byte == b'\n').count() == 2;
+        let is_status = |text: &Vec<u8>| {
+            text.starts_with(b"STATUS=") && text.split(|&byte| byte == b'\n').count() == 2
+        };
         if is_status(&text) {
             self.unsent.retain(|earlier| !is_status(earlier));
         }

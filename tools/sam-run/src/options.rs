@@ -21,11 +21,26 @@ pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Options that users of other supervisors try, by the option that they mean.
 const GUESSES: [(&str, &[&str]); 7] = [
-    ("--restart-limit", &["--limit", "--retries", "--retry", "--max-restarts", "--max-retries"]),
-    ("--restart-delay", &["--delay", "--backoff", "--restart-sec"]),
+    (
+        "--restart-limit",
+        &[
+            "--limit",
+            "--retries",
+            "--retry",
+            "--max-restarts",
+            "--max-retries",
+        ],
+    ),
+    (
+        "--restart-delay",
+        &["--delay", "--backoff", "--restart-sec"],
+    ),
     ("--restart", &["-r", "--respawn"]),
     ("--watchdog", &["-w"]),
-    ("--check", &["-c", "--health", "--healthcheck", "--health-cmd"]),
+    (
+        "--check",
+        &["-c", "--health", "--healthcheck", "--health-cmd"],
+    ),
     ("--interval", &["-t", "--timeout"]),
     ("--listen", &["-l", "-p", "--port", "--bind", "--socket"]),
 ];
@@ -35,9 +50,18 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
     if error.kind() == ErrorKind::UnknownArgument {
         // clap proposes to pass the option as the name of the program.
         error.remove(ContextKind::Suggested);
-        let given = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
-        if let Some((meant, _)) = GUESSES.iter().find(|(_, guesses)| guesses.contains(&&*given)) {
-            error.insert(ContextKind::SuggestedArg, ContextValue::String(meant.to_string()));
+        let given = error
+            .get(ContextKind::InvalidArg)
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        if let Some((meant, _)) = GUESSES
+            .iter()
+            .find(|(_, guesses)| guesses.contains(&&*given))
+        {
+            error.insert(
+                ContextKind::SuggestedArg,
+                ContextValue::String(meant.to_string()),
+            );
         }
     }
     error
@@ -65,7 +89,11 @@ pub enum Restart {
 
 /// Runs PROGRAM under the supervision of libsam, and starts it again when it crashes or hangs.
 #[derive(Debug, Parser)]
-#[command(name = "sam-run", version, override_usage = "sam-run [OPTIONS] -- PROGRAM [ARGUMENT]...")]
+#[command(
+    name = "sam-run",
+    version,
+    override_usage = "sam-run [OPTIONS] -- PROGRAM [ARGUMENT]..."
+)]
 pub struct Options {
     /// Name in sam-status and the log [default: the name of the program]
     #[arg(short, long)]
@@ -113,7 +141,12 @@ pub struct Options {
     #[arg(long)]
     pub cmap: bool,
     /// Ends after which the program is started again
-    #[arg(long, value_name = "WHEN", default_value = "always", ignore_case = true)]
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "always",
+        ignore_case = true
+    )]
     pub restart: Restart,
     /// Give up after more than N restarts in TIME
     #[arg(long, value_name = "N/TIME", value_parser = checked_by(restart_limit))]
@@ -151,7 +184,10 @@ impl Options {
     /// Returns the time between two starts of the check, and the time after which a check is killed.
     pub fn check_times(&self) -> (Duration, Duration) {
         let interval = self.interval().unwrap_or(DEFAULT_INTERVAL);
-        (self.check_every.unwrap_or(interval / 3), self.check_timeout.unwrap_or(interval / 2))
+        (
+            self.check_every.unwrap_or(interval / 3),
+            self.check_timeout.unwrap_or(interval / 2),
+        )
     }
 
     /// Returns the name in sam-status and the log.
@@ -235,14 +271,22 @@ mod tests {
             ("--delay", "--restart-delay"),
             ("-w", "--watchdog"),
         ] {
-            let text = with_tip(Options::try_parse_from(["sam-run", given, "x"]).unwrap_err()).to_string();
-            assert!(text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1, "{text}");
+            let text =
+                with_tip(Options::try_parse_from(["sam-run", given, "x"]).unwrap_err()).to_string();
+            assert!(
+                text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1,
+                "{text}"
+            );
         }
     }
 
     /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
     fn settings(arguments: &str, variables: &[&str]) -> Result<Settings, String> {
-        let value = |name: &str| variables.iter().find_map(|text| text.strip_prefix(name)?.strip_prefix('='));
+        let value = |name: &str| {
+            variables
+                .iter()
+                .find_map(|text| text.strip_prefix(name)?.strip_prefix('='))
+        };
         options(arguments).settings(|name| Some(value(name)?.into()))
     }
 
@@ -256,11 +300,23 @@ mod tests {
         assert_eq!(delay("--restart-limit 5/60 x", &[]), [1, 10_000]);
         assert_eq!(delay("x", &["SAM_RESTART_DELAY=0"]), [0, 0]);
         for text in ["100..5000", "100ms..5s"] {
-            assert_eq!(delay(&format!("--restart-delay {text} x"), &["SAM_RESTART_DELAY=1"]), [100, 5000]);
-            assert_eq!(delay("x", &[&format!("SAM_RESTART_DELAY={text}")]), [100, 5000]);
+            assert_eq!(
+                delay(
+                    &format!("--restart-delay {text} x"),
+                    &["SAM_RESTART_DELAY=1"]
+                ),
+                [100, 5000]
+            );
+            assert_eq!(
+                delay("x", &[&format!("SAM_RESTART_DELAY={text}")]),
+                [100, 5000]
+            );
         }
         assert_eq!(
-            settings("x", &["SAM_RESTART_LIMIT=5/60x"]).unwrap_err().split(',').next(),
+            settings("x", &["SAM_RESTART_LIMIT=5/60x"])
+                .unwrap_err()
+                .split(',')
+                .next(),
             Some("SAM_RESTART_LIMIT is \"5/60x\"")
         );
         assert!(settings("x", &["SAM_KILL_GROUP=0"]).unwrap().kill_group);
@@ -269,13 +325,27 @@ mod tests {
     #[test]
     fn signals_for_a_silent_program_come_from_the_options_or_the_variables() {
         let signals = |arguments, variables: &[&str]| {
-            let Settings { warn_signal, hang_signal, .. } = settings(arguments, variables).unwrap();
-            (warn_signal, hang_signal.map(|hang| (hang.signal.number(), hang.timeout.as_secs())))
+            let Settings {
+                warn_signal,
+                hang_signal,
+                ..
+            } = settings(arguments, variables).unwrap();
+            (
+                warn_signal,
+                hang_signal.map(|hang| (hang.signal.number(), hang.timeout.as_secs())),
+            )
         };
-        let variables = ["SAM_WARN_SIGNAL=usr1", "SAM_HANG_SIGNAL=RTMIN+3", "SAM_HANG_GRACE=3s"];
+        let variables = [
+            "SAM_WARN_SIGNAL=usr1",
+            "SAM_HANG_SIGNAL=RTMIN+3",
+            "SAM_HANG_GRACE=3s",
+        ];
         assert_eq!(signals("x", &[]), (None, None));
         assert_eq!(signals("x", &variables), (Some(10), Some((37, 3))));
-        assert_eq!(signals("--warn-signal none --hang-signal ABRT x", &variables), (Some(0), Some((6, 3))));
+        assert_eq!(
+            signals("--warn-signal none --hang-signal ABRT x", &variables),
+            (Some(0), Some((6, 3)))
+        );
     }
 
     #[test]
@@ -284,15 +354,24 @@ mod tests {
         let [off, state, ready] =
             ["0", "1", "ready"].map(|value| notify("x", &[&format!("SAM_NOTIFY={value}")]));
         let socket = "NOTIFY_SOCKET=/run/x";
-        assert_eq!([notify("x", &[]), notify("x", &[socket, "SAM_NOTIFY=0"])], [off, off]);
-        assert_eq!([notify("x", &[socket]), notify("--ready x", &[socket])], [ready, state]);
+        assert_eq!(
+            [notify("x", &[]), notify("x", &[socket, "SAM_NOTIFY=0"])],
+            [off, off]
+        );
+        assert_eq!(
+            [notify("x", &[socket]), notify("--ready x", &[socket])],
+            [ready, state]
+        );
     }
 
     #[test]
     fn interval_without_heartbeats_is_refused() {
         assert!(options("-i 5s x").check().is_err());
         assert!(options("-i 5s --check true x").check().is_ok());
-        assert_eq!(options("--check true x").interval(), Some(Duration::from_secs(30)));
+        assert_eq!(
+            options("--check true x").interval(),
+            Some(Duration::from_secs(30))
+        );
         assert_eq!(options("--quorum x").interval(), None);
     }
 }

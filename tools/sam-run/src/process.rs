@@ -4,7 +4,9 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 use std::{io, iter, mem};
 
-use libsam::engine::{self, ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, parent_of, pidfd};
+use libsam::engine::{
+    self, ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, parent_of, pidfd,
+};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::kill;
@@ -22,8 +24,14 @@ pub fn has_ended(pidfd: &OwnedFd) -> bool {
 }
 
 /// Returns `true` as soon as one of the descriptors is readable, and `false` after the timeout.
-pub fn wait_for_input<'a>(fds: impl IntoIterator<Item = BorrowedFd<'a>>, timeout: PollTimeout) -> bool {
-    let mut fds: Vec<PollFd> = fds.into_iter().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+pub fn wait_for_input<'a>(
+    fds: impl IntoIterator<Item = BorrowedFd<'a>>,
+    timeout: PollTimeout,
+) -> bool {
+    let mut fds: Vec<PollFd> = fds
+        .into_iter()
+        .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
+        .collect();
     poll(&mut fds, timeout).is_ok_and(|count| count > 0)
 }
 
@@ -37,7 +45,10 @@ pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
     if !descends_from(pid.as_raw(), getpid()) || has_ended(&pidfd) {
         return Err("it is no process of the program, or /proc cannot be read".to_owned());
     }
-    Ok(ProcessHandle { pid, pidfd: Some(pidfd) })
+    Ok(ProcessHandle {
+        pid,
+        pidfd: Some(pidfd),
+    })
 }
 
 /// Returns `true` if `process` descends from `ancestor`. Orphans among the descendants are children of the agent,
@@ -55,7 +66,12 @@ pub fn is_gone(pid: i32) -> bool {
 
 /// Returns the real user of a process, as the kernel tells it of the sender of a message.
 pub fn user_of(pid: Pid) -> Option<u32> {
-    engine::values(&engine::read(pid, "status"), "Uid").next()?.split_whitespace().next()?.parse().ok()
+    engine::values(&engine::read(pid, "status"), "Uid")
+        .next()?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// Returns the name of a process, also of one that has ended and is not reaped.

@@ -61,7 +61,11 @@ impl Setup {
 
     /// Removes the socket files if the supervisor was killed, so that it could not.
     pub fn remove_files_if_orphaned(&self) {
-        if self.supervisor_pidfd.as_ref().is_some_and(process::has_ended) {
+        if self
+            .supervisor_pidfd
+            .as_ref()
+            .is_some_and(process::has_ended)
+        {
             files::remove();
         }
     }
@@ -77,15 +81,27 @@ pub struct Inherited {
 
 impl Inherited {
     pub fn current() -> nix::Result<Inherited> {
-        let changed =
-            engine::Signal::TERMINATION.into_iter().chain([engine::Signal::CHLD, engine::Signal::PIPE]);
-        let ignored = changed.filter(|&signal| engine::is_ignored(signal)).collect();
-        Ok(Inherited { mask: SigSet::thread_get_mask()?, ignored })
+        let changed = engine::Signal::TERMINATION
+            .into_iter()
+            .chain([engine::Signal::CHLD, engine::Signal::PIPE]);
+        let ignored = changed
+            .filter(|&signal| engine::is_ignored(signal))
+            .collect();
+        Ok(Inherited {
+            mask: SigSet::thread_get_mask()?,
+            ignored,
+        })
     }
 
     fn restore(&self) -> io::Result<()> {
-        set_ignored(Signal::SIGCHLD, self.ignored.contains(&engine::Signal::CHLD))?;
-        set_ignored(Signal::SIGPIPE, self.ignored.contains(&engine::Signal::PIPE))?;
+        set_ignored(
+            Signal::SIGCHLD,
+            self.ignored.contains(&engine::Signal::CHLD),
+        )?;
+        set_ignored(
+            Signal::SIGPIPE,
+            self.ignored.contains(&engine::Signal::PIPE),
+        )?;
         Ok(self.mask.thread_set_mask()?)
     }
 
@@ -110,7 +126,17 @@ impl Inherited {
 /// Ignores a signal, or gives it its default action.
 pub fn set_ignored(which: Signal, is_ignored: bool) -> nix::Result<()> {
     // SAFETY: neither disposition runs code.
-    unsafe { signal(which, if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl }) }.map(drop)
+    unsafe {
+        signal(
+            which,
+            if is_ignored {
+                SigHandler::SigIgn
+            } else {
+                SigHandler::SigDfl
+            },
+        )
+    }
+    .map(drop)
 }
 
 /// Removes from the environment what is meant for sam-run and not for the program.
@@ -161,9 +187,10 @@ pub fn explain(program: &OsStr, error: &io::Error) -> (i32, String) {
     let program = program.to_string_lossy();
     let text = format!("cannot execute {program}: {error}");
     match error.kind() {
-        io::ErrorKind::NotFound if program.contains(' ') => {
-            (127, text + ". Write a program and its arguments without quotes around them, or after sh -c")
-        }
+        io::ErrorKind::NotFound if program.contains(' ') => (
+            127,
+            text + ". Write a program and its arguments without quotes around them, or after sh -c",
+        ),
         io::ErrorKind::NotFound => (127, text),
         _ => (126, text),
     }

@@ -33,7 +33,10 @@ impl SocketFile {
         bound?;
 
         let metadata = fs::symlink_metadata(path)?;
-        let file = SocketFile { path: path.to_owned(), id: (metadata.dev(), metadata.ino()) };
+        let file = SocketFile {
+            path: path.to_owned(),
+            id: (metadata.dev(), metadata.ino()),
+        };
 
         // A default ACL on the directory can take permissions away (acl(5)).
         if metadata.file_type().is_socket() && metadata.mode() & 0o777 != mode.bits() {
@@ -74,7 +77,8 @@ impl SocketFile {
 /// Removes the file at `path` if it is a socket file that no process has bound.
 pub fn remove_if_stale(path: &Path) {
     // connect(2) fails with ECONNREFUSED for a regular file, too.
-    let is_socket = fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
+    let is_socket =
+        fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
     if !is_socket {
         return;
     }
@@ -94,5 +98,9 @@ pub fn default_mode() -> u32 {
     let current = umask(Mode::empty());
     umask(current);
 
-    if current.contains(Mode::S_IROTH) { 0o666 & !current.bits() } else { 0o666 }
+    if current.contains(Mode::S_IROTH) {
+        0o666 & !current.bits()
+    } else {
+        0o666
+    }
 }

@@ -9,7 +9,8 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt,
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket,
+    sockopt,
 };
 use nix::unistd::getpid;
 use sam_run::values::{Address, Listen};
@@ -47,17 +48,24 @@ impl Sockets {
     }
 
     /// Takes the entries of `files` on success.
-    fn open_all(addresses: &[Listen], mode: u32, files: &mut Vec<SocketFile>) -> Result<Sockets, String> {
+    fn open_all(
+        addresses: &[Listen],
+        mode: u32,
+        files: &mut Vec<SocketFile>,
+    ) -> Result<Sockets, String> {
         let inherited = inherited();
         let own = FIRST + inherited as RawFd;
         let end = own + addresses.len() as RawFd;
         let mut opened = Vec::new();
         for Listen { address, .. } in addresses {
-            let is_also_ipv4 = addresses.iter().any(|other| is_same_port_of_ipv4(&other.address, address));
+            let is_also_ipv4 = addresses
+                .iter()
+                .any(|other| is_same_port_of_ipv4(&other.address, address));
             let socket = open(address, is_also_ipv4, mode, files)
                 .map_err(|error| format!("cannot listen on {}: {error}", show(address)))?;
             // Above all places, so that no socket is in the place of another.
-            let moved = fcntl(&socket, FcntlArg::F_DUPFD_CLOEXEC(end)).map_err(|error| error.to_string())?;
+            let moved = fcntl(&socket, FcntlArg::F_DUPFD_CLOEXEC(end))
+                .map_err(|error| error.to_string())?;
             opened.push(moved);
         }
         for (socket, place) in opened.into_iter().zip(own..) {
@@ -72,11 +80,21 @@ impl Sockets {
         let given = env::var("LISTEN_FDNAMES").ok().filter(|_| inherited > 0);
         let has_names = given.is_some() || addresses.iter().any(|listen| listen.name.is_some());
         let given = given.unwrap_or_default();
-        let given = given.split(':').filter(|name| !name.is_empty()).chain(std::iter::repeat(UNNAMED));
-        let own = addresses.iter().map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
+        let given = given
+            .split(':')
+            .filter(|name| !name.is_empty())
+            .chain(std::iter::repeat(UNNAMED));
+        let own = addresses
+            .iter()
+            .map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
         let names: Vec<&str> = given.take(inherited).chain(own).collect();
         let names = has_names.then(|| names.join(":"));
-        Ok(Sockets { count: inherited + addresses.len(), inherited, names, files: std::mem::take(files) })
+        Ok(Sockets {
+            count: inherited + addresses.len(),
+            inherited,
+            names,
+            files: std::mem::take(files),
+        })
     }
 
     /// Removes the socket files, unless others have taken their place.
@@ -108,7 +126,9 @@ impl Sockets {
     /// Replaces the sockets in the calling process, because no instance follows that needs them. When the program closes them,
     /// too, the kernel refuses new clients, which then go elsewhere.
     pub fn release(&self) {
-        let Ok(null) = libsam::engine::null() else { return };
+        let Ok(null) = libsam::engine::null() else {
+            return;
+        };
         for place in FIRST..self.end() {
             // SAFETY: as in `open`, no object of this process owns the places.
             unsafe { libc::dup3(null.as_raw_fd(), place, libc::O_CLOEXEC) };
@@ -125,10 +145,14 @@ impl Sockets {
 fn inherited() -> usize {
     let number = |name| env::var(name).ok()?.parse::<RawFd>().ok();
     let is_ours = number("LISTEN_PID") == Some(getpid().as_raw());
-    let count = number("LISTEN_FDS").filter(|&count| is_ours && count > 0).unwrap_or(0);
+    let count = number("LISTEN_FDS")
+        .filter(|&count| is_ours && count > 0)
+        .unwrap_or(0);
     // A number that is too high ends at the first descriptor that is closed.
     let places = (FIRST..).take(count as usize);
-    places.take_while(|&place| set_flags(place, FdFlag::FD_CLOEXEC).is_ok()).count()
+    places
+        .take_while(|&place| set_flags(place, FdFlag::FD_CLOEXEC).is_ok())
+        .count()
 }
 
 fn set_flags(place: RawFd, flags: FdFlag) -> io::Result<()> {
@@ -160,8 +184,12 @@ fn open(
     files: &mut Vec<SocketFile>,
 ) -> io::Result<OwnedFd> {
     let (family, place) = match address {
-        Address::Tcp(address @ SocketAddr::V4(_)) => (AddressFamily::Inet, SockaddrStorage::from(*address)),
-        Address::Tcp(address @ SocketAddr::V6(_)) => (AddressFamily::Inet6, SockaddrStorage::from(*address)),
+        Address::Tcp(address @ SocketAddr::V4(_)) => {
+            (AddressFamily::Inet, SockaddrStorage::from(*address))
+        }
+        Address::Tcp(address @ SocketAddr::V6(_)) => {
+            (AddressFamily::Inet6, SockaddrStorage::from(*address))
+        }
         Address::Unix(path) => return open_unix(path, mode, files),
     };
     let socket = socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
@@ -179,7 +207,12 @@ fn open_unix(path: &Path, mode: u32, files: &mut Vec<SocketFile>) -> io::Result<
     // A supervisor that was killed leaves its socket file behind.
     socket_file::remove_if_stale(path);
 
-    let socket = socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
+    let socket = socket(
+        AddressFamily::Unix,
+        SockType::Stream,
+        SockFlag::SOCK_CLOEXEC,
+        None,
+    )?;
     files.push(SocketFile::bind(&socket, path, mode)?);
     listen(&socket, Backlog::MAXCONN)?;
     Ok(socket)

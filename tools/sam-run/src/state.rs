@@ -89,8 +89,7 @@ pub enum Effect {
 /// tells it itself.
 const SETTLED: Duration = Duration::from_secs(1);
 
-const NO_WATCHDOG: &str =
-    "program has never sent WATCHDOG=1, which --watchdog expects. If it cannot, use --check instead";
+const NO_WATCHDOG: &str = "program has never sent WATCHDOG=1, which --watchdog expects. If it cannot, use --check instead";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -136,13 +135,17 @@ pub struct State {
 
 /// Returns the signal that warns a silent program.
 pub fn warn_signal(settings: &Settings) -> Option<Signal> {
-    settings.warn_signal.map_or(Some(Signal::TERM), Signal::from_number)
+    settings
+        .warn_signal
+        .map_or(Some(Signal::TERM), Signal::from_number)
 }
 
 impl Rules {
     /// Returns the rules for the instance with this id. `ignored` lists the signals that the program ignores from its start.
     pub fn new(options: &Options, settings: &Settings, instance: u32, ignored: &[Signal]) -> Rules {
-        let ends = [Signal::TERM, Signal::INT].into_iter().filter(|signal| !ignored.contains(signal));
+        let ends = [Signal::TERM, Signal::INT]
+            .into_iter()
+            .filter(|signal| !ignored.contains(signal));
         let end_signals: Vec<Signal> = ends.chain(options.end_signal.iter().copied()).collect();
         let (every, timeout) = options.check_times();
         let interval = options.interval();
@@ -159,7 +162,8 @@ impl Rules {
             start_timeout: options.start_timeout.unwrap_or(DEFAULT_START_TIMEOUT),
             stop_timeout: options.start_timeout,
             // The first check gets its time, too.
-            check_start: options.check_start + timeout.saturating_sub(interval.unwrap_or_default() / 2),
+            check_start: options.check_start
+                + timeout.saturating_sub(interval.unwrap_or_default() / 2),
             is_first: instance == 1,
             supervised_from_start: options.quorum || instance != 1,
             restart: options.restart,
@@ -167,7 +171,9 @@ impl Rules {
             end_signals,
             stop_signal: options.stop_signal.unwrap_or(Signal::TERM),
             warn_signal: warn_signal(settings),
-            hang_signal: settings.hang_signal.map_or(Signal::KILL, |hang| hang.signal),
+            hang_signal: settings
+                .hang_signal
+                .map_or(Signal::KILL, |hang| hang.signal),
             hang_grace: settings.hang_signal.map(|hang| hang.timeout),
         }
     }
@@ -215,12 +221,14 @@ impl State {
             (Event::Said(Ready), Starting) => return self.become_ready(now),
             (Event::Said(Ready), Running) => return self.works().into_iter().collect(),
             (Event::Said(SaysStopping), Starting | Running) => {
-                (self.phase, self.deadline) = (Stopping, self.rules.stop_timeout.map(|time| now + time));
+                (self.phase, self.deadline) =
+                    (Stopping, self.rules.stop_timeout.map(|time| now + time));
             }
             (Event::Said(Extend(time)), Starting | Stopping) => {
                 let later = now.checked_add(time);
-                self.deadline =
-                    self.deadline.map(|deadline| later.map_or(deadline, |later| later.max(deadline)));
+                self.deadline = self
+                    .deadline
+                    .map(|deadline| later.map_or(deadline, |later| later.max(deadline)));
             }
             (Event::Said(Interval(time)), Starting | Running) => self.own_interval = Some(time),
             (Event::Said(Beat), Running) => {
@@ -238,24 +246,37 @@ impl State {
                 self.warned = true;
                 let is_mute = self.rules.watchdog && !self.knows_watchdog && self.phase == Running;
                 let reason = is_mute.then_some(Effect::Say(NO_WATCHDOG));
-                return reason.into_iter().chain(self.rules.warn_signal.map(Effect::Send)).collect();
+                return reason
+                    .into_iter()
+                    .chain(self.rules.warn_signal.map(Effect::Send))
+                    .collect();
             }
             (Event::Interrupted(signal), _) if self.rules.end_signals.contains(&signal) => {
-                return self.told_to_end().into_iter().chain([Effect::Continue]).collect();
+                return self
+                    .told_to_end()
+                    .into_iter()
+                    .chain([Effect::Continue])
+                    .collect();
             }
             (Event::Signal(signal), _) if self.rules.end_signals.contains(&signal) => {
                 let signal = [Effect::Send(self.replaced(signal)), Effect::Continue];
                 return self.told_to_end().into_iter().chain(signal).collect();
             }
-            (Event::Interrupted(Signal::QUIT), _) if self.rules.quit_may_end => self.ask_to_quit(now),
+            (Event::Interrupted(Signal::QUIT), _) if self.rules.quit_may_end => {
+                self.ask_to_quit(now)
+            }
             (Event::Signal(Signal::QUIT), _) if self.rules.quit_may_end => {
                 self.ask_to_quit(now);
                 return vec![Effect::Send(Signal::QUIT), Effect::Continue];
             }
-            (Event::Signal(signal), Starting | Running) if self.holds(signal) => self.held.push(signal),
+            (Event::Signal(signal), Starting | Running) if self.holds(signal) => {
+                self.held.push(signal)
+            }
             (Event::Signal(signal), _) => return vec![Effect::Send(self.replaced(signal))],
             (Event::Tick, _) => return self.tick(now),
-            (Event::Ended { is_clean, is_quit }, Starting | Running | Stopping) if self.is_supervised => {
+            (Event::Ended { is_clean, is_quit }, Starting | Running | Stopping)
+                if self.is_supervised =>
+            {
                 // An end that follows a warning is a failure, because the program did not end on its own account.
                 return match (self.rules.restart, is_clean && !self.warned) {
                     _ if self.asked_to_quit.is_some() && is_quit => vec![Effect::Stop],
@@ -284,7 +305,9 @@ impl State {
         self.is_supervised
             && match self.phase {
                 Phase::Starting | Phase::Stopping => true,
-                Phase::Running => none_expected || self.asked_to_quit.is_some() || self.is_excused(now),
+                Phase::Running => {
+                    none_expected || self.asked_to_quit.is_some() || self.is_excused(now)
+                }
                 Phase::ToldToEnd | Phase::Killed => false,
             }
     }
@@ -309,7 +332,11 @@ impl State {
         self.excused_until = self.rules.check.then(|| now + self.rules.check_start);
         let start = (!self.is_supervised).then_some(Effect::Start);
         self.is_supervised = true;
-        start.into_iter().chain(self.works()).chain(self.held.drain(..).map(Effect::Send)).collect()
+        start
+            .into_iter()
+            .chain(self.works())
+            .chain(self.held.drain(..).map(Effect::Send))
+            .collect()
     }
 
     /// Returns a heartbeat when every source of heartbeats has given one since the last.
@@ -323,11 +350,17 @@ impl State {
         self.asked_to_quit.take_if(|at| now >= *at + SETTLED);
         // The supervisor knows its own interval alone. The agent makes it longer by heartbeats, the last of which may come a
         // quarter of the interval early, and watches a shorter one.
-        let times = self.own_interval.max(self.rules.check_takes).zip(self.rules.interval);
-        let more =
-            times.filter(|(own, interval)| own > interval).map(|(own, interval)| own - interval * 3 / 4);
+        let times = self
+            .own_interval
+            .max(self.rules.check_takes)
+            .zip(self.rules.interval);
+        let more = times
+            .filter(|(own, interval)| own > interval)
+            .map(|(own, interval)| own - interval * 3 / 4);
         self.excused_until = more.and_then(|more| now.checked_add(more));
-        self.deadline = times.filter(|(own, interval)| own < interval).map(|(own, _)| now + own);
+        self.deadline = times
+            .filter(|(own, interval)| own < interval)
+            .map(|(own, _)| now + own);
         [Effect::Beat].into_iter().chain(self.works()).collect()
     }
 
@@ -353,7 +386,11 @@ impl State {
     }
 
     fn replaced(&self, signal: Signal) -> Signal {
-        if signal == Signal::TERM { self.rules.stop_signal } else { signal }
+        if signal == Signal::TERM {
+            self.rules.stop_signal
+        } else {
+            signal
+        }
     }
 
     /// Returns `true` if the signal has to wait, because it would end a program that has no handler for it yet.
@@ -371,7 +408,9 @@ impl State {
         }
         match self.phase {
             Phase::Starting => self.kill(now, "program did not send READY=1 in time"),
-            Phase::Running => self.kill(now, "program was silent for longer than its WATCHDOG_USEC"),
+            Phase::Running => {
+                self.kill(now, "program was silent for longer than its WATCHDOG_USEC")
+            }
             Phase::Stopping => self.kill(now, "program did not end in time after STOPPING=1"),
             Phase::Killed => {
                 self.deadline = None;
@@ -383,8 +422,15 @@ impl State {
     }
 
     fn kill(&mut self, now: Instant, reason: &'static str) -> Vec<Effect> {
-        (self.phase, self.deadline) = (Phase::Killed, self.rules.hang_grace.map(|grace| now + grace));
-        vec![Effect::Say(reason), Effect::Send(self.rules.hang_signal), Effect::Continue]
+        (self.phase, self.deadline) = (
+            Phase::Killed,
+            self.rules.hang_grace.map(|grace| now + grace),
+        );
+        vec![
+            Effect::Say(reason),
+            Effect::Send(self.rules.hang_signal),
+            Effect::Continue,
+        ]
     }
 }
 
@@ -394,8 +440,14 @@ mod tests {
 
     use super::*;
 
-    const END: Event = Event::Ended { is_clean: true, is_quit: true };
-    const CRASH: Event = Event::Ended { is_clean: false, is_quit: false };
+    const END: Event = Event::Ended {
+        is_clean: true,
+        is_quit: true,
+    };
+    const CRASH: Event = Event::Ended {
+        is_clean: false,
+        is_quit: false,
+    };
 
     /// A program with the time since its start, in ms.
     struct Program(State, Instant);
@@ -406,11 +458,17 @@ mod tests {
         }
 
         fn ignoring(ignored: &[Signal], id: u32, arguments: &str) -> Program {
-            let words = ["sam-run"].into_iter().chain(arguments.split_whitespace()).chain(["x"]);
+            let words = ["sam-run"]
+                .into_iter()
+                .chain(arguments.split_whitespace())
+                .chain(["x"]);
             let options = Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
             let now = Instant::now();
             Program(
-                State::new(Rules::new(&options, &options.settings(|_| None).unwrap(), id, ignored), now),
+                State::new(
+                    Rules::new(&options, &options.settings(|_| None).unwrap(), id, ignored),
+                    now,
+                ),
                 now,
             )
         }
@@ -424,7 +482,8 @@ mod tests {
         }
 
         fn is_excused(&self, ms: u64) -> bool {
-            self.0.agent_sends_heartbeats(self.1 + Duration::from_millis(ms))
+            self.0
+                .agent_sends_heartbeats(self.1 + Duration::from_millis(ms))
         }
     }
 
@@ -436,7 +495,10 @@ mod tests {
     fn heartbeat_needs_every_source() {
         let mut program = Program::instance(1, "--watchdog --check true");
         assert_eq!(program.says(0, Statement::Beat), []);
-        assert_eq!(program.at(0, Event::CheckPassed), [Effect::Beat, Effect::Works]);
+        assert_eq!(
+            program.at(0, Event::CheckPassed),
+            [Effect::Beat, Effect::Works]
+        );
         assert_eq!(program.at(0, Event::CheckPassed), []);
         assert_eq!(program.says(0, Statement::Beat), [Effect::Beat]);
     }
@@ -446,7 +508,10 @@ mod tests {
         let mut program = Program::instance(1, "--ready --watchdog");
         assert!(!program.is_excused(0));
         assert_eq!(program.says(0, Statement::Beat), []);
-        assert_eq!(program.says(0, Statement::Ready), [Effect::Start, Effect::Works]);
+        assert_eq!(
+            program.says(0, Statement::Ready),
+            [Effect::Start, Effect::Works]
+        );
         assert_eq!(program.says(0, Statement::Beat), [Effect::Beat]);
         assert_eq!(program.0.due(), None);
     }
@@ -462,19 +527,30 @@ mod tests {
     #[test]
     fn check_may_fail_after_a_start_until_it_has_succeeded_once() {
         let mut program = Program::instance(1, "--check true --check-start 20s");
-        assert_eq!([0, 19_999, 20_000].map(|ms| program.is_excused(ms)), [true, true, false]);
+        assert_eq!(
+            [0, 19_999, 20_000].map(|ms| program.is_excused(ms)),
+            [true, true, false]
+        );
         program.at(5000, Event::CheckPassed);
         assert!(!program.is_excused(5001));
-        assert!(Program::instance(1, "-i 2s --check true --check-timeout 5min").is_excused(300_000));
+        assert!(
+            Program::instance(1, "-i 2s --check true --check-timeout 5min").is_excused(300_000)
+        );
     }
 
     #[test]
     fn warning_says_if_no_heartbeat_ever_came() {
         let mut program = Program::instance(1, "--watchdog");
-        assert_eq!(program.at(0, Event::Warned), [Effect::Say(NO_WATCHDOG), Effect::Send(Signal::TERM)]);
+        assert_eq!(
+            program.at(0, Event::Warned),
+            [Effect::Say(NO_WATCHDOG), Effect::Send(Signal::TERM)]
+        );
         program.says(0, Statement::Beat);
         assert_eq!(program.at(0, Event::Warned), [Effect::Send(Signal::TERM)]);
-        assert_eq!(Program::instance(1, "--check true --warn-signal none").at(0, Event::Warned), []);
+        assert_eq!(
+            Program::instance(1, "--check true --warn-signal none").at(0, Event::Warned),
+            []
+        );
     }
 
     #[test]
@@ -487,7 +563,10 @@ mod tests {
         let end = [reason, Effect::Send(Signal::ABRT), Effect::Continue];
         assert_eq!(program.at(59_000, Event::Tick), end);
         assert_eq!(program.at(68_999, Event::Tick), []);
-        assert_eq!(program.at(69_000, Event::Tick), [Effect::Send(Signal::KILL)]);
+        assert_eq!(
+            program.at(69_000, Event::Tick),
+            [Effect::Send(Signal::KILL)]
+        );
         assert_eq!(program.at(99_000, Event::Tick), []);
     }
 
@@ -506,12 +585,19 @@ mod tests {
         program.says(0, Statement::Interval(ms(20_000)));
         program.says(1000, Statement::Beat);
         // The supervisor allows two more seconds from the last heartbeat of the agent on.
-        assert_eq!([19_499, 19_500].map(|ms| program.is_excused(ms)), [true, false]);
+        assert_eq!(
+            [19_499, 19_500].map(|ms| program.is_excused(ms)),
+            [true, false]
+        );
         program.says(19_500, Statement::Interval(ms(500)));
         program.says(19_500, Statement::Beat);
         assert!(!program.is_excused(19_500));
         assert_eq!(program.at(19_999, Event::Tick), []);
-        assert!(program.at(20_000, Event::Tick).contains(&Effect::Send(Signal::KILL)));
+        assert!(
+            program
+                .at(20_000, Event::Tick)
+                .contains(&Effect::Send(Signal::KILL))
+        );
     }
 
     #[test]
@@ -521,13 +607,19 @@ mod tests {
             ("-i 6s --check true --check-every 1s --check-timeout 2s", 0),
             ("-i 6s --check true --check-every 6s", 4500),
             ("-i 6s --check true --check-timeout 60s", 57_500),
-            ("-i 6s --check true --check-every 1h --check-timeout 1s --watchdog", 3_596_500),
+            (
+                "-i 6s --check true --check-every 1h --check-timeout 1s --watchdog",
+                3_596_500,
+            ),
         ] {
             let mut program = Program::instance(1, arguments);
             program.says(0, Statement::Beat);
             assert!(program.at(0, Event::CheckPassed).contains(&Effect::Beat));
             assert!(!program.is_excused(excused_ms), "{arguments}");
-            assert!(excused_ms == 0 || program.is_excused(excused_ms - 1), "{arguments}");
+            assert!(
+                excused_ms == 0 || program.is_excused(excused_ms - 1),
+                "{arguments}"
+            );
         }
     }
 
@@ -536,12 +628,19 @@ mod tests {
         let mut program = Program::instance(1, "--watchdog --start-timeout 10s");
         assert_eq!(program.says(0, Statement::Stopping), []);
         assert!(program.is_excused(0));
-        assert!(program.at(10_000, Event::Tick).contains(&Effect::Send(Signal::KILL)));
+        assert!(
+            program
+                .at(10_000, Event::Tick)
+                .contains(&Effect::Send(Signal::KILL))
+        );
         let mut program = Program::instance(1, "--watchdog");
         program.says(0, Statement::Stopping);
         // An extension makes no limit where there is none.
         program.says(0, Statement::Extend(ms(1000)));
-        assert_eq!((program.0.due(), program.is_excused(86_400_000)), (None, true));
+        assert_eq!(
+            (program.0.due(), program.is_excused(86_400_000)),
+            (None, true)
+        );
     }
 
     #[test]
@@ -549,7 +648,10 @@ mod tests {
         let mut program = Program::instance(1, "--watchdog --stop-signal HUP");
         let end = [Effect::Stop, Effect::Send(Signal::HUP), Effect::Continue];
         assert_eq!(program.at(0, Event::Signal(Signal::TERM)), end);
-        assert_eq!(program.at(0, Event::Signal(Signal::INT)), [Effect::Send(Signal::INT), Effect::Continue]);
+        assert_eq!(
+            program.at(0, Event::Signal(Signal::INT)),
+            [Effect::Send(Signal::INT), Effect::Continue]
+        );
         assert_eq!(program.says(0, Statement::Failed), []);
         assert_eq!((program.0.due(), program.is_excused(0)), (None, false));
     }
@@ -559,7 +661,13 @@ mod tests {
         let quit = |arguments: &str| {
             let mut program = Program::ignoring(&[], 1, arguments);
             let effects = program.at(0, Event::Signal(Signal::QUIT));
-            assert_eq!(effects.iter().filter(|effect| **effect != Effect::Stop).count(), 2);
+            assert_eq!(
+                effects
+                    .iter()
+                    .filter(|effect| **effect != Effect::Stop)
+                    .count(),
+                2
+            );
             (program, effects.contains(&Effect::Stop))
         };
         let (mut server, is_final) = quit("--watchdog");
@@ -578,7 +686,10 @@ mod tests {
     #[test]
     fn signal_that_is_ignored_does_not_end_the_supervision() {
         let mut program = Program::instance(1, "--end-signal USR1");
-        assert_eq!(program.at(0, Event::Signal(Signal::QUIT)), [Effect::Send(Signal::QUIT)]);
+        assert_eq!(
+            program.at(0, Event::Signal(Signal::QUIT)),
+            [Effect::Send(Signal::QUIT)]
+        );
         let end = [Effect::Stop, Effect::Send(Signal::USR1), Effect::Continue];
         assert_eq!(program.at(0, Event::Signal(Signal::USR1)), end);
     }
@@ -587,14 +698,26 @@ mod tests {
     fn restarted_program_gets_its_signals_when_it_has_handlers() {
         let mut program = Program::instance(2, "");
         assert_eq!(program.at(0, Event::Signal(Signal::HUP)), []);
-        assert_eq!(program.at(0, Event::Signal(Signal::CONT)), [Effect::Send(Signal::CONT)]);
+        assert_eq!(
+            program.at(0, Event::Signal(Signal::CONT)),
+            [Effect::Send(Signal::CONT)]
+        );
         assert_eq!(program.at(999, Event::Tick), []);
         assert_eq!(program.at(1000, Event::Tick), [Effect::Send(Signal::HUP)]);
-        assert_eq!(program.at(1000, Event::Signal(Signal::HUP)), [Effect::Send(Signal::HUP)]);
+        assert_eq!(
+            program.at(1000, Event::Signal(Signal::HUP)),
+            [Effect::Send(Signal::HUP)]
+        );
         let mut program = Program::instance(2, "--ready");
         assert_eq!(program.at(5000, Event::Signal(Signal::HUP)), []);
-        assert_eq!(program.says(6000, Statement::Ready), [Effect::Works, Effect::Send(Signal::HUP)]);
-        assert_eq!(Program::instance(1, "").at(0, Event::Signal(Signal::HUP)), [Effect::Send(Signal::HUP)]);
+        assert_eq!(
+            program.says(6000, Statement::Ready),
+            [Effect::Works, Effect::Send(Signal::HUP)]
+        );
+        assert_eq!(
+            Program::instance(1, "").at(0, Event::Signal(Signal::HUP)),
+            [Effect::Send(Signal::HUP)]
+        );
     }
 
     #[test]

@@ -23,16 +23,30 @@ impl Terminal {
     /// Opens the terminal of this process, if it has one. To be called in the supervisor.
     pub fn open() -> Terminal {
         let flags = libc::O_NOCTTY | libc::O_CLOEXEC;
-        let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open("/dev/tty");
-        let terminal = Terminal { file: file.ok(), job: getpgrp(), modes: None };
-        let foreground = terminal.foreground().filter(|(_, front)| *front == terminal.job);
-        let modes = foreground.and_then(|(file, _)| tcgetattr(file).ok()).map(libc::termios::from);
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .custom_flags(flags)
+            .open("/dev/tty");
+        let terminal = Terminal {
+            file: file.ok(),
+            job: getpgrp(),
+            modes: None,
+        };
+        let foreground = terminal
+            .foreground()
+            .filter(|(_, front)| *front == terminal.job);
+        let modes = foreground
+            .and_then(|(file, _)| tcgetattr(file).ok())
+            .map(libc::termios::from);
         Terminal { modes, ..terminal }
     }
 
     /// Puts the group of the calling process in the foreground, if the job is there. Returns `true` if it has done so.
     pub fn take(&self) -> bool {
-        let Some((file, front)) = self.foreground() else { return false };
+        let Some((file, front)) = self.foreground() else {
+            return false;
+        };
         (front == self.job || is_empty(front)) && tcsetpgrp(file, getpgrp()).is_ok()
     }
 

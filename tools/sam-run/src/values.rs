@@ -34,9 +34,14 @@ pub fn address(text: &OsStr) -> Result<Address, String> {
     match text.as_bytes().strip_prefix(b"unix:") {
         Some(path) if path.starts_with(b"/") => Ok(Address::Unix(OsStr::from_bytes(path).into())),
         Some(_) => Err("expected an absolute path after unix:".to_owned()),
-        None => text.to_str().and_then(|text| text.parse().ok()).map(Address::Tcp).ok_or_else(|| {
-            "expected ADDR:PORT with a numeric address, such as 0.0.0.0:80, or unix:PATH".to_owned()
-        }),
+        None => text
+            .to_str()
+            .and_then(|text| text.parse().ok())
+            .map(Address::Tcp)
+            .ok_or_else(|| {
+                "expected ADDR:PORT with a numeric address, such as 0.0.0.0:80, or unix:PATH"
+                    .to_owned()
+            }),
     }
 }
 
@@ -51,18 +56,32 @@ pub struct Listen {
 /// Parses an address, with `NAME=` before it if the socket has a name (sd_listen_fds_with_names(3)).
 pub fn listen(text: OsString) -> Result<Listen, String> {
     let bytes = text.as_bytes();
-    let end = bytes.iter().position(|byte| b"=:/".contains(byte)).filter(|&end| bytes[end] == b'=');
-    let Some(end) = end else { return Ok(Listen { name: None, address: address(&text)? }) };
-    let name = std::str::from_utf8(&bytes[..end])
-        .ok()
-        .filter(|name| (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic()));
-    let name = name.ok_or("expected a name of 1 to 255 ASCII characters without spaces and colons")?;
-    Ok(Listen { name: Some(name.to_owned()), address: address(OsStr::from_bytes(&bytes[end + 1..]))? })
+    let end = bytes
+        .iter()
+        .position(|byte| b"=:/".contains(byte))
+        .filter(|&end| bytes[end] == b'=');
+    let Some(end) = end else {
+        return Ok(Listen {
+            name: None,
+            address: address(&text)?,
+        });
+    };
+    let name = std::str::from_utf8(&bytes[..end]).ok().filter(|name| {
+        (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
+    });
+    let name =
+        name.ok_or("expected a name of 1 to 255 ASCII characters without spaces and colons")?;
+    Ok(Listen {
+        name: Some(name.to_owned()),
+        address: address(OsStr::from_bytes(&bytes[end + 1..]))?,
+    })
 }
 
 /// Parses the mode of a file in octal digits, such as `0660`.
 pub fn mode(text: &str) -> Result<u32, String> {
-    let mode = u32::from_str_radix(text, 8).ok().filter(|&mode| mode <= 0o777 && !text.starts_with('+'));
+    let mode = u32::from_str_radix(text, 8)
+        .ok()
+        .filter(|&mode| mode <= 0o777 && !text.starts_with('+'));
     mode.ok_or_else(|| "expected octal digits, such as 0660".to_owned())
 }
 
@@ -75,7 +94,11 @@ pub const SHELL: &str = "/bin/sh";
 /// The command is blank, as a variable that is not set. A shell would succeed.
 pub fn check(text: OsString) -> Result<OsString, String> {
     let is_blank = text.as_bytes().iter().all(u8::is_ascii_whitespace);
-    if is_blank { Err("expected a command".to_owned()) } else { Ok(text) }
+    if is_blank {
+        Err("expected a command".to_owned())
+    } else {
+        Ok(text)
+    }
 }
 
 /// Returns the words by which a check is started. Without a shell, it is split into words as a shell would do it.
@@ -84,12 +107,20 @@ pub fn check(text: OsString) -> Result<OsString, String> {
 /// There is no shell, and the command needs one.
 pub fn check_words(command: &OsStr, has_shell: bool) -> Result<Vec<OsString>, String> {
     if has_shell {
-        return Ok([SHELL.as_ref(), "-c".as_ref(), command].map(OsStr::to_owned).into());
+        return Ok([SHELL.as_ref(), "-c".as_ref(), command]
+            .map(OsStr::to_owned)
+            .into());
     }
-    let needs_shell = command.as_bytes().iter().any(|byte| b"|&;<>()$`\n".contains(byte));
-    let words = shlex::bytes::split(command.as_bytes()).filter(|words| !needs_shell && !words.is_empty());
+    let needs_shell = command
+        .as_bytes()
+        .iter()
+        .any(|byte| b"|&;<>()$`\n".contains(byte));
+    let words =
+        shlex::bytes::split(command.as_bytes()).filter(|words| !needs_shell && !words.is_empty());
     let words = words.map(|words| words.into_iter().map(OsString::from_vec).collect());
-    words.ok_or_else(|| format!("--check needs {SHELL} for anything but a program and its arguments"))
+    words.ok_or_else(|| {
+        format!("--check needs {SHELL} for anything but a program and its arguments")
+    })
 }
 
 #[cfg(test)]
@@ -106,10 +137,24 @@ mod tests {
     #[test]
     fn address_is_numeric_or_a_path() {
         let address = |text: &str| address(text.as_ref());
-        assert_eq!(address("127.0.0.1:80"), Ok(Address::Tcp("127.0.0.1:80".parse().unwrap())));
-        assert_eq!(address("[::]:80"), Ok(Address::Tcp("[::]:80".parse().unwrap())));
+        assert_eq!(
+            address("127.0.0.1:80"),
+            Ok(Address::Tcp("127.0.0.1:80".parse().unwrap()))
+        );
+        assert_eq!(
+            address("[::]:80"),
+            Ok(Address::Tcp("[::]:80".parse().unwrap()))
+        );
         assert_eq!(address("unix:/run/x"), Ok(Address::Unix("/run/x".into())));
-        for text in ["", "80", "localhost:80", "unix:", "unix:x", "::1:80:", "127.0.0.1:65536"] {
+        for text in [
+            "",
+            "80",
+            "localhost:80",
+            "unix:",
+            "unix:x",
+            "::1:80:",
+            "127.0.0.1:65536",
+        ] {
             assert!(address(text).is_err(), "{text:?}");
         }
     }
@@ -117,7 +162,10 @@ mod tests {
     #[test]
     fn socket_may_have_a_name() {
         let named = |name: Option<&str>, text: &str| {
-            Ok(Listen { name: name.map(str::to_owned), address: address(text.as_ref()).unwrap() })
+            Ok(Listen {
+                name: name.map(str::to_owned),
+                address: address(text.as_ref()).unwrap(),
+            })
         };
         let listen = |text: &str| listen(text.into());
         assert_eq!(listen("http=0.0.0.0:80"), named(Some("http"), "0.0.0.0:80"));
@@ -134,22 +182,42 @@ mod tests {
         let unix = |path: &[u8]| Address::Unix(bytes(path).into());
         assert_eq!(
             listen(bytes(b"a=unix:/caf\xe9")),
-            Ok(Listen { name: Some("a".to_owned()), address: unix(b"/caf\xe9") })
+            Ok(Listen {
+                name: Some("a".to_owned()),
+                address: unix(b"/caf\xe9")
+            })
         );
-        assert_eq!(listen(bytes(b"unix:/\xe9=x")).unwrap().address, unix(b"/\xe9=x"));
+        assert_eq!(
+            listen(bytes(b"unix:/\xe9=x")).unwrap().address,
+            unix(b"/\xe9=x")
+        );
         assert!(listen(bytes(b"\xe9=unix:/x")).is_err() && listen(bytes(b"\xe9:80")).is_err());
-        assert_eq!(check_words(&bytes(b"test -d '\xe9 x'"), false).unwrap()[2], bytes(b"\xe9 x"));
+        assert_eq!(
+            check_words(&bytes(b"test -d '\xe9 x'"), false).unwrap()[2],
+            bytes(b"\xe9 x")
+        );
     }
 
     #[test]
     fn mode_is_octal() {
-        assert_eq!(["0660", "600", "0"].map(mode), [Ok(0o660), Ok(0o600), Ok(0)]);
-        assert!(["", "888", "1777", "-1", "+7", "rw"].iter().all(|text| mode(text).is_err()));
+        assert_eq!(
+            ["0660", "600", "0"].map(mode),
+            [Ok(0o660), Ok(0o600), Ok(0)]
+        );
+        assert!(
+            ["", "888", "1777", "-1", "+7", "rw"]
+                .iter()
+                .all(|text| mode(text).is_err())
+        );
     }
 
     #[test]
     fn blank_check_is_refused() {
-        assert!(["", " ", "\t\n"].iter().all(|text| check(text.into()).is_err()));
+        assert!(
+            ["", " ", "\t\n"]
+                .iter()
+                .all(|text| check(text.into()).is_err())
+        );
         assert_eq!(check("true".into()), Ok("true".into()));
     }
 
@@ -164,6 +232,9 @@ mod tests {
             assert!(words(command).is_err(), "{command}");
         }
         let words = check_words("a | b".as_ref(), true);
-        assert_eq!(words, Ok(["/bin/sh", "-c", "a | b"].map(OsString::from).into()));
+        assert_eq!(
+            words,
+            Ok(["/bin/sh", "-c", "a | b"].map(OsString::from).into())
+        );
     }
 }

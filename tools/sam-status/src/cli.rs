@@ -93,21 +93,55 @@ fn name() -> impl TypedValueParser<Value = String> {
 /// The command line is invalid, or asks for the help or the version.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, Wanted), Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let Options { json, metrics, wide, watch, wait, pid, supervisor, user, mut programs } =
-        Options::try_parse_from(&arguments).map_err(with_tip)?;
-    let forms = [(json, Form::Json), (metrics, Form::Metrics), (wide, Form::Wide)];
-    let form = forms.into_iter().find_map(|(is_set, form)| is_set.then_some(form)).unwrap_or(Form::Table);
+    let Options {
+        json,
+        metrics,
+        wide,
+        watch,
+        wait,
+        pid,
+        supervisor,
+        user,
+        mut programs,
+    } = Options::try_parse_from(&arguments).map_err(with_tip)?;
+    let forms = [
+        (json, Form::Json),
+        (metrics, Form::Metrics),
+        (wide, Form::Wide),
+    ];
+    let form = forms
+        .into_iter()
+        .find_map(|(is_set, form)| is_set.then_some(form))
+        .unwrap_or(Form::Table);
     let is_pause = |text: &str| {
         text.starts_with(|c: char| c.is_ascii_digit() || c == '.' || c == '-')
             || arguments.contains(&format!("--watch={text}").into())
     };
     let (request, program) = match watch {
-        Some(Some(text)) if is_pause(&text) => (Request::Watch { form, pause: seconds(&text)? }, None),
+        Some(Some(text)) if is_pause(&text) => (
+            Request::Watch {
+                form,
+                pause: seconds(&text)?,
+            },
+            None,
+        ),
         // `--watch counter` means the program.
-        Some(program) => (Request::Watch { form, pause: Duration::from_secs(2) }, program),
+        Some(program) => (
+            Request::Watch {
+                form,
+                pause: Duration::from_secs(2),
+            },
+            program,
+        ),
         None if pid.is_some() => (Request::Pid, pid),
         None if supervisor.is_some() => (Request::Supervisor, supervisor),
-        None => (Request::List { form, timeout: wait.unwrap_or_default() }, None),
+        None => (
+            Request::List {
+                form,
+                timeout: wait.unwrap_or_default(),
+            },
+            None,
+        ),
     };
     programs.extend(program);
     Ok((request, Wanted { user, programs }))
@@ -115,9 +149,15 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, 
 
 /// Adds the long options that may be meant to the error about a short one.
 fn with_tip(mut error: Error) -> Error {
-    let given = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let given = error
+        .get(ContextKind::InvalidArg)
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let command = Options::command();
-    let options = command.get_arguments().filter_map(Arg::get_long).map(|long| format!("--{long}"));
+    let options = command
+        .get_arguments()
+        .filter_map(Arg::get_long)
+        .map(|long| format!("--{long}"));
     let meant: Vec<String> = options.filter(|option| option[1..3] == given).collect();
     if !meant.is_empty() {
         error.remove(ContextKind::Suggested);
@@ -128,9 +168,13 @@ fn with_tip(mut error: Error) -> Error {
 
 /// Parses a number of seconds from 0.1 to 86400, which is a day. Fractions are allowed.
 fn seconds(text: &str) -> Result<Duration, Error> {
-    let seconds = text.parse::<f64>().ok().filter(|seconds| (0.1..=86_400.0).contains(seconds));
+    let seconds = text
+        .parse::<f64>()
+        .ok()
+        .filter(|seconds| (0.1..=86_400.0).contains(seconds));
     seconds.map(Duration::from_secs_f64).ok_or_else(|| {
-        let message = format!("invalid value {text:?} for '--watch [<SECONDS>]': expected 0.1 to 86400");
+        let message =
+            format!("invalid value {text:?} for '--watch [<SECONDS>]': expected 0.1 to 86400");
         Options::command().error(ErrorKind::ValueValidation, message)
     })
 }
@@ -148,12 +192,28 @@ mod tests {
 
     fn wanted(user: Option<u32>, programs: &[&str]) -> Wanted {
         let programs = programs.iter().map(|&word| word.to_owned()).collect();
-        Wanted { user: user.map(Uid::from_raw), programs }
+        Wanted {
+            user: user.map(Uid::from_raw),
+            programs,
+        }
     }
 
-    fn list(form: Form, watch: Option<f64>, programs: &[&str]) -> Result<(Request, Wanted), ErrorKind> {
-        let watch = watch.map(|seconds| Request::Watch { form, pause: Duration::from_secs_f64(seconds) });
-        Ok((watch.unwrap_or(Request::List { form, timeout: Duration::ZERO }), wanted(None, programs)))
+    fn list(
+        form: Form,
+        watch: Option<f64>,
+        programs: &[&str],
+    ) -> Result<(Request, Wanted), ErrorKind> {
+        let watch = watch.map(|seconds| Request::Watch {
+            form,
+            pause: Duration::from_secs_f64(seconds),
+        });
+        Ok((
+            watch.unwrap_or(Request::List {
+                form,
+                timeout: Duration::ZERO,
+            }),
+            wanted(None, programs),
+        ))
     }
 
     #[test]
@@ -172,10 +232,25 @@ mod tests {
     fn watch_takes_a_number_but_no_name() {
         assert_eq!(parsed(&["--watch"]), list(Form::Table, Some(2.0), &[]));
         assert_eq!(parsed(&["--watch", "3"]), list(Form::Table, Some(3.0), &[]));
-        assert_eq!(parsed(&["--watch", "3", "daemon"]), list(Form::Table, Some(3.0), &["daemon"]));
-        assert_eq!(parsed(&["--watch", "daemon"]), list(Form::Table, Some(2.0), &["daemon"]));
-        assert_eq!(parsed(&["--watch", "--json"]), list(Form::Json, Some(2.0), &[]));
-        for wrong in ["--watch=0", "--watch=nan", "--watch=1e9", "--watch=-1", "--watch=x"] {
+        assert_eq!(
+            parsed(&["--watch", "3", "daemon"]),
+            list(Form::Table, Some(3.0), &["daemon"])
+        );
+        assert_eq!(
+            parsed(&["--watch", "daemon"]),
+            list(Form::Table, Some(2.0), &["daemon"])
+        );
+        assert_eq!(
+            parsed(&["--watch", "--json"]),
+            list(Form::Json, Some(2.0), &[])
+        );
+        for wrong in [
+            "--watch=0",
+            "--watch=nan",
+            "--watch=1e9",
+            "--watch=-1",
+            "--watch=x",
+        ] {
             assert_eq!(parsed(&[wrong]), Err(ErrorKind::ValueValidation), "{wrong}");
         }
     }
@@ -185,7 +260,11 @@ mod tests {
         let print = |request| Ok((request, wanted(None, &["daemon"])));
         assert_eq!(parsed(&["--pid", "daemon"]), print(Request::Pid));
         assert_eq!(parsed(&["--supervisor=daemon"]), print(Request::Supervisor));
-        for wrong in [&["--pid"][..], &["--pid", "a", "b"], &["--pid", "a", "--supervisor", "a"]] {
+        for wrong in [
+            &["--pid"][..],
+            &["--pid", "a", "b"],
+            &["--pid", "a", "--supervisor", "a"],
+        ] {
             assert!(parsed(wrong).is_err(), "{wrong:?}");
         }
     }
@@ -194,10 +273,18 @@ mod tests {
     fn user_is_given_by_name_or_number() {
         for (user, uid) in [("root", 0), ("0", 0), ("4000000001", 4_000_000_001)] {
             let expected = (Request::Pid, wanted(Some(uid), &["daemon"]));
-            assert_eq!(parsed(&["--user", user, "--pid", "daemon"]), Ok(expected), "{user}");
+            assert_eq!(
+                parsed(&["--user", user, "--pid", "daemon"]),
+                Ok(expected),
+                "{user}"
+            );
         }
         for wrong in ["nobody-has-this-name", "-1", "4294967296", ""] {
-            assert_eq!(parsed(&[&format!("--user={wrong}")]), Err(ErrorKind::ValueValidation), "{wrong}");
+            assert_eq!(
+                parsed(&[&format!("--user={wrong}")]),
+                Err(ErrorKind::ValueValidation),
+                "{wrong}"
+            );
         }
     }
 
@@ -206,8 +293,18 @@ mod tests {
         assert_eq!(parsed(&["-h"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["--help"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["-V"]), Err(ErrorKind::DisplayVersion));
-        assert!(parse(["sam-status".into(), "-w".into()]).unwrap_err().to_string().contains("'--watch'"));
-        for wrong in [&["--jsonn"][..], &["-j"], &["--json=yes"], &["--json", "--metrics"]] {
+        assert!(
+            parse(["sam-status".into(), "-w".into()])
+                .unwrap_err()
+                .to_string()
+                .contains("'--watch'")
+        );
+        for wrong in [
+            &["--jsonn"][..],
+            &["-j"],
+            &["--json=yes"],
+            &["--json", "--metrics"],
+        ] {
             assert!(parsed(wrong).is_err(), "{wrong:?}");
         }
     }
@@ -218,15 +315,24 @@ mod tests {
         for mut command in [Options::command(), sam_run::options::Options::command()] {
             command.build();
             let name = command.get_name();
-            let visible = command.get_arguments().filter(|option| !option.is_hide_set());
+            let visible = command
+                .get_arguments()
+                .filter(|option| !option.is_hide_set());
             let visible: BTreeSet<&str> = visible.filter_map(Arg::get_long).collect();
             for (file, before) in [(format!("_{name}"), "--"), (format!("{name}.fish"), " -l ")] {
-                let path = format!("{}/../{name}/completions/{file}", env!("CARGO_MANIFEST_DIR"));
+                let path = format!(
+                    "{}/../{name}/completions/{file}",
+                    env!("CARGO_MANIFEST_DIR")
+                );
                 let script = fs::read_to_string(path).unwrap();
-                let options =
-                    script.split(before).skip(1).filter_map(|rest| rest.split([' ', '=', '[', '}']).next());
+                let options = script
+                    .split(before)
+                    .skip(1)
+                    .filter_map(|rest| rest.split([' ', '=', '[', '}']).next());
                 assert_eq!(
-                    options.filter(|option| !option.is_empty()).collect::<BTreeSet<_>>(),
+                    options
+                        .filter(|option| !option.is_empty())
+                        .collect::<BTreeSet<_>>(),
                     visible,
                     "{file}"
                 );

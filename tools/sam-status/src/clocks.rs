@@ -26,7 +26,11 @@ pub struct Now {
 
 impl Now {
     pub fn read() -> Now {
-        let clock = |id| clock_gettime(id).map_or(Duration::ZERO, Duration::from).as_nanos() as u64;
+        let clock = |id| {
+            clock_gettime(id)
+                .map_or(Duration::ZERO, Duration::from)
+                .as_nanos() as u64
+        };
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
         Now {
             monotonic: clock(ClockId::CLOCK_MONOTONIC),
@@ -49,7 +53,10 @@ impl Now {
     /// are the same at each call.
     pub fn moment(self, at: u64, clocks: Option<ClockOffsets>) -> (Option<f64>, Option<u64>) {
         let age = clocks.map(|offsets| self.on(offsets).since_boot.saturating_sub(at));
-        (age.map(|age| seconds(self.since_1970.saturating_sub(age)).round()), age.map(ms))
+        (
+            age.map(|age| seconds(self.since_1970.saturating_sub(age)).round()),
+            age.map(ms),
+        )
     }
 }
 

@@ -45,7 +45,8 @@ const AROUND_NAME: [&[u8]; 2] = [b"/memfd:", b" (deleted)"];
 
 /// The size of the buffer for what /proc/PID/fd shows of a status page. One byte more, because the kernel cuts off what
 /// does not fit.
-const LINK: usize = AROUND_NAME[0].len() + status_page::FILE.to_bytes().len() + AROUND_NAME[1].len() + 1;
+const LINK: usize =
+    AROUND_NAME[0].len() + status_page::FILE.to_bytes().len() + AROUND_NAME[1].len() + 1;
 
 /// The size of the buffer for the list of a process's descriptors. Longer lists take more system calls.
 const LIST: usize = 4096;
@@ -88,10 +89,18 @@ struct Searcher {
 /// # Errors
 /// /proc cannot be read, or this process cannot make a memory file.
 pub fn supervisors() -> io::Result<Vec<Found>> {
-    let searcher = Searcher { files: MemoryFiles::new()?, process: Process::own()? };
+    let searcher = Searcher {
+        files: MemoryFiles::new()?,
+        process: Process::own()?,
+    };
     let mut pids = vec![];
     for entry in fs::read_dir("/proc")? {
-        pids.extend(entry?.file_name().to_str().and_then(|name| name.parse::<u32>().ok()));
+        pids.extend(
+            entry?
+                .file_name()
+                .to_str()
+                .and_then(|name| name.parse::<u32>().ok()),
+        );
     }
     let (mut found, mut most) = (vec![], DESCRIPTORS);
     for _ in 0..2 {
@@ -114,10 +123,13 @@ fn in_parallel<T: Sync, R: Send>(items: &[T], look: impl Fn(&T) -> Option<R> + S
     let next = AtomicUsize::new(0);
     let take = || items.get(next.fetch_add(1, Ordering::Relaxed));
     let work = || iter::from_fn(take).filter_map(&look).collect::<Vec<R>>();
-    let threads = thread::available_parallelism().map_or(1, NonZero::get).min(items.len() / ITEMS_OF_THREAD);
+    let threads = thread::available_parallelism()
+        .map_or(1, NonZero::get)
+        .min(items.len() / ITEMS_OF_THREAD);
     thread::scope(|scope| {
         // Where no thread can be created, this one does the work alone.
-        let others = (1..threads).filter_map(|_| thread::Builder::new().spawn_scoped(scope, work).ok());
+        let others =
+            (1..threads).filter_map(|_| thread::Builder::new().spawn_scoped(scope, work).ok());
         let others: Vec<_> = others.collect();
         let mut found = work();
         for other in others {
@@ -137,7 +149,10 @@ enum Look {
 /// Looks for a status page among the first descriptors of a process, at most `most`. Returns `None` if the process is no
 /// supervisor, or cannot be read.
 fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
-    let Searcher { files, process: own } = searcher;
+    let Searcher {
+        files,
+        process: own,
+    } = searcher;
     let process = Process::of(pid)?;
     let folder = process.descriptors()?;
     let mut buffer = [MaybeUninit::uninit(); LIST];
@@ -161,8 +176,12 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
             return None;
         }
         candidates += 1;
-        let Some(file) = files.open(&folder, entry.file_name()) else { continue };
-        let Some((status, view, seen_at)) = read(&file, |status| control_page(&folder, files, status)) else {
+        let Some(file) = files.open(&folder, entry.file_name()) else {
+            continue;
+        };
+        let Some((status, view, seen_at)) =
+            read(&file, |status| control_page(&folder, files, status))
+        else {
             continue;
         };
         let (user, mappings) = (process.user()?, process.mappings());
@@ -174,7 +193,11 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
         {
             continue;
         }
-        let program = status.program.clone().or_else(|| process.kernel_name()).unwrap_or_default();
+        let program = status
+            .program
+            .clone()
+            .or_else(|| process.kernel_name())
+            .unwrap_or_default();
         return Some(Look::Found(Box::new(Found {
             pid,
             user,
@@ -182,8 +205,12 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
             program,
             service: process.service(),
             library_was_replaced: mapped_files(&mappings).any(is_deleted_library),
-            instance: status.pid.and_then(|pid| process.program(pid, view.and_then(|view| view.program))),
-            spare: status.spare_pid.and_then(|pid| Some(process.child(pid)?.0.pid)),
+            instance: status
+                .pid
+                .and_then(|pid| process.program(pid, view.and_then(|view| view.program))),
+            spare: status
+                .spare_pid
+                .and_then(|pid| Some(process.child(pid)?.0.pid)),
             status,
             view,
             seen_at,
@@ -196,13 +223,16 @@ fn supervisor(pid: u32, most: usize, searcher: &Searcher) -> Option<Look> {
 /// page.
 fn is_status_page(folder: &OwnedFd, name: &CStr) -> bool {
     let mut shown = [0; LINK];
-    readlinkat_raw(folder, name, &mut shown).is_ok_and(|length| is_shown_as_status_page(&shown[..length]))
+    readlinkat_raw(folder, name, &mut shown)
+        .is_ok_and(|length| is_shown_as_status_page(&shown[..length]))
 }
 
 /// Returns `true` if /proc shows a memory file with the name of a status page in this way.
 fn is_shown_as_status_page(file: &[u8]) -> bool {
     let [before, after] = AROUND_NAME;
-    let name = file.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
+    let name = file
+        .strip_prefix(before)
+        .and_then(|rest| rest.strip_suffix(after));
     name == Some(status_page::FILE.to_bytes())
 }
 
@@ -237,7 +267,11 @@ fn read(
 }
 
 /// Reads the control page of an instance, which is among the descriptors of its supervisor.
-fn control_page(descriptors: &OwnedFd, files: &MemoryFiles, status: &Status<String>) -> Option<View> {
+fn control_page(
+    descriptors: &OwnedFd,
+    files: &MemoryFiles,
+    status: &Status<String>,
+) -> Option<View> {
     status.pid?;
     let file = files.open(descriptors, DecInt::new(status.control_page_fd?))?;
     (file.metadata().ok()?.ino() == status.control_page_inode?).then(|| View::read(&file))?

@@ -42,7 +42,11 @@ fn main() -> ExitCode {
         Ok((Request::Pid, wanted)) => print_pid(&wanted, |report| report.pid),
         Ok((Request::Supervisor, wanted)) => print_pid(&wanted, |report| Some(report.supervisor)),
         Err(error) => {
-            let verdict = if error.use_stderr() { Verdict::Error } else { Verdict::Well };
+            let verdict = if error.use_stderr() {
+                Verdict::Error
+            } else {
+                Verdict::Well
+            };
             check_output(error.print(), verdict)
         }
     };
@@ -61,11 +65,19 @@ impl Listing {
     /// Looks for the wanted programs. Prints an error to standard error.
     fn of(wanted: &Wanted) -> Option<Listing> {
         let failed = |error| complain(&format!("cannot look for supervisors in /proc: {error}"));
-        let mut reports: Vec<Report> =
-            found::supervisors().map_err(failed).ok()?.iter().map(Report::of).collect();
+        let mut reports: Vec<Report> = found::supervisors()
+            .map_err(failed)
+            .ok()?
+            .iter()
+            .map(Report::of)
+            .collect();
         let mut names = HashMap::new();
         for report in &mut reports {
-            report.user.clone_from(names.entry(report.uid).or_insert_with(|| user::name(report.uid)));
+            report.user.clone_from(
+                names
+                    .entry(report.uid)
+                    .or_insert_with(|| user::name(report.uid)),
+            );
         }
         Some(Listing::select(reports, wanted, Uid::effective()))
     }
@@ -86,7 +98,11 @@ impl Listing {
             let others = reports.iter().filter(|report| report.program == **word);
             let others: BTreeSet<&str> = others.map(|report| &*report.user).collect();
             let line = nothing_found(Some(word), *user, &others);
-            if others.is_empty() { format!("{line}. {}", tip(word, &reports)) } else { line }
+            if others.is_empty() {
+                format!("{line}. {}", tip(word, &reports))
+            } else {
+                line
+            }
         };
         let mut notes: Vec<String> = missing.iter().map(note).collect();
         reports.retain(|report| match &programs[..] {
@@ -96,7 +112,10 @@ impl Listing {
         if programs.is_empty() && reports.is_empty() {
             notes.push(nothing_found(None, *user, &BTreeSet::new()));
         }
-        for report in reports.iter().filter(|report| report.state == State::Unknown) {
+        for report in reports
+            .iter()
+            .filter(|report| report.state == State::Unknown)
+        {
             notes.push(format!(
                 "{} (supervisor {}) uses a libsam whose status this version cannot read",
                 report.program, report.supervisor
@@ -109,12 +128,18 @@ impl Listing {
         } else {
             Verdict::Unwell
         };
-        Listing { reports, notes, verdict }
+        Listing {
+            reports,
+            notes,
+            verdict,
+        }
     }
 
     fn text(&self, form: Form, screen: &Screen) -> String {
         match form {
-            Form::Json => serde_json::to_string(&self.reports).expect("a report is valid JSON") + "\n",
+            Form::Json => {
+                serde_json::to_string(&self.reports).expect("a report is valid JSON") + "\n"
+            }
             Form::Metrics => metrics::text(&self.reports),
             Form::Table | Form::Wide if self.reports.is_empty() => String::new(),
             Form::Table | Form::Wide => {
@@ -140,7 +165,10 @@ fn nothing_found(program: Option<&str>, user: Option<Uid>, others: &BTreeSet<&st
         let others: Vec<&str> = others.iter().copied().collect();
         line += &format!(", only of {}: choose with --user", others.join(", "));
     } else if !Uid::effective().is_root() {
-        line += &format!(" (user {} sees only its own, root sees all)", user::name(Uid::effective()));
+        line += &format!(
+            " (user {} sees only its own, root sees all)",
+            user::name(Uid::effective())
+        );
     }
     line
 }
@@ -148,25 +176,51 @@ fn nothing_found(program: Option<&str>, user: Option<Uid>, others: &BTreeSet<&st
 /// Returns a sentence about a name or a pid that means none of the programs.
 fn tip(word: &str, reports: &[Report]) -> String {
     let pid = word.parse::<u32>().ok();
-    for Report { program, supervisor, pid: instance, spare, .. } in reports.iter().filter(|_| pid.is_some()) {
+    for Report {
+        program,
+        supervisor,
+        pid: instance,
+        spare,
+        ..
+    } in reports.iter().filter(|_| pid.is_some())
+    {
         if pid == *instance || pid == *spare {
-            let role =
-                if pid == *spare { "spare (the next instance, forked in advance)" } else { "instance" };
-            return format!("That process is the {role} of {program}, whose supervisor is {supervisor}");
+            let role = if pid == *spare {
+                "spare (the next instance, forked in advance)"
+            } else {
+                "instance"
+            };
+            return format!(
+                "That process is the {role} of {program}, whose supervisor is {supervisor}"
+            );
         }
     }
-    let similar = reports.iter().map(|report| (strsim::jaro_winkler(word, &report.program), &report.program));
-    let best = similar.filter(|(score, _)| *score > 0.8).max_by(|a, b| a.0.total_cmp(&b.0));
-    let question = best.map(|(_, program)| format!("Did you mean {program:?}? ")).unwrap_or_default();
-    let filter = if pid.is_some() { format!("_PID={word}") } else { format!("-t {word:?}") };
-    format!("{question}If it has ended, its log says why: journalctl {filter}, syslog or its standard error")
+    let similar = reports
+        .iter()
+        .map(|report| (strsim::jaro_winkler(word, &report.program), &report.program));
+    let best = similar
+        .filter(|(score, _)| *score > 0.8)
+        .max_by(|a, b| a.0.total_cmp(&b.0));
+    let question = best
+        .map(|(_, program)| format!("Did you mean {program:?}? "))
+        .unwrap_or_default();
+    let filter = if pid.is_some() {
+        format!("_PID={word}")
+    } else {
+        format!("-t {word:?}")
+    };
+    format!(
+        "{question}If it has ended, its log says why: journalctl {filter}, syslog or its standard error"
+    )
 }
 
 /// Prints the list as soon as all is well, at the latest after `timeout`.
 fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Verdict {
     let deadline = Instant::now() + timeout;
     let listing = loop {
-        let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
+        let Some(listing) = Listing::of(wanted) else {
+            return Verdict::Error;
+        };
         if listing.verdict == Verdict::Well || Instant::now() >= deadline {
             break listing;
         }
@@ -187,13 +241,18 @@ fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Verdict {
 fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
     let mut shown_notes = vec![];
     loop {
-        let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
+        let Some(listing) = Listing::of(wanted) else {
+            return Verdict::Error;
+        };
         let screen = Screen::of(&io::stdout());
         let mut text = listing.text(form, &screen);
         if form != Form::Json && screen.is_terminal() {
             let needy = listing.reports.iter().filter(|report| !report.well).count();
-            let summary =
-                format!("{}, every {} s", summary(listing.reports.len(), needy), pause.as_secs_f64());
+            let summary = format!(
+                "{}, every {} s",
+                summary(listing.reports.len(), needy),
+                pause.as_secs_f64()
+            );
             text = screen.frame(&summary, &listing.notes, &text);
         } else if listing.notes != shown_notes {
             listing.notes.iter().for_each(|note| complain(note));
@@ -209,13 +268,19 @@ fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Verdict {
 fn summary(programs: usize, needy: usize) -> String {
     let noun = if programs == 1 { "program" } else { "programs" };
     let verb = if needy == 1 { "needs" } else { "need" };
-    let needy = if needy == 0 { "none".to_owned() } else { needy.to_string() };
+    let needy = if needy == 0 {
+        "none".to_owned()
+    } else {
+        needy.to_string()
+    };
     format!("{programs} supervised {noun}, {needy} {verb} attention")
 }
 
 /// Prints a pid of the wanted program. If several programs have the name, none is chosen.
 fn print_pid(wanted: &Wanted, pid_in: fn(&Report) -> Option<u32>) -> Verdict {
-    let Some(listing) = Listing::of(wanted) else { return Verdict::Error };
+    let Some(listing) = Listing::of(wanted) else {
+        return Verdict::Error;
+    };
     let [report] = &listing.reports[..] else {
         if listing.reports.is_empty() {
             listing.notes.iter().for_each(|note| complain(note));
@@ -225,7 +290,9 @@ fn print_pid(wanted: &Wanted, pid_in: fn(&Report) -> Option<u32>) -> Verdict {
             "{} supervisors run {:?}, name one by its pid:\n{}",
             listing.reports.len(),
             wanted.programs.concat(),
-            listing.text(Form::Table, &Screen::of(&io::stderr())).trim_end()
+            listing
+                .text(Form::Table, &Screen::of(&io::stderr()))
+                .trim_end()
         ));
         return Verdict::Error;
     };
@@ -233,7 +300,10 @@ fn print_pid(wanted: &Wanted, pid_in: fn(&Report) -> Option<u32>) -> Verdict {
         Some(pid) => check_output(print_all(&format!("{pid}\n")), Verdict::Well),
         None => {
             let state = report.state.name();
-            complain(&format!("{} has no instance at the moment, it is {state}", report.program));
+            complain(&format!(
+                "{} has no instance at the moment, it is {state}",
+                report.program
+            ));
             Verdict::Missing
         }
     }
@@ -273,33 +343,55 @@ mod tests {
     const ROOT: Uid = Uid::from_raw(0);
 
     fn wanted(user: Option<Uid>, programs: &[&str]) -> Wanted {
-        Wanted { user, programs: programs.iter().map(|&word| word.to_owned()).collect() }
+        Wanted {
+            user,
+            programs: programs.iter().map(|&word| word.to_owned()).collect(),
+        }
     }
 
     #[test]
     fn verdict_is_that_of_the_wanted_programs() {
         let name = || "sick".to_owned();
-        let sick = Report { program: name(), well: false, ..Report::example() };
+        let sick = Report {
+            program: name(),
+            well: false,
+            ..Report::example()
+        };
         let reports = || vec![Report::example(), sick.clone()];
         let verdict = |reports, programs: &[&str]| {
-            let Listing { reports, notes, verdict } = Listing::select(reports, &wanted(None, programs), WEB);
+            let Listing {
+                reports,
+                notes,
+                verdict,
+            } = Listing::select(reports, &wanted(None, programs), WEB);
             (reports.len(), notes.len(), verdict)
         };
         assert_eq!(verdict(reports(), &[]), (2, 0, Verdict::Unwell));
         assert_eq!(verdict(reports(), &["daemon"]), (1, 0, Verdict::Well));
         assert_eq!(verdict(reports(), &["sick"]), (1, 0, Verdict::Unwell));
-        assert_eq!(verdict(reports(), &["daemon", "absent"]), (1, 1, Verdict::Missing));
+        assert_eq!(
+            verdict(reports(), &["daemon", "absent"]),
+            (1, 1, Verdict::Missing)
+        );
         assert_eq!(verdict(vec![], &[]), (0, 1, Verdict::Missing));
     }
 
     #[test]
     fn name_means_programs_of_the_user_who_asks_or_is_chosen() {
-        let of =
-            |uid: Uid, supervisor| Report { uid, user: uid.to_string(), supervisor, ..Report::example() };
+        let of = |uid: Uid, supervisor| Report {
+            uid,
+            user: uid.to_string(),
+            supervisor,
+            ..Report::example()
+        };
         let reports = || vec![of(WEB, 1), of(ROOT, 2), of(WEB, 3)];
         let selected = |asking, user, programs: &[&str]| {
             let listing = Listing::select(reports(), &wanted(user, programs), asking);
-            listing.reports.iter().map(|report| report.supervisor).collect::<Vec<_>>()
+            listing
+                .reports
+                .iter()
+                .map(|report| report.supervisor)
+                .collect::<Vec<_>>()
         };
         assert_eq!(selected(ROOT, None, &["daemon"]), [2]);
         assert_eq!(selected(WEB, None, &["daemon"]), [1, 3]);
@@ -311,28 +403,55 @@ mod tests {
         assert!(selected(WEB, Some(ROOT), &["3"]).is_empty());
 
         let listing = Listing::select(vec![of(WEB, 1)], &wanted(None, &["daemon"]), ROOT);
-        assert_eq!((listing.reports.len(), listing.verdict), (0, Verdict::Missing));
-        assert!(listing.notes[0].ends_with(" found, only of 33: choose with --user"), "{:?}", listing.notes);
+        assert_eq!(
+            (listing.reports.len(), listing.verdict),
+            (0, Verdict::Missing)
+        );
+        assert!(
+            listing.notes[0].ends_with(" found, only of 33: choose with --user"),
+            "{:?}",
+            listing.notes
+        );
     }
 
     #[test]
     fn supervisor_with_unknown_layout_is_noted() {
-        let unknown = Report { state: State::Unknown, well: false, ..Report::example() };
+        let unknown = Report {
+            state: State::Unknown,
+            well: false,
+            ..Report::example()
+        };
         let listing = Listing::select(vec![unknown], &wanted(None, &[]), WEB);
         assert_eq!(listing.verdict, Verdict::Unwell);
-        assert!(listing.notes[0].contains("daemon (supervisor 123)"), "{:?}", listing.notes);
+        assert!(
+            listing.notes[0].contains("daemon (supervisor 123)"),
+            "{:?}",
+            listing.notes
+        );
     }
 
     #[test]
     fn word_that_means_no_program_gets_a_tip() {
         for (word, beginning) in [
             ("deamon", "Did you mean \"daemon\"? If it"),
-            ("nginx", "If it has ended, its log says why: journalctl -t \"nginx\","),
+            (
+                "nginx",
+                "If it has ended, its log says why: journalctl -t \"nginx\",",
+            ),
             ("9", "If it has ended, its log says why: journalctl _PID=9,"),
-            ("456", "That process is the instance of daemon, whose supervisor is 123"),
+            (
+                "456",
+                "That process is the instance of daemon, whose supervisor is 123",
+            ),
             ("457", "That process is the spare"),
         ] {
-            let tip = tip(word, &[Report { spare: Some(457), ..Report::example() }]);
+            let tip = tip(
+                word,
+                &[Report {
+                    spare: Some(457),
+                    ..Report::example()
+                }],
+            );
             assert!(tip.starts_with(beginning), "{tip}");
         }
     }

@@ -36,9 +36,14 @@ impl MemoryFiles {
         let sample = memfd_create("sam-status-sample", MemfdFlags::CLOEXEC)?;
         let descriptors = folder(CWD, "/proc/self/fd")?;
         let facts = folder(CWD, "/proc/self/fdinfo")?;
-        let mount =
-            mount(&facts, &sample).ok_or_else(|| io::Error::other("no mnt_id line in /proc/self/fdinfo"))?;
-        Ok(MemoryFiles { mount, _sample: sample, descriptors, facts })
+        let mount = mount(&facts, &sample)
+            .ok_or_else(|| io::Error::other("no mnt_id line in /proc/self/fdinfo"))?;
+        Ok(MemoryFiles {
+            mount,
+            _sample: sample,
+            descriptors,
+            facts,
+        })
     }
 
     /// Opens a file for reading. `descriptors` is the folder of a process's descriptors in /proc, and `name` the file's
@@ -53,9 +58,13 @@ impl MemoryFiles {
             return None;
         }
         // Open the file through the O_PATH descriptor, because `name` may lead to another file by now.
-        open(&self.descriptors, DecInt::from_fd(&found), OFlags::NOCTTY | OFlags::NONBLOCK)
-            .ok()
-            .map(File::from)
+        open(
+            &self.descriptors,
+            DecInt::from_fd(&found),
+            OFlags::NOCTTY | OFlags::NONBLOCK,
+        )
+        .ok()
+        .map(File::from)
     }
 }
 
@@ -65,9 +74,15 @@ impl MemoryFiles {
 /// which may not answer.
 fn mount(facts: &OwnedFd, file: &OwnedFd) -> Option<u64> {
     let mut info = [0; 256];
-    let length =
-        rustix::io::read(open(facts, DecInt::from_fd(file), OFlags::empty()).ok()?, &mut info).ok()?;
-    values(&String::from_utf8_lossy(&info[..length]), "mnt_id").next()?.parse().ok()
+    let length = rustix::io::read(
+        open(facts, DecInt::from_fd(file), OFlags::empty()).ok()?,
+        &mut info,
+    )
+    .ok()?;
+    values(&String::from_utf8_lossy(&info[..length]), "mnt_id")
+        .next()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]
@@ -90,7 +105,13 @@ mod tests {
             .read_to_string(&mut text)
             .unwrap();
         assert_eq!(text, "text");
-        for other in ["/proc/self/exe", "/dev/null", "/proc/self/fdinfo/0", "/proc/self", "/no/such/file"] {
+        for other in [
+            "/proc/self/exe",
+            "/dev/null",
+            "/proc/self/fdinfo/0",
+            "/proc/self",
+            "/no/such/file",
+        ] {
             assert!(files.open(CWD, other).is_none(), "{other}");
         }
     }

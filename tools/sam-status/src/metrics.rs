@@ -42,7 +42,14 @@ const METRICS: [Metric; 8] = [
     Metric {
         name: "sam_heartbeat_age_seconds",
         help: "Time since the oldest of the last heartbeats.",
-        value: |group| seconds(group.iter().filter_map(|report| report.heartbeat_age_ms).max()),
+        value: |group| {
+            seconds(
+                group
+                    .iter()
+                    .filter_map(|report| report.heartbeat_age_ms)
+                    .max(),
+            )
+        },
     },
     Metric {
         name: "sam_interval_seconds",
@@ -53,7 +60,9 @@ const METRICS: [Metric; 8] = [
         name: "sam_last_end_timestamp_seconds",
         help: "Time of the last end of an instance, since 1970.",
         value: |group| {
-            let ends = group.iter().filter_map(|report| report.last_end.as_ref()?.at);
+            let ends = group
+                .iter()
+                .filter_map(|report| report.last_end.as_ref()?.at);
             ends.reduce(f64::max)
         },
     },
@@ -66,7 +75,9 @@ const METRICS: [Metric; 8] = [
 
 fn sum(group: &Group, value: impl Fn(&Report) -> Option<u64>) -> Option<f64> {
     let values = group.iter().filter_map(|report| value(report));
-    values.map(|value| value as f64).reduce(|sum, value| sum + value)
+    values
+        .map(|value| value as f64)
+        .reduce(|sum, value| sum + value)
 }
 
 fn seconds(ms: Option<u64>) -> Option<f64> {
@@ -77,12 +88,23 @@ pub fn text(reports: &[Report]) -> String {
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for report in reports {
         let service = report.service.as_deref().unwrap_or_default();
-        let labels = [("program", &*report.program), ("user", &report.user), ("service", service)];
-        let labels = labels.map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).join(",");
+        let labels = [
+            ("program", &*report.program),
+            ("user", &report.user),
+            ("service", service),
+        ];
+        let labels = labels
+            .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
+            .join(",");
         groups.entry(labels).or_default().push(report);
     }
     let mut text = String::new();
-    begin(&mut text, "sam_programs", "gauge", "Supervised programs in this state.");
+    begin(
+        &mut text,
+        "sam_programs",
+        "gauge",
+        "Supervised programs in this state.",
+    );
     for (labels, group) in &groups {
         for (state, ..) in State::ALL {
             let number = group.iter().filter(|report| report.state == state).count();
@@ -91,10 +113,21 @@ pub fn text(reports: &[Report]) -> String {
         }
     }
     // A sum would fall when one of the supervisors ends, which Prometheus takes for a reset.
-    begin(&mut text, "sam_restarts_total", "counter", "Restarts since the supervisor began.");
+    begin(
+        &mut text,
+        "sam_restarts_total",
+        "counter",
+        "Restarts since the supervisor began.",
+    );
     for (labels, group) in &groups {
-        for (pid, restarts) in group.iter().filter_map(|report| Some((report.supervisor, report.restarts?))) {
-            let _ = writeln!(text, "sam_restarts_total{{{labels},supervisor=\"{pid}\"}} {restarts}");
+        for (pid, restarts) in group
+            .iter()
+            .filter_map(|report| Some((report.supervisor, report.restarts?)))
+        {
+            let _ = writeln!(
+                text,
+                "sam_restarts_total{{{labels},supervisor=\"{pid}\"}} {restarts}"
+            );
         }
     }
     for Metric { name, help, value } in METRICS {
@@ -114,7 +147,10 @@ fn begin(text: &mut String, name: &str, kind: &str, help: &str) {
 
 /// Returns the value of a label as the format wants it.
 fn escaped(value: &str) -> String {
-    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+    value
+        .replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
 }
 
 #[cfg(test)]
@@ -135,8 +171,16 @@ mod tests {
             heartbeat_age_ms: None,
             ..Report::example()
         };
-        let other = Report { program: "a\"b".to_owned(), service: None, ..Report::example() };
-        let stranger = Report { user: "mallory".to_owned(), failing: true, ..Report::example() };
+        let other = Report {
+            program: "a\"b".to_owned(),
+            service: None,
+            ..Report::example()
+        };
+        let stranger = Report {
+            user: "mallory".to_owned(),
+            failing: true,
+            ..Report::example()
+        };
         let lines = lines(&[Report::example(), delayed, other, stranger]);
         let labels = "program=\"daemon\",user=\"web\",service=\"daemon.service\"";
         for expected in [
@@ -144,7 +188,8 @@ mod tests {
             format!("sam_programs{{{labels},state=\"delayed\"}} 1"),
             format!("sam_programs{{{labels},state=\"warned\"}} 0"),
             format!("sam_failing{{{labels}}} 0"),
-            "sam_failing{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 1".to_owned(),
+            "sam_failing{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 1"
+                .to_owned(),
             format!("sam_needs_attention{{{labels}}} 1"),
             format!("sam_restarts_total{{{labels},supervisor=\"123\"}} 3"),
             format!("sam_restarts_total{{{labels},supervisor=\"124\"}} 3"),
@@ -156,7 +201,11 @@ mod tests {
             format!("sam_library_old{{{labels}}} 0"),
             "sam_needs_attention{program=\"a\\\"b\",user=\"web\",service=\"\"} 0".to_owned(),
         ] {
-            assert_eq!(lines.iter().filter(|line| **line == expected).count(), 1, "{expected}\n{lines:#?}");
+            assert_eq!(
+                lines.iter().filter(|line| **line == expected).count(),
+                1,
+                "{expected}\n{lines:#?}"
+            );
         }
     }
 
@@ -164,9 +213,15 @@ mod tests {
     fn labels_do_not_change_when_a_program_is_restarted() {
         let labels = |report: Report| -> Vec<String> {
             let lines = lines(&[report]).into_iter();
-            lines.filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned())).collect()
+            lines
+                .filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned()))
+                .collect()
         };
-        let restarted = Report { instance: Some(9), pid: Some(8), ..Report::example() };
+        let restarted = Report {
+            instance: Some(9),
+            pid: Some(8),
+            ..Report::example()
+        };
         assert_eq!(labels(restarted), labels(Report::example()));
     }
 }

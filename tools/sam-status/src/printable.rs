@@ -6,7 +6,8 @@ use std::fmt::Display;
 /// terminal nor look like another text.
 pub fn printable(text: impl Display) -> String {
     // std has the Unicode tables: it escapes such characters, and a combining mark only at the beginning of a text.
-    let is_printable = |c: char| matches!(c, ' '..='~') || format!("a{c}").escape_debug().count() == 2;
+    let is_printable =
+        |c: char| matches!(c, ' '..='~') || format!("a{c}").escape_debug().count() == 2;
     text.to_string().replace(|c| !is_printable(c), "?")
 }
 
@@ -21,7 +22,10 @@ mod tests {
             ("ht\u{200b}tpd", "ht?tpd"),
             ("\u{202e}dptth\u{2066}", "?dptth?"),
             ("a\u{2028}b\u{2029}c\u{ad}\u{feff}\u{e0041}", "a?b?c???"),
-            ("fourteen-bytesä 程序 e\u{301} 🙂", "fourteen-bytesä 程序 e\u{301} 🙂"),
+            (
+                "fourteen-bytesä 程序 e\u{301} 🙂",
+                "fourteen-bytesä 程序 e\u{301} 🙂",
+            ),
         ] {
             assert_eq!(printable(text), shown);
         }

@@ -40,7 +40,10 @@ pub struct Process {
 impl Process {
     /// Returns the process with the given pid. `None` if there is none, or /proc hides it from this user.
     pub fn of(pid: u32) -> Option<Process> {
-        Some(Process { pid, folder: folder(CWD, format!("/proc/{pid}")).ok()? })
+        Some(Process {
+            pid,
+            folder: folder(CWD, format!("/proc/{pid}")).ok()?,
+        })
     }
 
     /// Returns the process that runs this code.
@@ -48,7 +51,10 @@ impl Process {
     /// # Errors
     /// /proc does not show this process.
     pub fn own() -> io::Result<Process> {
-        Ok(Process { pid: std::process::id(), folder: folder(CWD, "/proc/self")? })
+        Ok(Process {
+            pid: std::process::id(),
+            folder: folder(CWD, "/proc/self")?,
+        })
     }
 
     /// Opens the folder with the descriptors of the process.
@@ -92,7 +98,9 @@ impl Process {
         let agent = Process::of(*instance.children().first()?)?;
         let mut descendants = VecDeque::from(agent.children());
         for _ in 0..MAX_DESCENDANTS {
-            let Some(process) = Process::of(descendants.pop_front()?) else { continue };
+            let Some(process) = Process::of(descendants.pop_front()?) else {
+                continue;
+            };
             // An older sam-run names none. Its agent starts the program before any other process.
             if named.is_none() || process.status(own_pid) == named {
                 return Some(process.pid);
@@ -123,10 +131,17 @@ impl Process {
         let threads = open(&self.folder, "task", OFlags::DIRECTORY).and_then(Dir::new);
         let threads = threads.into_iter().flatten().flatten();
         let lists = threads.filter_map(|thread| {
-            text(&self.folder, format!("task/{}/children", thread.file_name().to_str().ok()?))
+            text(
+                &self.folder,
+                format!("task/{}/children", thread.file_name().to_str().ok()?),
+            )
         });
         lists
-            .flat_map(|list| list.split(' ').filter_map(|pid| pid.parse().ok()).collect::<Vec<_>>())
+            .flat_map(|list| {
+                list.split(' ')
+                    .filter_map(|pid| pid.parse().ok())
+                    .collect::<Vec<_>>()
+            })
             .collect()
     }
 
@@ -157,7 +172,12 @@ impl Process {
 
 /// Opens a file for reading, with more flags. `folder` is the folder that the path begins at.
 pub fn open(folder: impl AsFd, path: impl Arg, flags: OFlags) -> rustix::io::Result<OwnedFd> {
-    openat(folder, path, OFlags::RDONLY | OFlags::CLOEXEC | flags, Mode::empty())
+    openat(
+        folder,
+        path,
+        OFlags::RDONLY | OFlags::CLOEXEC | flags,
+        Mode::empty(),
+    )
 }
 
 /// Opens a folder, to open files in it.
@@ -171,7 +191,10 @@ pub fn text(folder: impl AsFd, path: impl Arg) -> Option<String> {
     let file = File::from(open(folder, path, OFlags::empty()).ok()?);
     // `take` keeps the standard library from asking for the length, which /proc does not know.
     file.take(u64::MAX).read_to_end(&mut text).ok()?;
-    Some(String::from_utf8(text).unwrap_or_else(|text| String::from_utf8_lossy(text.as_bytes()).into_owned()))
+    Some(
+        String::from_utf8(text)
+            .unwrap_or_else(|text| String::from_utf8_lossy(text.as_bytes()).into_owned()),
+    )
 }
 
 fn parent(status: &str) -> Option<u32> {
@@ -182,30 +205,51 @@ fn parent(status: &str) -> Option<u32> {
 /// pids from the outermost PID namespace to the innermost (proc(5)).
 fn own_pid(status: &str) -> Option<i32> {
     // Linux has NSpid since 4.1, and only if it was built with PID namespaces.
-    values(status, "NSpid").chain(values(status, "Pid")).next()?.split_whitespace().last()?.parse().ok()
+    values(status, "NSpid")
+        .chain(values(status, "Pid"))
+        .next()?
+        .split_whitespace()
+        .last()?
+        .parse()
+        .ok()
 }
 
 /// Returns the user who owns the files that a process makes, in the text of its `/proc/PID/status` file. The line has the
 /// real, the effective, the saved and the filesystem user id (credentials(7)), which differ in few processes.
 fn user(status: &str) -> Option<Uid> {
-    values(status, "Uid").next()?.split_whitespace().nth(3)?.parse().ok().map(Uid::from_raw)
+    values(status, "Uid")
+        .next()?
+        .split_whitespace()
+        .nth(3)?
+        .parse()
+        .ok()
+        .map(Uid::from_raw)
 }
 
 /// Returns the offsets in the text of a `/proc/PID/timens_offsets` file: for each clock its name, seconds and ns.
 fn clock_offsets_in(text: &str) -> Option<ClockOffsets> {
     let offset = |clock: &str| {
-        let mut numbers = text.lines().find_map(|line| line.strip_prefix(clock))?.split_whitespace();
+        let mut numbers = text
+            .lines()
+            .find_map(|line| line.strip_prefix(clock))?
+            .split_whitespace();
         let mut next = || numbers.next()?.parse::<i64>().ok();
         next()?.checked_mul(1_000_000_000)?.checked_add(next()?)
     };
-    Some(ClockOffsets { monotonic: offset("monotonic")?, since_boot: offset("boottime")? })
+    Some(ClockOffsets {
+        monotonic: offset("monotonic")?,
+        since_boot: offset("boottime")?,
+    })
 }
 
 /// Returns the service in the text of a `/proc/PID/cgroup` file (cgroups(7)).
 fn service_in(groups: &str) -> Option<String> {
-    let folders =
-        groups.lines().filter_map(|line| line.splitn(3, ':').nth(2)).flat_map(|path| path.rsplit('/'));
-    let mut services = folders.filter(|folder| folder.ends_with(".service") && !folder.starts_with("user@"));
+    let folders = groups
+        .lines()
+        .filter_map(|line| line.splitn(3, ':').nth(2))
+        .flat_map(|path| path.rsplit('/'));
+    let mut services =
+        folders.filter(|folder| folder.ends_with(".service") && !folder.starts_with("user@"));
     services.next().map(str::to_owned)
 }
 
@@ -225,7 +269,10 @@ pub fn mapped_files(mappings: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Returns `true` if a mapped file is a deleted libsam.so.4.
 pub fn is_deleted_library(file: &[u8]) -> bool {
-    let name = file.rsplit(|&byte| byte == b'/').next().and_then(|name| name.strip_suffix(b" (deleted)"));
+    let name = file
+        .rsplit(|&byte| byte == b'/')
+        .next()
+        .and_then(|name| name.strip_suffix(b" (deleted)"));
     name.is_some_and(|name| name == b"libsam.so.4" || name.starts_with(b"libsam.so.4."))
 }
 
@@ -243,28 +290,52 @@ mod tests {
 
     #[test]
     fn user_is_the_owner_of_new_files() {
-        assert_eq!(user("Name:\tx\nUid:\t1000\t0\t0\t0\n"), Some(Uid::from_raw(0)));
-        assert_eq!(user("Uid:\t0\t0\t0\t33\nGid:\t1\t1\t1\t1\n"), Some(Uid::from_raw(33)));
+        assert_eq!(
+            user("Name:\tx\nUid:\t1000\t0\t0\t0\n"),
+            Some(Uid::from_raw(0))
+        );
+        assert_eq!(
+            user("Uid:\t0\t0\t0\t33\nGid:\t1\t1\t1\t1\n"),
+            Some(Uid::from_raw(33))
+        );
         assert_eq!(user("Name:\tx\n"), None);
     }
 
     #[test]
     fn clock_offsets_are_read_in_ns() {
         let text = "monotonic      100000         5\nboottime           -1 999999999\n";
-        let offsets = ClockOffsets { monotonic: 100_000_000_000_005, since_boot: -1 };
+        let offsets = ClockOffsets {
+            monotonic: 100_000_000_000_005,
+            since_boot: -1,
+        };
         assert_eq!(clock_offsets_in(text), Some(offsets));
-        assert_eq!(clock_offsets_in("monotonic 9223372036854775807 0\nboottime 0 0\n"), None);
+        assert_eq!(
+            clock_offsets_in("monotonic 9223372036854775807 0\nboottime 0 0\n"),
+            None
+        );
         assert_eq!(clock_offsets_in(""), None);
     }
 
     #[test]
     fn service_is_the_innermost_one_of_the_control_group() {
         for (groups, service) in [
-            ("0::/system.slice/counter.service\n", Some("counter.service")),
-            ("0::/system.slice/counter.service/worker\n", Some("counter.service")),
-            ("0::/user.slice/user-0.slice/user@0.service/app.slice/feed.service\n", Some("feed.service")),
+            (
+                "0::/system.slice/counter.service\n",
+                Some("counter.service"),
+            ),
+            (
+                "0::/system.slice/counter.service/worker\n",
+                Some("counter.service"),
+            ),
+            (
+                "0::/user.slice/user-0.slice/user@0.service/app.slice/feed.service\n",
+                Some("feed.service"),
+            ),
             ("0::/user.slice/user-0.slice/session-1.scope\n", None),
-            ("0::/user.slice/user-0.slice/user@0.service/init.scope\n", None),
+            (
+                "0::/user.slice/user-0.slice/user@0.service/init.scope\n",
+                None,
+            ),
             ("0::/\n", None),
             ("", None),
         ] {
@@ -276,7 +347,8 @@ mod tests {
     fn library_was_replaced_if_its_file_is_deleted() {
         let was_replaced = |file: &str| {
             let start = "7f00-7f01 r-xp 00000000 08:01 123                        ";
-            let mappings = format!("{start}\n{start}/usr/lib/x86_64-linux-gnu/{file}\n{start}[stack]\n");
+            let mappings =
+                format!("{start}\n{start}/usr/lib/x86_64-linux-gnu/{file}\n{start}[stack]\n");
             mapped_files(mappings.as_bytes()).any(is_deleted_library)
         };
         assert!(was_replaced("libsam.so.4.4.0 (deleted)") && was_replaced("libsam.so.4 (deleted)"));
@@ -287,7 +359,8 @@ mod tests {
     fn mapped_file_is_found() {
         let mappings = Process::own().unwrap().mappings();
         let program = std::env::current_exe().unwrap();
-        assert!(may_have_mapped(&mappings, |file| file == program.as_os_str().as_encoded_bytes()));
+        assert!(may_have_mapped(&mappings, |file| file
+            == program.as_os_str().as_encoded_bytes()));
         assert!(!may_have_mapped(&mappings, |file| file == b"/no/such/file"));
     }
 }

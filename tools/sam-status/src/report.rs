@@ -124,7 +124,11 @@ impl State {
         (State::Unknown, "unknown", Urgency::Trouble),
         (State::Delayed, "delayed", Urgency::Attention),
         (State::Starting, "starting", Urgency::Attention),
-        (State::WaitingForQuorum, "waiting for quorum", Urgency::Attention),
+        (
+            State::WaitingForQuorum,
+            "waiting for quorum",
+            Urgency::Attention,
+        ),
         (State::Dying, "dying", Urgency::Attention),
         (State::ToldToEnd, "told to end", Urgency::Attention),
         (State::Held, "held by a debugger", Urgency::Attention),
@@ -145,7 +149,9 @@ impl State {
 
     /// Returns the state in the view of the supervisor and of the instance.
     fn of(activity: Option<Activity>, view: Option<View>) -> State {
-        let Some(activity) = activity else { return State::Unknown };
+        let Some(activity) = activity else {
+            return State::Unknown;
+        };
         match (activity, view.map(|view| view.phase)) {
             (Activity::Launching, _) | (Activity::Watched, None) => State::Starting,
             (Activity::Pausing, _) => State::Delayed,
@@ -176,7 +182,12 @@ impl Serialize for State {
 
 impl Report {
     pub fn of(found: &Found) -> Report {
-        let Found { status, view, seen_at: now, .. } = found;
+        let Found {
+            status,
+            view,
+            seen_at: now,
+            ..
+        } = found;
         let text = |text: &Option<String>| text.as_ref().map(printable);
         let last = status.last_at_ns.zip(text(&status.last));
         let mut report = Report {
@@ -218,7 +229,8 @@ impl Report {
         if let Some(offsets) = found.clocks {
             report.add_times(found, now.on(offsets));
         }
-        report.failing = report.recent_restarts >= Some(FAILING) && report.state != State::Finalized;
+        report.failing =
+            report.recent_restarts >= Some(FAILING) && report.state != State::Finalized;
         report.well = report.urgency() == Urgency::None;
         report
     }
@@ -227,13 +239,17 @@ impl Report {
     fn add_times(&mut self, found: &Found, now: Now) {
         let Found { status, view, .. } = found;
         // A later time is forged by the instance.
-        let heartbeat = view.and_then(|view| view.heartbeat).map(MonotonicTime::as_ns);
+        let heartbeat = view
+            .and_then(|view| view.heartbeat)
+            .map(MonotonicTime::as_ns);
         let heartbeat = heartbeat.filter(|&heartbeat| heartbeat <= now.monotonic);
         let is_started = view.is_some_and(|view| view.phase == Phase::Started);
         let deadline = match status.activity {
-            Some(Activity::Watched) if is_started => status
-                .interval_ms
-                .map(|interval| heartbeat.unwrap_or(0).saturating_add(interval.saturating_mul(1_000_000))),
+            Some(Activity::Watched) if is_started => status.interval_ms.map(|interval| {
+                heartbeat
+                    .unwrap_or(0)
+                    .saturating_add(interval.saturating_mul(1_000_000))
+            }),
             Some(Activity::Warned | Activity::Ending | Activity::Pausing) => status.until_ns,
             _ => None,
         };
@@ -241,7 +257,11 @@ impl Report {
         self.heartbeat_age_ms = heartbeat
             .filter(|_| self.state != State::Starting)
             .map(|heartbeat| ms(now.monotonic - heartbeat));
-        let patience = status.interval_ms.unwrap_or(0).saturating_add(LATENESS_MS).saturating_mul(1_000_000);
+        let patience = status
+            .interval_ms
+            .unwrap_or(0)
+            .saturating_add(LATENESS_MS)
+            .saturating_mul(1_000_000);
         if deadline.is_some_and(|deadline| now.monotonic > deadline.saturating_add(patience)) {
             self.state = State::Unwatched;
         }
@@ -254,7 +274,11 @@ impl Report {
     }
 
     pub fn urgency(&self) -> Urgency {
-        if self.failing { Urgency::Trouble } else { self.state.urgency() }
+        if self.failing {
+            Urgency::Trouble
+        } else {
+            self.state.urgency()
+        }
     }
 }
 
@@ -279,7 +303,10 @@ impl LastEnd {
 /// Returns `true` if a library of this version is older than sam-status. Version 0.2.0 and older ones do not tell theirs.
 fn is_old(library: Option<&str>) -> bool {
     let numbers = |version: &str| -> Vec<u64> {
-        version.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
+        version
+            .split(['.', '-', '+'])
+            .map_while(|number| number.parse().ok())
+            .collect()
     };
     library.is_none_or(|version| numbers(version) < numbers(env!("CARGO_PKG_VERSION")))
 }
@@ -338,7 +365,11 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    const NOW: Now = Now { monotonic: 10_000 * MS, since_boot: 20_000 * MS, since_1970: 1_005_000 * MS };
+    const NOW: Now = Now {
+        monotonic: 10_000 * MS,
+        since_boot: 20_000 * MS,
+        since_1970: 1_005_000 * MS,
+    };
 
     /// A status page without the activity of the supervisor.
     const PAGE: &str = concat!(
@@ -360,14 +391,21 @@ mod tests {
             library_was_replaced: false,
             instance: Some(456),
             spare: None,
-            status: Status { activity: Some(activity), ..Status::read(PAGE.as_bytes()) },
+            status: Status {
+                activity: Some(activity),
+                ..Status::read(PAGE.as_bytes())
+            },
             view,
             seen_at: NOW,
         }
     }
 
     fn view(phase: Phase, heartbeat: u64) -> Option<View> {
-        Some(View { phase, heartbeat: Some(MonotonicTime::from_ns(heartbeat)), ..View::NO_INSTANCE })
+        Some(View {
+            phase,
+            heartbeat: Some(MonotonicTime::from_ns(heartbeat)),
+            ..View::NO_INSTANCE
+        })
     }
 
     fn report(activity: Activity, view: Option<View>) -> Report {
@@ -394,18 +432,33 @@ mod tests {
             (Activity::Pausing, Phase::Registered, Some(700)),
             (Activity::Held, Phase::Started, None),
         ] {
-            assert_eq!(report(activity, view(phase, beat)).time_left_ms, expected, "{activity:?} {phase:?}");
+            assert_eq!(
+                report(activity, view(phase, beat)).time_left_ms,
+                expected,
+                "{activity:?} {phase:?}"
+            );
         }
         let late = report(Activity::Watched, view(Phase::Started, 1000 * MS));
-        assert_eq!((late.time_left_ms, late.heartbeat_age_ms), (Some(0), Some(9000)));
+        assert_eq!(
+            (late.time_left_ms, late.heartbeat_age_ms),
+            (Some(0), Some(9000))
+        );
         let future = report(Activity::Watched, view(Phase::Started, u64::MAX));
-        assert_eq!((future.time_left_ms, future.heartbeat_age_ms), (Some(0), None));
+        assert_eq!(
+            (future.time_left_ms, future.heartbeat_age_ms),
+            (Some(0), None)
+        );
     }
 
     #[test]
     fn state_that_needs_attention_is_not_well() {
         let well = |activity, phase| report(activity, view(phase, 9_700 * MS)).well;
-        for phase in [Phase::Registered, Phase::Started, Phase::Stopped, Phase::Finalized] {
+        for phase in [
+            Phase::Registered,
+            Phase::Started,
+            Phase::Stopped,
+            Phase::Finalized,
+        ] {
             assert!(well(Activity::Watched, phase), "{phase:?}");
         }
         assert!(!well(Activity::Watched, Phase::Waiting));
@@ -421,28 +474,53 @@ mod tests {
         }
         assert!(!report(Activity::Watched, None).well);
 
-        for phase in [Phase::Registered, Phase::Started, Phase::Stopped, Phase::Finalized] {
+        for phase in [
+            Phase::Registered,
+            Phase::Started,
+            Phase::Stopped,
+            Phase::Finalized,
+        ] {
             let mut told = found(Activity::Watched, view(phase, 9_700 * MS));
             told.status.end_is_final = Some(true);
             let report = Report::of(&told);
-            assert_eq!((report.state, report.well), (State::ToldToEnd, false), "{phase:?}");
+            assert_eq!(
+                (report.state, report.well),
+                (State::ToldToEnd, false),
+                "{phase:?}"
+            );
         }
     }
 
     #[test]
     fn program_whose_supervisor_does_not_act_on_silence_is_not_watched() {
         // The interval is 2000 ms.
-        for (silent_ms, expected) in
-            [(2500, State::Running), (4900, State::Running), (5100, State::Unwatched)]
-        {
-            let report = report(Activity::Watched, view(Phase::Started, NOW.monotonic - silent_ms * MS));
-            assert_eq!((report.state, report.well), (expected, expected == State::Running), "{silent_ms} ms");
+        for (silent_ms, expected) in [
+            (2500, State::Running),
+            (4900, State::Running),
+            (5100, State::Unwatched),
+        ] {
+            let report = report(
+                Activity::Watched,
+                view(Phase::Started, NOW.monotonic - silent_ms * MS),
+            );
+            assert_eq!(
+                (report.state, report.well),
+                (expected, expected == State::Running),
+                "{silent_ms} ms"
+            );
         }
         // The next step is due at 10,700 ms.
         for activity in [Activity::Warned, Activity::Ending, Activity::Pausing] {
             let state_at = |ms| {
-                let seen_at = Now { monotonic: ms * MS, ..NOW };
-                Report::of(&Found { seen_at, ..found(activity, view(Phase::Started, 0)) }).state
+                let seen_at = Now {
+                    monotonic: ms * MS,
+                    ..NOW
+                };
+                Report::of(&Found {
+                    seen_at,
+                    ..found(activity, view(Phase::Started, 0))
+                })
+                .state
             };
             assert_ne!(state_at(13_600), State::Unwatched, "{activity:?}");
             assert_eq!(state_at(13_800), State::Unwatched, "{activity:?}");
@@ -452,23 +530,50 @@ mod tests {
     #[test]
     fn program_that_was_restarted_three_times_in_five_minutes_is_failing_in_any_state() {
         let report = |restarts, activity| Report::of(&restarted(restarts, activity));
-        let shown = |report: &Report| (report.state, report.failing, report.recent_restarts, report.well);
-        assert_eq!(shown(&report(2, Activity::Watched)), (State::Running, false, Some(2), true));
-        assert_eq!(shown(&report(3, Activity::Watched)), (State::Running, true, Some(3), false));
-        let seen_at = Now { monotonic: NOW.monotonic + 300_000 * MS, ..NOW };
+        let shown = |report: &Report| {
+            (
+                report.state,
+                report.failing,
+                report.recent_restarts,
+                report.well,
+            )
+        };
+        assert_eq!(
+            shown(&report(2, Activity::Watched)),
+            (State::Running, false, Some(2), true)
+        );
+        assert_eq!(
+            shown(&report(3, Activity::Watched)),
+            (State::Running, true, Some(3), false)
+        );
+        let seen_at = Now {
+            monotonic: NOW.monotonic + 300_000 * MS,
+            ..NOW
+        };
         let beat = view(Phase::Started, seen_at.monotonic);
-        let later = Report::of(&Found { view: beat, seen_at, ..restarted(3, Activity::Watched) });
+        let later = Report::of(&Found {
+            view: beat,
+            seen_at,
+            ..restarted(3, Activity::Watched)
+        });
         assert_eq!(shown(&later), (State::Running, false, Some(0), true));
 
         assert_eq!(report(2, Activity::Pausing).urgency(), Urgency::Attention);
         let delayed = report(3, Activity::Pausing);
-        assert_eq!((delayed.state, delayed.urgency()), (State::Delayed, Urgency::Trouble));
-        for (phase, state, is_failing) in
-            [(Phase::Registered, State::Registered, true), (Phase::Finalized, State::Finalized, false)]
-        {
+        assert_eq!(
+            (delayed.state, delayed.urgency()),
+            (State::Delayed, Urgency::Trouble)
+        );
+        for (phase, state, is_failing) in [
+            (Phase::Registered, State::Registered, true),
+            (Phase::Finalized, State::Finalized, false),
+        ] {
             let mut found = restarted(3, Activity::Watched);
             found.view = view(phase, 1);
-            assert_eq!(shown(&Report::of(&found)), (state, is_failing, Some(3), !is_failing));
+            assert_eq!(
+                shown(&Report::of(&found)),
+                (state, is_failing, Some(3), !is_failing)
+            );
         }
     }
 
@@ -477,22 +582,45 @@ mod tests {
         let here = found(Activity::Watched, view(Phase::Started, 9_700 * MS));
         let times = |found: &Found| {
             let report = Report::of(found);
-            [report.heartbeat_age_ms, report.time_left_ms, report.uptime_ms, report.recent_restarts]
+            [
+                report.heartbeat_age_ms,
+                report.time_left_ms,
+                report.uptime_ms,
+                report.recent_restarts,
+            ]
         };
         assert_eq!(times(&here), [Some(300), Some(1700), Some(7500), Some(0)]);
-        let ahead = ClockOffsets { monotonic: 50 * MS as i64, since_boot: -70 * MS as i64 };
-        let elsewhere = Found { clocks: Some(ahead), ..here };
-        assert_eq!(times(&elsewhere), [Some(350), Some(1650), Some(7430), Some(0)]);
-        let unknown = Found { clocks: None, ..elsewhere };
+        let ahead = ClockOffsets {
+            monotonic: 50 * MS as i64,
+            since_boot: -70 * MS as i64,
+        };
+        let elsewhere = Found {
+            clocks: Some(ahead),
+            ..here
+        };
+        assert_eq!(
+            times(&elsewhere),
+            [Some(350), Some(1650), Some(7430), Some(0)]
+        );
+        let unknown = Found {
+            clocks: None,
+            ..elsewhere
+        };
         assert_eq!(times(&unknown), [None; 4]);
         let report = Report::of(&unknown);
-        assert!(report.has_other_clocks && report.well && report.last.is_some(), "{report:?}");
+        assert!(
+            report.has_other_clocks && report.well && report.last.is_some(),
+            "{report:?}"
+        );
     }
 
     #[test]
     fn control_and_invisible_characters_are_replaced_in_all_texts() {
         let keys = ["library", "policy", "end_reason", "end_signal", "last"];
-        let page = PAGE.to_owned() + &keys.map(|key| format!("{key} \x1b\u{202e}\u{85}\n")).concat();
+        let page = PAGE.to_owned()
+            + &keys
+                .map(|key| format!("{key} \x1b\u{202e}\u{85}\n"))
+                .concat();
         let found = Found {
             program: "ht\u{200b}tpd".to_owned(),
             service: Some("\u{feff}.service\n".to_owned()),
@@ -529,23 +657,52 @@ mod tests {
         assert!(!is_old(&current));
         current.library_was_replaced = true;
         assert!(is_old(&current));
-        for (version, expected) in [("0.0.9", true), ("0.1.10", true), ("0.10.0", false), ("1.0.0", false)] {
-            let status = Status { library: Some(version.to_owned()), ..Status::default() };
-            assert_eq!(is_old(&Found { status, ..found(Activity::Launching, None) }), expected, "{version}");
+        for (version, expected) in [
+            ("0.0.9", true),
+            ("0.1.10", true),
+            ("0.10.0", false),
+            ("1.0.0", false),
+        ] {
+            let status = Status {
+                library: Some(version.to_owned()),
+                ..Status::default()
+            };
+            assert_eq!(
+                is_old(&Found {
+                    status,
+                    ..found(Activity::Launching, None)
+                }),
+                expected,
+                "{version}"
+            );
         }
     }
 
     #[test]
     fn fact_that_a_page_lacks_is_unknown() {
         let status = Status::read(b"2 ts-mas\x01 the page of version 0.2.0");
-        let report = Report::of(&Found { status, ..found(Activity::Over, None) });
-        assert_eq!((report.program.as_str(), report.state, report.well), ("daemon", State::Unknown, false));
-        assert_eq!((report.library_is_old, report.restarts, report.last_end), (true, None, None));
+        let report = Report::of(&Found {
+            status,
+            ..found(Activity::Over, None)
+        });
+        assert_eq!(
+            (report.program.as_str(), report.state, report.well),
+            ("daemon", State::Unknown, false)
+        );
+        assert_eq!(
+            (report.library_is_old, report.restarts, report.last_end),
+            (true, None, None)
+        );
     }
 
     #[test]
     fn states_are_ordered_by_their_urgency() {
-        assert!(State::ALL.iter().map(|row| row.0 as usize).eq(0..=State::Finalized as usize));
+        assert!(
+            State::ALL
+                .iter()
+                .map(|row| row.0 as usize)
+                .eq(0..=State::Finalized as usize)
+        );
         assert!(State::ALL.map(|row| row.2).is_sorted());
     }
 }

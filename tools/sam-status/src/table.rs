@@ -17,11 +17,23 @@ struct Column {
 }
 
 const fn text(heading: &'static str, rank: u8, enough: u16) -> Column {
-    Column { heading, is_number: false, rank, least: enough, enough }
+    Column {
+        heading,
+        is_number: false,
+        rank,
+        least: enough,
+        enough,
+    }
 }
 
 const fn number(heading: &'static str, rank: u8) -> Column {
-    Column { heading, is_number: true, rank, least: u16::MAX, enough: u16::MAX }
+    Column {
+        heading,
+        is_number: true,
+        rank,
+        least: u16::MAX,
+        enough: u16::MAX,
+    }
 }
 
 /// The columns from left to right. No name of a state is cut off.
@@ -42,7 +54,10 @@ const COLUMNS: [Column; 16] = [
     text("LIBRARY", 11, u16::MAX),
     number("SPARE", 15),
     // Enough for a crash.
-    Column { least: 16, ..text("LAST", 5, 44) },
+    Column {
+        least: 16,
+        ..text("LAST", 5, 44)
+    },
 ];
 
 /// The index of the last column, which has no gap after it.
@@ -70,15 +85,27 @@ pub struct Look {
 /// Returns the lines of the table: the heading, and one for each report, the most urgent first.
 pub fn lines(reports: &[Report], look: Look) -> Vec<String> {
     let mut reports: Vec<&Report> = reports.iter().collect();
-    reports.sort_by_key(|report| (report.urgency(), !report.failing, report.state, report.supervisor));
+    reports.sort_by_key(|report| {
+        (
+            report.urgency(),
+            !report.failing,
+            report.state,
+            report.supervisor,
+        )
+    });
     let mut table = Table::new();
-    table.load_preset(NOTHING).set_truncation_indicator("…").set_header(COLUMNS.map(|column| column.heading));
+    table
+        .load_preset(NOTHING)
+        .set_truncation_indicator("…")
+        .set_header(COLUMNS.map(|column| column.heading));
     for report in &reports {
         let mut row = Row::from(cells(report));
         row.max_height(1);
         table.add_row(row);
     }
-    let widths = look.width.map(|width| fitting(&table.column_max_content_widths(), width));
+    let widths = look
+        .width
+        .map(|width| fitting(&table.column_max_content_widths(), width));
     for (index, column) in COLUMNS.iter().enumerate() {
         let shown = table.column_mut(index).expect("a column for each cell");
         shown.set_padding((0, if index == LAST { 0 } else { GAP }));
@@ -136,9 +163,20 @@ fn fitting(natural: &[u16], width: u16) -> [Option<u16>; COLUMNS.len()] {
 fn cells(report: &Report) -> [String; COLUMNS.len()] {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let number = |number: Option<u64>| or_dash(number.map(|number| number.to_string()));
-    let in_ms = |ms| if ms < 10_000 { format!("{ms} ms") } else { age(ms) };
-    let time =
-        |time: Option<String>| if report.has_other_clocks { OTHER_CLOCKS.to_owned() } else { or_dash(time) };
+    let in_ms = |ms| {
+        if ms < 10_000 {
+            format!("{ms} ms")
+        } else {
+            age(ms)
+        }
+    };
+    let time = |time: Option<String>| {
+        if report.has_other_clocks {
+            OTHER_CLOCKS.to_owned()
+        } else {
+            or_dash(time)
+        }
+    };
     let library = match (&report.library, report.library_is_old) {
         (Some(version), false) => version.clone(),
         (Some(version), true) => format!("{version} (old)"),
@@ -163,7 +201,9 @@ fn cells(report: &Report) -> [String; COLUMNS.len()] {
         library,
         number(report.spare.map(u64::from)),
         or_dash(last.map(|last| {
-            let ago = last.age_ms.map_or(OTHER_CLOCKS.to_owned(), |ms| format!("{} ago", age(ms)));
+            let ago = last
+                .age_ms
+                .map_or(OTHER_CLOCKS.to_owned(), |ms| format!("{} ago", age(ms)));
             format!("{ago}: {}", without_subject(&last.what))
         })),
     ]
@@ -181,8 +221,13 @@ fn state(report: &Report) -> String {
 /// Returns a log line without `instance 3 (pid 455) ` at its beginning, and without what followed, because the columns
 /// say it.
 fn without_subject(line: &str) -> &str {
-    let line = CONSEQUENCES.iter().find_map(|end| line.strip_suffix(end)).unwrap_or(line);
-    let subject = line.strip_prefix("instance ").and_then(|rest| rest.split_once(" (pid "));
+    let line = CONSEQUENCES
+        .iter()
+        .find_map(|end| line.strip_suffix(end))
+        .unwrap_or(line);
+    let subject = line
+        .strip_prefix("instance ")
+        .and_then(|rest| rest.split_once(" (pid "));
     match subject.and_then(|(_, rest)| rest.split_once(") ")) {
         Some((pid, rest)) if pid.bytes().all(|byte| byte.is_ascii_digit()) => rest,
         _ => line,
@@ -213,11 +258,20 @@ fn with_colored_state(line: &str, report: &Report) -> String {
         Urgency::Attention => 33,
         Urgency::None => 32,
     };
-    let state = if report.failing { FAILING } else { report.state.name() };
+    let state = if report.failing {
+        FAILING
+    } else {
+        report.state.name()
+    };
     // The name of the program is before the state, in full or cut off, and may contain the name of the state.
     let gap = " ".repeat(GAP.into());
-    let shared = line.char_indices().zip(report.program.chars()).find(|((_, in_line), c)| in_line != c);
-    let after_program = shared.map_or(report.program.len(), |((index, _), _)| index).min(line.len());
+    let shared = line
+        .char_indices()
+        .zip(report.program.chars())
+        .find(|((_, in_line), c)| in_line != c);
+    let after_program = shared
+        .map_or(report.program.len(), |((index, _), _)| index)
+        .min(line.len());
     match line[after_program..].find(&format!("{gap}{state}")) {
         Some(at) => {
             let (before, rest) = line.split_at(after_program + at + gap.len());
@@ -233,7 +287,14 @@ mod tests {
     use super::*;
 
     fn plain(reports: &[Report], width: Option<u16>) -> String {
-        lines(reports, Look { width, color: false }).join("\n")
+        lines(
+            reports,
+            Look {
+                width,
+                color: false,
+            },
+        )
+        .join("\n")
     }
 
     /// Returns a program that runs, one that fails and one that waits for its restart.
@@ -299,13 +360,32 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
     #[test]
     fn failing_program_is_shown_with_its_state_unless_it_runs() {
-        let shown = |state, failing| super::state(&Report { state, failing, ..Report::example() });
+        let shown = |state, failing| {
+            super::state(&Report {
+                state,
+                failing,
+                ..Report::example()
+            })
+        };
         assert_eq!(shown(State::Registered, true), "failing, registered");
         assert_eq!(shown(State::Running, true), "failing");
         assert_eq!(shown(State::Registered, false), "registered");
-        let registered = Report { state: State::Registered, failing: true, ..Report::example() };
-        let lines = lines(&[registered], Look { width: None, color: true });
-        assert!(lines[1].starts_with("daemon   \x1b[31mfailing\x1b[0m, registered  "), "{lines:?}");
+        let registered = Report {
+            state: State::Registered,
+            failing: true,
+            ..Report::example()
+        };
+        let lines = lines(
+            &[registered],
+            Look {
+                width: None,
+                color: true,
+            },
+        );
+        assert!(
+            lines[1].starts_with("daemon   \x1b[31mfailing\x1b[0m, registered  "),
+            "{lines:?}"
+        );
     }
 
     #[test]
@@ -320,7 +400,10 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
         };
         let text = plain(&[other], None);
         assert_eq!(text.matches("other clock").count(), 4, "{text}");
-        assert!(text.contains(" 2000 ms ") && text.contains("  61 s ago: "), "{text}");
+        assert!(
+            text.contains(" 2000 ms ") && text.contains("  61 s ago: "),
+            "{text}"
+        );
     }
 
     #[test]
@@ -330,7 +413,13 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
         reports[1].user = "a-user-of-a-directory@example.org".to_owned();
         (reports[2].state, reports[2].failing) = (State::WaitingForQuorum, true);
         for width in 30..300 {
-            for line in lines(&reports, Look { width: Some(width), color: false }) {
+            for line in lines(
+                &reports,
+                Look {
+                    width: Some(width),
+                    color: false,
+                },
+            ) {
                 assert!(line.chars().count() <= width.into(), "{width}: {line}");
             }
         }
@@ -338,11 +427,20 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
     #[test]
     fn state_is_colored_and_not_the_name_of_the_program() {
-        let report = Report { program: "running  running".to_owned(), ..Report::example() };
-        let look = Look { width: Some(110), color: true };
+        let report = Report {
+            program: "running  running".to_owned(),
+            ..Report::example()
+        };
+        let look = Look {
+            width: Some(110),
+            color: true,
+        };
         let lines = lines(&[report], look);
         assert!(lines[0].starts_with("\x1b[1mPROGRAM"), "{lines:?}");
-        assert!(lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "), "{lines:?}");
+        assert!(
+            lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "),
+            "{lines:?}"
+        );
     }
 
     #[test]
@@ -354,7 +452,10 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
                 "stopped: instance 3 (pid 455) exited 0, the supervisor ends",
                 "stopped: instance 3 (pid 455) exited 0",
             ),
-            ("instance 3 is started in 10 ms", "instance 3 is started in 10 ms"),
+            (
+                "instance 3 is started in 10 ms",
+                "instance 3 is started in 10 ms",
+            ),
             ("quorum lost", "quorum lost"),
         ] {
             assert_eq!(without_subject(line), shown);
@@ -363,7 +464,22 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
     #[test]
     fn age_is_formatted_with_the_largest_suitable_unit() {
-        let ages = [999, 1000, 119_999, 120_000, 7_199_999, 7_200_000, 172_799_999, 172_800_000].map(age);
-        assert_eq!(ages, ["999 ms", "1 s", "119 s", "2 min", "119 min", "2 h", "47 h", "2 d"]);
+        let ages = [
+            999,
+            1000,
+            119_999,
+            120_000,
+            7_199_999,
+            7_200_000,
+            172_799_999,
+            172_800_000,
+        ]
+        .map(age);
+        assert_eq!(
+            ages,
+            [
+                "999 ms", "1 s", "119 s", "2 min", "119 min", "2 h", "47 h", "2 d"
+            ]
+        );
     }
 }

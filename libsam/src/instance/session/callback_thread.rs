@@ -47,7 +47,10 @@ pub fn run() {
 
 impl Session {
     fn callback_to_run(&self) -> Option<Callback> {
-        self.lock().ok()?.callback.filter(|_| self.call_state() == CallState::Started)
+        self.lock()
+            .ok()?
+            .callback
+            .filter(|_| self.call_state() == CallState::Started)
     }
 
     /// Sends heartbeats, and calls the callback before every fourth, until health checking is stopped (`changes` is no
@@ -81,7 +84,9 @@ impl Session {
     /// health checking was stopped meanwhile.
     fn report_unhealthy(&self, seen: u32) {
         let Ok(_locked) = self.lock() else { return };
-        let Ok(control_page) = self.control_page_in(&[CallState::Started]) else { return };
+        let Ok(control_page) = self.control_page_in(&[CallState::Started]) else {
+            return;
+        };
         if EventCount(&self.changes).count() == seen {
             control_page.report_unhealthy(clock::now());
             if let Some(signal) = Signal::from_number(control_page.warn_signal()) {
@@ -98,7 +103,8 @@ impl Session {
     /// supervisor has ended while none was set, the thread sends the signal itself.
     fn rearm(&self, was_delivered: &mut bool) {
         // The death of the parent tells of the supervisor's only if that is the parent.
-        let is_armed = *was_delivered || process::signal_on_death_of_parent_now() == Some(Signal::TERM);
+        let is_armed =
+            *was_delivered || process::signal_on_death_of_parent_now() == Some(Signal::TERM);
         if is_armed || self.is_mere_child() {
             return;
         }

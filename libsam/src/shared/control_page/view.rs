@@ -29,8 +29,17 @@ impl Phase {
     /// Returns the phase in the low bits of a word of the control page. A number that stands for no phase, which only a
     /// hostile instance stores, counts as `Finalized`.
     pub(super) fn of(word: u64) -> Phase {
-        let phases = [Phase::Registered, Phase::Started, Phase::Stopped, Phase::Finalized, Phase::Waiting];
-        phases.get(word as usize % (1 << Phase::BITS)).copied().unwrap_or(Phase::Finalized)
+        let phases = [
+            Phase::Registered,
+            Phase::Started,
+            Phase::Stopped,
+            Phase::Finalized,
+            Phase::Waiting,
+        ];
+        phases
+            .get(word as usize % (1 << Phase::BITS))
+            .copied()
+            .unwrap_or(Phase::Finalized)
     }
 }
 
@@ -112,12 +121,15 @@ impl View {
         View {
             phase: Phase::of(phase),
             since: MonotonicTime::from_ns(phase >> Phase::BITS),
-            heartbeat: time(Word::Heartbeat).map(|own| own.min(time(Word::WorkerHeartbeat).unwrap_or(own))),
+            heartbeat: time(Word::Heartbeat)
+                .map(|own| own.min(time(Word::WorkerHeartbeat).unwrap_or(own))),
             unhealthy: time(Word::Unhealthy),
             warn_signal: word(Word::WarnSignal) as i32,
             marked_failed: word(Word::MarkedFailed) != 0,
             starting: word(Word::Starting) != 0,
-            program: i32::try_from(word(Word::Program)).ok().filter(|&pid| pid > 0),
+            program: i32::try_from(word(Word::Program))
+                .ok()
+                .filter(|&pid| pid > 0),
         }
     }
 }

@@ -27,7 +27,11 @@ impl Machine {
         if self.lacks_quorum() == lacked {
             return;
         }
-        let kind = if lacked { LogKind::QuorumBack } else { LogKind::QuorumLost };
+        let kind = if lacked {
+            LogKind::QuorumBack
+        } else {
+            LogKind::QuorumLost
+        };
         cx.effects.push(Effect::Log(LogEvent::of_no_instance(kind)));
         if self.state == State::Watching {
             self.evaluate(cx);
@@ -37,7 +41,12 @@ impl Machine {
     /// Has the cluster helper write a state and the time of the last sign of life to cmap. Returns `false` if there is
     /// nothing new to write, or if the policy does not include CMAP.
     pub(super) fn publish(&mut self, current: CmapRecord, cx: &mut EventContext) -> bool {
-        let record = self.rules.policy.cmap.then(|| self.cmap.publish(cx.now, current)).flatten();
+        let record = self
+            .rules
+            .policy
+            .cmap
+            .then(|| self.cmap.publish(cx.now, current))
+            .flatten();
         cx.effects.extend(record.map(Effect::Publish));
         record.is_some()
     }
@@ -58,15 +67,27 @@ impl Machine {
             _ if watch.end_decided_at.is_some() => Some(watch.last_activity),
             // A warning is published as if it were a heartbeat, once per silence. corosync's watchdog service takes one and a
             // half intervals of silence for a failure, and an instance may recover later than that.
-            Health::Warned { at, .. } | Health::QuorumLost { at } => Some(watch.last_activity_in(cx).max(at)),
+            Health::Warned { at, .. } | Health::QuorumLost { at } => {
+                Some(watch.last_activity_in(cx).max(at))
+            }
             _ => Some(watch.last_activity_in(cx)),
         };
         let is_over = watch.phase(view) == Phase::Finalized;
-        self.publish(CmapRecord { state, last_updated }, cx);
+        self.publish(
+            CmapRecord {
+                state,
+                last_updated,
+            },
+            cx,
+        );
         if is_over {
             self.release_listeners(cx);
         }
-        let is_done = if self.rules.policy.cmap { self.cmap.is_done() } else { is_over };
+        let is_done = if self.rules.policy.cmap {
+            self.cmap.is_done()
+        } else {
+            is_over
+        };
         if is_done && self.acknowledged != view.since {
             self.acknowledged = view.since;
             cx.effects.push(Effect::AckPublished(view.since));

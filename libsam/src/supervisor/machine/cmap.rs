@@ -31,12 +31,18 @@ pub struct CmapRequests {
 impl CmapRequests {
     pub fn new(interval: Option<Duration>) -> CmapRequests {
         let interval = interval.filter(|&interval| interval <= LONGEST_INTERVAL);
-        CmapRequests { interval, requested: None, published: None, due: None }
+        CmapRequests {
+            interval,
+            requested: None,
+            published: None,
+            due: None,
+        }
     }
 
     /// Returns `true` if cmap shows the state that the supervisor requested last.
     pub fn is_done(&self) -> bool {
-        self.published.is_some() && self.published == self.requested.map(|requested| requested.state)
+        self.published.is_some()
+            && self.published == self.requested.map(|requested| requested.state)
     }
 
     /// Returns the record to request now, or `None` if cmap needs no update. `current` has the time of the last
@@ -44,17 +50,25 @@ impl CmapRequests {
     pub fn publish(&mut self, now: MonotonicTime, current: CmapRecord) -> Option<CmapRecord> {
         let state = current.state;
         // In all other cases the watchdog is not to look at the age of the heartbeat.
-        let has_age = state == CmapState::Failed || state == CmapState::Running && self.interval.is_some();
+        let has_age =
+            state == CmapState::Failed || state == CmapState::Running && self.interval.is_some();
         let same = self.requested.filter(|requested| requested.state == state);
 
         let before = same.and_then(|requested| requested.last_updated);
-        let last_updated = current.last_updated.filter(|_| has_age).and_then(|at| before.max(Some(at)));
-        let record = CmapRecord { state, last_updated };
+        let last_updated = current
+            .last_updated
+            .filter(|_| has_age)
+            .and_then(|at| before.max(Some(at)));
+        let record = CmapRecord {
+            state,
+            last_updated,
+        };
         if same.is_some() && self.due.is_none_or(|due| now < due) {
             return None;
         }
         let interval = self.interval.filter(|_| state == CmapState::Running);
-        self.due = interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
+        self.due =
+            interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
         if same.is_none() {
             // The cluster helper reports the new state when cmap shows it.
             self.published = None;
@@ -76,7 +90,10 @@ mod tests {
     }
 
     fn showing(state: CmapState, last_updated: Option<MonotonicTime>) -> CmapRecord {
-        CmapRecord { state, last_updated }
+        CmapRecord {
+            state,
+            last_updated,
+        }
     }
 
     #[test]
@@ -93,9 +110,17 @@ mod tests {
             (CmapState::Failed, 1000, true),
         ] {
             let interval = (interval != 0).then_some(ms(interval));
-            let record = CmapRequests::new(interval).publish(at(5000), showing(state, Some(at(4900))));
+            let record =
+                CmapRequests::new(interval).publish(at(5000), showing(state, Some(at(4900))));
             let last_updated = aged.then_some(at(4900));
-            assert_eq!(record, Some(CmapRecord { state, last_updated }), "{state:?}, {interval:?}");
+            assert_eq!(
+                record,
+                Some(CmapRecord {
+                    state,
+                    last_updated
+                }),
+                "{state:?}, {interval:?}"
+            );
         }
     }
 
@@ -103,22 +128,43 @@ mod tests {
     fn state_is_published_at_once_and_once_and_heartbeats_four_times_per_interval() {
         for (interval, pause) in [(1000, 250), (10_000, 2500), (100, 125)] {
             let mut requests = CmapRequests::new(Some(ms(interval)));
-            assert!(requests.publish(at(1), showing(CmapState::Stopped, None)).is_some());
-            assert!(requests.publish(at(2), showing(CmapState::Stopped, Some(at(2)))).is_none());
+            assert!(
+                requests
+                    .publish(at(1), showing(CmapState::Stopped, None))
+                    .is_some()
+            );
+            assert!(
+                requests
+                    .publish(at(2), showing(CmapState::Stopped, Some(at(2))))
+                    .is_none()
+            );
             let mut published = vec![];
             for now in (1000..1000 + 4 * pause).step_by(5) {
-                let record = requests.publish(at(now), showing(CmapState::Running, Some(at(now - 1))));
+                let record =
+                    requests.publish(at(now), showing(CmapState::Running, Some(at(now - 1))));
                 published.extend(record.and_then(|record| record.last_updated));
             }
-            assert_eq!(published, [0, 1, 2, 3].map(|beat| at(1000 + beat * pause - 1)));
+            assert_eq!(
+                published,
+                [0, 1, 2, 3].map(|beat| at(1000 + beat * pause - 1))
+            );
             let due = 1000 + 4 * pause;
             assert_eq!(requests.due, Some(at(due)));
             // A heartbeat that is not new is not published, and is asked for again.
             assert!(
-                requests.publish(at(due), showing(CmapState::Running, published.last().copied())).is_none()
+                requests
+                    .publish(
+                        at(due),
+                        showing(CmapState::Running, published.last().copied())
+                    )
+                    .is_none()
             );
             assert_eq!(requests.due, Some(at(due + pause)));
-            assert!(requests.publish(at(due + 1), showing(CmapState::Stopped, Some(at(due)))).is_some());
+            assert!(
+                requests
+                    .publish(at(due + 1), showing(CmapState::Stopped, Some(at(due))))
+                    .is_some()
+            );
             assert_eq!(requests.due, None);
         }
     }

@@ -50,12 +50,20 @@ impl ExitedInstance {
     /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
     /// stands for an orphan that has just ended.
     pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
-        let descendants = orphans.iter().flatten().filter(|orphan| orphan.is_as_forked);
-        let candidates = descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
-        if let Some(caller) = candidates.clone().find(|orphan| Some(orphan.pid) == self.claimant) {
+        let descendants = orphans
+            .iter()
+            .flatten()
+            .filter(|orphan| orphan.is_as_forked);
+        let candidates =
+            descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
+        if let Some(caller) = candidates
+            .clone()
+            .find(|orphan| Some(orphan.pid) == self.claimant)
+        {
             return DaemonizedChild::Caller(caller.pid);
         }
-        let mut daemons = candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
+        let mut daemons =
+            candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
         match (daemons.next(), daemons.next()) {
             (Some(only), None) => DaemonizedChild::Silent(Some(only.pid)),
             // An orphan that has just ended may have left children of its own, which the next look finds.
@@ -71,7 +79,8 @@ impl Machine {
     pub(super) fn begin_search(&mut self, cx: &mut EventContext) {
         let phase = self.watch.phase(cx.view);
         self.catch_up_quietly(cx);
-        let has_finished = matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
+        let has_finished =
+            matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
         if has_finished || self.watch.reason.is_some() || self.watch.health != Health::Healthy {
             return self.died(ExitStatus::Exited(0), cx);
         }
@@ -84,9 +93,17 @@ impl Machine {
     ///
     /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
     /// still call it, because nobody else would pass signals on to that process.
-    pub(super) fn searched(&mut self, since: MonotonicTime, daemon: DaemonizedChild, cx: &mut EventContext) {
+    pub(super) fn searched(
+        &mut self,
+        since: MonotonicTime,
+        daemon: DaemonizedChild,
+        cx: &mut EventContext,
+    ) {
         self.watch.note_activity(self.watch.last_activity_in(cx));
-        let due_interval = self.rules.interval.filter(|_| cx.view.phase == Phase::Started);
+        let due_interval = self
+            .rules
+            .interval
+            .filter(|_| cx.view.phase == Phase::Started);
         let limit = match (daemon, due_interval) {
             (DaemonizedChild::Caller(pid), _) => return self.adopt(pid, cx),
             (DaemonizedChild::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
@@ -97,14 +114,20 @@ impl Machine {
             (DaemonizedChild::OutOfReach, None) => Some(SEARCH_LIMIT),
             (DaemonizedChild::Silent(_), None) => None,
         };
-        let limit = limit.into_iter().chain(self.termination.map(|_| SEARCH_LIMIT)).min();
+        let limit = limit
+            .into_iter()
+            .chain(self.termination.map(|_| SEARCH_LIMIT))
+            .min();
         let until = limit.map(|limit| since + limit);
         let may_live_on = due_interval.is_none() || past(cx.now, cx.view.heartbeat) > Some(since);
         if until.is_none_or(|until| cx.now < until) {
             if self.wake.is_none() {
                 self.log(LogKind::Left { limit }, cx);
             }
-            self.wake = until.into_iter().chain([cx.now + self.retry.advance(RETRY_PAUSES)]).min();
+            self.wake = until
+                .into_iter()
+                .chain([cx.now + self.retry.advance(RETRY_PAUSES)])
+                .min();
         } else if daemon == DaemonizedChild::OutOfReach && may_live_on {
             // A restart would run the program twice.
             self.watch.pid = None;
@@ -122,11 +145,21 @@ impl Machine {
         self.log(LogKind::Adopted { before }, cx);
         let now = cx.now;
         // A termination signal may have come too late for the process that exited.
-        let told = self.termination.filter(|&told| self.delivery(told, now) == ForwardOutcome::Forwarded);
+        let told = self
+            .termination
+            .filter(|&told| self.delivery(told, now) == ForwardOutcome::Forwarded);
         if let Some(received) = told {
             cx.effects.push(Effect::Forward(received));
-            let (signal, sender, delivery) = (received.signal, received.sender, ForwardOutcome::Forwarded);
-            self.log(LogKind::ToldToEnd { signal, sender, delivery }, cx);
+            let (signal, sender, delivery) =
+                (received.signal, received.sender, ForwardOutcome::Forwarded);
+            self.log(
+                LogKind::ToldToEnd {
+                    signal,
+                    sender,
+                    delivery,
+                },
+                cx,
+            );
         }
         if std::mem::take(&mut self.watch.traced) {
             self.watch.note_activity(now);
@@ -143,24 +176,74 @@ mod tests {
     #[test]
     fn caller_or_only_daemon_is_chosen_among_descendants_that_the_instance_could_signal() {
         let (pid, at) = (Pid::from_raw(71), Duration::from_secs);
-        let fresh =
-            ChildInfo { pid, is_as_forked: true, leads_session: false, started: at(199), users: [1, 7] };
-        let (worker, foreign) =
-            (ChildInfo { started: at(150), ..fresh }, ChildInfo { is_as_forked: false, ..fresh });
-        let (leader, other) =
-            (ChildInfo { leads_session: true, ..worker }, ChildInfo { pid: Pid::from_raw(70), ..fresh });
+        let fresh = ChildInfo {
+            pid,
+            is_as_forked: true,
+            leads_session: false,
+            started: at(199),
+            users: [1, 7],
+        };
+        let (worker, foreign) = (
+            ChildInfo {
+                started: at(150),
+                ..fresh
+            },
+            ChildInfo {
+                is_as_forked: false,
+                ..fresh
+            },
+        );
+        let (leader, other) = (
+            ChildInfo {
+                leads_session: true,
+                ..worker
+            },
+            ChildInfo {
+                pid: Pid::from_raw(70),
+                ..fresh
+            },
+        );
         for (user, claimant, orphans, expected) in [
-            (0, Some(pid), &[Some(other), Some(worker)][..], DaemonizedChild::Caller(pid)),
+            (
+                0,
+                Some(pid),
+                &[Some(other), Some(worker)][..],
+                DaemonizedChild::Caller(pid),
+            ),
             (7, Some(pid), &[Some(fresh)], DaemonizedChild::Caller(pid)),
             (65534, Some(pid), &[Some(fresh)], DaemonizedChild::None),
             (0, Some(pid), &[Some(foreign)], DaemonizedChild::None),
-            (0, None, &[Some(foreign), Some(worker)], DaemonizedChild::None),
-            (0, None, &[Some(worker), Some(leader)], DaemonizedChild::Silent(Some(pid))),
-            (0, None, &[Some(worker), Some(fresh)], DaemonizedChild::Silent(Some(pid))),
-            (0, None, &[Some(leader), Some(other)], DaemonizedChild::Silent(None)),
+            (
+                0,
+                None,
+                &[Some(foreign), Some(worker)],
+                DaemonizedChild::None,
+            ),
+            (
+                0,
+                None,
+                &[Some(worker), Some(leader)],
+                DaemonizedChild::Silent(Some(pid)),
+            ),
+            (
+                0,
+                None,
+                &[Some(worker), Some(fresh)],
+                DaemonizedChild::Silent(Some(pid)),
+            ),
+            (
+                0,
+                None,
+                &[Some(leader), Some(other)],
+                DaemonizedChild::Silent(None),
+            ),
             (0, None, &[None], DaemonizedChild::Silent(None)),
         ] {
-            let exited = ExitedInstance { user, ended: at(200), claimant };
+            let exited = ExitedInstance {
+                user,
+                ended: at(200),
+                claimant,
+            };
             assert_eq!(exited.choose(orphans), expected, "{exited:?}, {orphans:?}");
         }
     }

@@ -39,7 +39,10 @@ pub(super) enum Health {
     Healthy,
     /// The instance was warned at `at`, because it was silent or failed its own health check. A sign of life after
     /// `last_activity` cancels the kill.
-    Warned { at: MonotonicTime, last_activity: MonotonicTime },
+    Warned {
+        at: MonotonicTime,
+        last_activity: MonotonicTime,
+    },
     /// The instance was warned at `at`, because quorum was lost. A heartbeat does not cancel the kill.
     QuorumLost { at: MonotonicTime },
     /// The instance hangs, and was sent the signal of SAM_HANG_SIGNAL. SIGKILL follows at `until`.
@@ -100,7 +103,11 @@ impl WatchedInstance {
     /// Returns the phase of the instance, such as started or stopped. Ignores a change after the decision to end the
     /// instance: a handler of the hang signal could otherwise prevent the restart by `sam_stop`.
     pub(super) fn phase(&self, view: &View) -> Phase {
-        if self.end_decided_at.is_none_or(|at| view.since <= at) { view.phase } else { Phase::Started }
+        if self.end_decided_at.is_none_or(|at| view.since <= at) {
+            view.phase
+        } else {
+            Phase::Started
+        }
     }
 
     fn warn(&mut self, health: Health, reason: WarnReason) {
@@ -123,12 +130,21 @@ impl Machine {
 
     /// Returns the signal for an instance that was warned and stays silent: that of SAM_HANG_SIGNAL, or else SIGKILL.
     fn kill_signal(&self) -> Signal {
-        self.rules.settings.hang_signal.map_or(Signal::KILL, |hang| hang.signal)
+        self.rules
+            .settings
+            .hang_signal
+            .map_or(Signal::KILL, |hang| hang.signal)
     }
 
     fn hang_signal_sent(&self, now: MonotonicTime) -> Health {
-        let timeout = self.rules.settings.hang_signal.map_or(Duration::ZERO, |hang| hang.timeout);
-        Health::HangSignalSent { until: now + timeout }
+        let timeout = self
+            .rules
+            .settings
+            .hang_signal
+            .map_or(Duration::ZERO, |hang| hang.timeout);
+        Health::HangSignalSent {
+            until: now + timeout,
+        }
     }
 
     fn looks_for_debuggers(&self) -> bool {
@@ -138,13 +154,18 @@ impl Machine {
     /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
     /// because an instance that is silent may have crashed.
     pub(super) fn must_inspect(&self, cx: &EventContext) -> bool {
-        let is_on_time = self.wake.is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
-        self.looks_for_debuggers() || self.is_overdue(cx) && !(self.watch.is_inspected && is_on_time)
+        let is_on_time = self
+            .wake
+            .is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
+        self.looks_for_debuggers()
+            || self.is_overdue(cx) && !(self.watch.is_inspected && is_on_time)
     }
 
     /// Returns the time of the look at an instance that stays silent after `last_activity`.
     pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
-        self.rules.interval.map(|interval| last_activity + (interval - INSPECTION_LEAD.min(interval / 10)))
+        self.rules
+            .interval
+            .map(|interval| last_activity + (interval - INSPECTION_LEAD.min(interval / 10)))
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
@@ -181,15 +202,20 @@ impl Machine {
             Health::Healthy => if_healthy.max(self.watch.not_before),
             Health::Warned { at, .. } => self.next_tick(at).max(self.watch.not_before),
             Health::QuorumLost { at } => Some(at + self.quorum_grace()),
-            Health::HangSignalSent { until } | Health::Dying { until } | Health::Aborted { until } => {
-                Some(until)
-            }
+            Health::HangSignalSent { until }
+            | Health::Dying { until }
+            | Health::Aborted { until } => Some(until),
             Health::Killed { retry_at } => retry_at,
         }
     }
 
     /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with `evaluate`.
-    pub(super) fn inspected(&mut self, traced: bool, dying: Option<ExitStatus>, cx: &mut EventContext) {
+    pub(super) fn inspected(
+        &mut self,
+        traced: bool,
+        dying: Option<ExitStatus>,
+        cx: &mut EventContext,
+    ) {
         let traced = traced && self.rules.settings.debug_hold;
         if traced != self.watch.traced {
             self.log(LogKind::Traced { traced }, cx);
@@ -203,7 +229,12 @@ impl Machine {
         if let Some(end) = dying.filter(|_| self.is_overdue(cx)) {
             let grace = self.rules.settings.core_grace.unwrap_or(CORE_GRACE);
             self.log(LogKind::Dying { end, grace }, cx);
-            (self.watch.dying, self.watch.health) = (dying, Health::Dying { until: cx.now + grace });
+            (self.watch.dying, self.watch.health) = (
+                dying,
+                Health::Dying {
+                    until: cx.now + grace,
+                },
+            );
         }
         self.evaluate(cx);
     }
@@ -224,10 +255,18 @@ impl Machine {
     pub(super) fn aborted(&mut self, cx: &mut EventContext) {
         self.termination = Some(super::Received::by_supervisor(Signal::TERM));
         self.release_listeners(cx);
-        if !matches!(self.watch.health, Health::Aborted { .. } | Health::Killed { .. }) {
+        if !matches!(
+            self.watch.health,
+            Health::Aborted { .. } | Health::Killed { .. }
+        ) {
             self.log(LogKind::Aborted, cx);
             cx.effects.push(Effect::Send(Signal::TERM));
-            self.watch.warn(Health::Aborted { until: cx.now + ABORT_GRACE }, WarnReason::Aborted);
+            self.watch.warn(
+                Health::Aborted {
+                    until: cx.now + ABORT_GRACE,
+                },
+                WarnReason::Aborted,
+            );
             self.wake = self.deadline(None);
         }
     }
@@ -235,16 +274,24 @@ impl Machine {
     /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
     pub(super) fn evaluate(&mut self, cx: &mut EventContext) {
         let now = cx.now;
-        let lateness = self.wake.map_or(Duration::ZERO, |wake| now.saturating_since(wake));
+        let lateness = self
+            .wake
+            .map_or(Duration::ZERO, |wake| now.saturating_since(wake));
         self.catch_up(cx);
         match self.watch.health {
             Health::Healthy | Health::Warned { .. } if cx.view.phase != Phase::Started => {}
-            Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => self.warn_for_quorum(cx),
+            Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => {
+                self.warn_for_quorum(cx)
+            }
             Health::Healthy | Health::Warned { .. } => self.check_silence(lateness, cx),
             _ => self.press_end(cx),
         }
         // The control page is read every interval also while health checking is not started.
-        let begin = if cx.view.phase == Phase::Started { self.watch.last_activity } else { now };
+        let begin = if cx.view.phase == Phase::Started {
+            self.watch.last_activity
+        } else {
+            now
+        };
         let inspection = self.inspection_after(begin).filter(|&at| at > now);
         self.wake = self.deadline(inspection.or(self.next_tick(begin)));
         self.watch.is_inspected &=
@@ -259,7 +306,10 @@ impl Machine {
     /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
     pub(super) fn catch_up(&mut self, cx: &mut EventContext) {
         let (now, view) = (cx.now, cx.view);
-        if !matches!(self.watch.health, Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }) {
+        if !matches!(
+            self.watch.health,
+            Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }
+        ) {
             // Nothing that the instance does now saves it.
             return;
         }
@@ -271,19 +321,28 @@ impl Machine {
         match self.watch.health {
             Health::QuorumLost { .. } => return,
             Health::Warned { .. } if self.watch.traced => self.watch.recover(),
-            Health::Warned { at, last_activity: before } if last_activity > before => {
+            Health::Warned {
+                at,
+                last_activity: before,
+            } if last_activity > before => {
                 let silent = last_activity.saturating_since(before);
                 self.log(LogKind::Recovered { silent, at }, cx);
                 self.watch.recover();
             }
             _ => {}
         }
-        let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else { return };
+        let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else {
+            return;
+        };
         if at < last_activity && Some(at) > self.watch.last_unhealthy {
             self.log(LogKind::BrieflyUnhealthy, cx);
-        } else if at >= last_activity && self.watch.health == Health::Healthy && !self.end_is_final() {
+        } else if at >= last_activity
+            && self.watch.health == Health::Healthy
+            && !self.end_is_final()
+        {
             // The instance has warned itself, at that time.
-            self.watch.warn(Health::Warned { at, last_activity }, WarnReason::Unhealthy);
+            self.watch
+                .warn(Health::Warned { at, last_activity }, WarnReason::Unhealthy);
             let until = self.next_tick(at).unwrap_or(now);
             let (after, then) = (until.saturating_since(now), self.kill_signal());
             self.log(LogKind::Unhealthy { after, then }, cx);
@@ -293,7 +352,8 @@ impl Machine {
 
     fn warn_for_quorum(&mut self, cx: &mut EventContext) {
         self.update_warn_signal(cx.view);
-        self.watch.warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
+        self.watch
+            .warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
         let (signal, after) = (self.warn_signal, self.quorum_grace());
         self.log(LogKind::QuorumWarning { signal, after }, cx);
         cx.effects.extend(signal.map(Effect::Send));
@@ -302,9 +362,14 @@ impl Machine {
     /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
     fn check_silence(&mut self, lateness: Duration, cx: &mut EventContext) {
         let now = cx.now;
-        let Some(interval) = self.rules.interval.filter(|_| !self.watch.traced) else { return };
+        let Some(interval) = self.rules.interval.filter(|_| !self.watch.traced) else {
+            return;
+        };
         let last_activity = self.watch.last_activity;
-        if self.deadline(Some(last_activity + interval)).is_none_or(|deadline| now < deadline) {
+        if self
+            .deadline(Some(last_activity + interval))
+            .is_none_or(|deadline| now < deadline)
+        {
             return;
         }
         if !self.watch.extension_used && lateness > interval / HEARTBEATS_PER_INTERVAL {
@@ -318,21 +383,43 @@ impl Machine {
         let (silent, then) = (now.saturating_since(last_activity), self.kill_signal());
         if self.watch.health == Health::Healthy {
             self.update_warn_signal(cx.view);
-            self.watch.warn(Health::Warned { at: now, last_activity }, WarnReason::Silent);
+            self.watch.warn(
+                Health::Warned {
+                    at: now,
+                    last_activity,
+                },
+                WarnReason::Silent,
+            );
             let signal = self.warn_signal;
-            self.log(LogKind::Warned { silent, limit: interval, signal, then }, cx);
+            self.log(
+                LogKind::Warned {
+                    silent,
+                    limit: interval,
+                    signal,
+                    then,
+                },
+                cx,
+            );
             cx.effects.extend(signal.map(Effect::Send));
         } else {
             self.watch.end_decided_at = Some(now);
             let grace = self.rules.settings.hang_signal.map(|hang| hang.timeout);
-            self.log(LogKind::Killed { silent, signal: then, grace }, cx);
+            self.log(
+                LogKind::Killed {
+                    silent,
+                    signal: then,
+                    grace,
+                },
+                cx,
+            );
             cx.effects.push(Effect::Send(then));
             if then != Signal::KILL {
                 // A stopped instance would not notice it.
                 cx.effects.push(Effect::Send(Signal::CONT));
             }
-            self.watch.health =
-                grace.map_or(Health::Killed { retry_at: None }, |_| self.hang_signal_sent(now));
+            self.watch.health = grace.map_or(Health::Killed { retry_at: None }, |_| {
+                self.hang_signal_sent(now)
+            });
         }
     }
 
@@ -357,14 +444,28 @@ impl Machine {
             Health::QuorumLost { at } => {
                 self.watch.end_decided_at = Some(now);
                 let after = now.saturating_since(at);
-                self.log(LogKind::KilledForQuorum { warned_by: self.warn_signal, after }, cx);
+                self.log(
+                    LogKind::KilledForQuorum {
+                        warned_by: self.warn_signal,
+                        after,
+                    },
+                    cx,
+                );
             }
             Health::HangSignalSent { .. } => {
                 let after = now.saturating_since(self.watch.end_decided_at.unwrap_or(now));
-                self.log(LogKind::KilledAfterHangSignal { hang_signal: self.kill_signal(), after }, cx);
+                self.log(
+                    LogKind::KilledAfterHangSignal {
+                        hang_signal: self.kill_signal(),
+                        after,
+                    },
+                    cx,
+                );
             }
             Health::Dying { .. } => self.log(LogKind::KilledWhileDying, cx),
-            Health::Aborted { .. } => self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx),
+            Health::Aborted { .. } => {
+                self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx)
+            }
             _ => {}
         }
         cx.effects.push(Effect::Send(Signal::KILL));

@@ -61,7 +61,11 @@ impl Machine {
                         self.watch.not_before = self.next_tick(now);
                     }
                 }
-                let delivery = if shared { ForwardOutcome::ByTerminal } else { self.delivery(received, now) };
+                let delivery = if shared {
+                    ForwardOutcome::ByTerminal
+                } else {
+                    self.delivery(received, now)
+                };
                 if delivery == ForwardOutcome::Forwarded {
                     cx.effects.push(Effect::Forward(received));
                     if signal == Signal::ABRT {
@@ -70,14 +74,37 @@ impl Machine {
                     }
                 }
                 if is_first_end_signal {
-                    self.log(LogKind::ToldToEnd { signal, sender, delivery }, cx);
+                    self.log(
+                        LogKind::ToldToEnd {
+                            signal,
+                            sender,
+                            delivery,
+                        },
+                        cx,
+                    );
                 }
             }
             State::Pausing if received.ends_program => {
-                self.log(LogKind::ToldToEnd { signal, sender, delivery: ForwardOutcome::NoInstance }, cx);
-                self.close(ExitStatus::Killed { signal, core: false }, CmapState::Gone, cx);
+                self.log(
+                    LogKind::ToldToEnd {
+                        signal,
+                        sender,
+                        delivery: ForwardOutcome::NoInstance,
+                    },
+                    cx,
+                );
+                self.close(
+                    ExitStatus::Killed {
+                        signal,
+                        core: false,
+                    },
+                    CmapState::Gone,
+                    cx,
+                );
             }
-            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => cx.effects.push(Effect::Suspend),
+            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => {
+                cx.effects.push(Effect::Suspend)
+            }
             // The search for a daemonized child passes the signal on, or ends the program.
             _ => {}
         }
@@ -88,12 +115,18 @@ impl Machine {
     pub(super) fn delivery(&self, received: Received, now: MonotonicTime) -> ForwardOutcome {
         let withheld = self.rules.settings.withhold_signals && !received.by_kernel;
         let missed = received.ends_program && now < self.watch.born + NEW_INSTANCE_AGE;
-        if withheld && !missed { ForwardOutcome::Withheld } else { ForwardOutcome::Forwarded }
+        if withheld && !missed {
+            ForwardOutcome::Withheld
+        } else {
+            ForwardOutcome::Forwarded
+        }
     }
 
     /// Returns `true` if the supervisor has to stop together with its instance, as after Ctrl-Z in a terminal.
     pub(super) fn follows_stop(&self, now: MonotonicTime, signal: Signal) -> bool {
-        let Some(stop_received) = self.stop_received else { return false };
+        let Some(stop_received) = self.stop_received else {
+            return false;
+        };
         Signal::JOB_CONTROL.contains(&signal) || now < stop_received + STOP_ANSWER_TIME
     }
 }

@@ -24,7 +24,10 @@ impl Machine {
     fn wants_spare(&self) -> bool {
         let [last, before] = self.fork_times;
         let fits = self.activity().0 == Activity::Warned && last <= self.quorum_grace() / 4;
-        self.rules.settings.standby.unwrap_or(last >= SLOW_FORK && (before >= SLOW_FORK || fits))
+        self.rules
+            .settings
+            .standby
+            .unwrap_or(last >= SLOW_FORK && (before >= SLOW_FORK || fits))
     }
 
     /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
@@ -32,7 +35,9 @@ impl Machine {
         match event {
             _ if self.has_released => return,
             Event::SpareMade => self.spare_retry = Backoff::default(),
-            Event::SpareLost => self.spare_from = Some(cx.now + self.spare_retry.advance(RETRY_PAUSES)),
+            Event::SpareLost => {
+                self.spare_from = Some(cx.now + self.spare_retry.advance(RETRY_PAUSES))
+            }
             Event::Launched(_) => self.spare_from = Some(cx.now + HEAD_START),
             _ => {}
         }

@@ -2,14 +2,21 @@
 
 /// The beginnings of the names of programs that run a script.
 const INTERPRETERS: [&str; 15] = [
-    "python", "pypy", "perl", "ruby", "node", "php", "lua", "tclsh", "Rscript", "guile", "bash", "dash",
-    "zsh", "ksh", "sh",
+    "python", "pypy", "perl", "ruby", "node", "php", "lua", "tclsh", "Rscript", "guile", "bash",
+    "dash", "zsh", "ksh", "sh",
 ];
 
 /// Returns `true` if a program of this name runs a script: `python3.13`, but not `shutdown`.
 fn is_interpreter(program: &[u8]) -> bool {
-    let is_version = |rest: &[u8]| rest.iter().all(|byte| byte.is_ascii_digit() || b".-".contains(byte));
-    INTERPRETERS.iter().any(|name| program.strip_prefix(name.as_bytes()).is_some_and(is_version))
+    let is_version = |rest: &[u8]| {
+        rest.iter()
+            .all(|byte| byte.is_ascii_digit() || b".-".contains(byte))
+    };
+    INTERPRETERS.iter().any(|name| {
+        program
+            .strip_prefix(name.as_bytes())
+            .is_some_and(is_version)
+    })
 }
 
 /// Returns the file name of the script in a command line. `None` if its program is no interpreter, runs none, or has an option
@@ -50,10 +57,25 @@ mod tests {
 
     #[test]
     fn interpreter_is_known_by_its_name_with_any_version() {
-        for name in ["python3", "python3.13", "perl", "sh", "bash", "php8.4", "node"] {
+        for name in [
+            "python3",
+            "python3.13",
+            "perl",
+            "sh",
+            "bash",
+            "php8.4",
+            "node",
+        ] {
             assert!(is_interpreter(name.as_bytes()), "{name}");
         }
-        for name in ["daemon", "shutdown", "perldoc", "nodemon", "", "python3-config"] {
+        for name in [
+            "daemon",
+            "shutdown",
+            "perldoc",
+            "nodemon",
+            "",
+            "python3-config",
+        ] {
             assert!(!is_interpreter(name.as_bytes()), "{name}");
         }
     }
@@ -61,7 +83,10 @@ mod tests {
     #[test]
     fn script_is_the_first_word_that_is_no_option() {
         for (line, script) in [
-            ("/usr/bin/python3 -u /srv/feed/feed.py --fast", Some("feed.py")),
+            (
+                "/usr/bin/python3 -u /srv/feed/feed.py --fast",
+                Some("feed.py"),
+            ),
             ("python3 -X dev -m http.server", Some("http.server")),
             ("perl -w ./poll.pl", Some("poll.pl")),
             ("sh -e run.sh", Some("run.sh")),

@@ -80,15 +80,22 @@ pub mod memory_file {
 
         pub fn read(&self, start: usize, mut room: OutBuf<'_>) -> Result<()> {
             self.reach(start + room.len())?;
-            let bytes: Vec<u8> =
-                self.0[start..].iter().take(room.len()).map(|byte| byte.load(Relaxed)).collect();
+            let bytes: Vec<u8> = self.0[start..]
+                .iter()
+                .take(room.len())
+                .map(|byte| byte.load(Relaxed))
+                .collect();
             // SAFETY: `bytes` holds as many bytes as `room` takes.
             unsafe { room.fill(bytes.as_ptr()) };
             Ok(())
         }
 
         pub fn reach(&self, length: usize) -> Result<()> {
-            if length <= LENGTH { Ok(()) } else { Err(Error::Internal) }
+            if length <= LENGTH {
+                Ok(())
+            } else {
+                Err(Error::Internal)
+            }
         }
 
         pub fn map_sparse(&self, length: usize) -> Result<()> {

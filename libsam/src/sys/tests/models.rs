@@ -21,13 +21,18 @@ fn inherited(shared: &Slots) -> DataStore {
 
 fn both_sides() -> (InstanceSide, SupervisorSide) {
     let page = SharedPage::new().expect("a page");
-    (SupervisorSide::on(page.clone()).into_instance_side(), SupervisorSide::on(page))
+    (
+        SupervisorSide::on(page.clone()).into_instance_side(),
+        SupervisorSide::on(page),
+    )
 }
 
 /// Returns the data that the next instance finds.
 fn restored(store: &DataStore) -> Vec<u8> {
     let mut room = [0xee; 2];
-    store.restore(room[..].as_mut().into()).expect("room for all there is");
+    store
+        .restore(room[..].as_mut().into())
+        .expect("room for all there is");
     room.into_iter().take_while(|&byte| byte != 0xee).collect()
 }
 
@@ -46,7 +51,10 @@ fn one_store_at_a_time(before: &'static [&'static [u8]], during: &'static [u8]) 
             let store = move || instance.store(during.into()).expect("store succeeds");
             let look = move || {
                 let found = restored(&next);
-                assert!(found == old || found == during, "found {found:?}, expected {old:?} or {during:?}");
+                assert!(
+                    found == old || found == during,
+                    "found {found:?}, expected {old:?} or {during:?}"
+                );
                 next
             };
             let next = if store_in_new_thread {
@@ -100,12 +108,18 @@ fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
         // The order of the supervisor's event loop: first the page, then the clock.
         let view = supervisor.view();
         let now = at(clock.load(Relaxed));
-        assert!(view.since <= now && view.heartbeat <= Some(now), "{view:?} at {now:?}");
+        assert!(
+            view.since <= now && view.heartbeat <= Some(now),
+            "{view:?} at {now:?}"
+        );
         if view.phase != Phase::Registered {
             assert!(view.heartbeat >= Some(at(1)), "{view:?}");
         }
         if view.phase == Phase::Stopped {
-            assert!(view.heartbeat == Some(at(2)) && view.since == at(3), "{view:?}");
+            assert!(
+                view.heartbeat == Some(at(2)) && view.since == at(3),
+                "{view:?}"
+            );
         }
         instance.join().expect("an instance");
     });
@@ -124,8 +138,14 @@ fn unhealthy_report_is_seen_after_last_heartbeat() {
         });
         let first = supervisor.view();
         let second = supervisor.view();
-        assert!(second.heartbeat >= first.heartbeat && second.since >= first.since, "{first:?}, {second:?}");
-        assert!(first.unhealthy.is_none() || second.heartbeat == Some(at(2)), "{first:?}, {second:?}");
+        assert!(
+            second.heartbeat >= first.heartbeat && second.since >= first.since,
+            "{first:?}, {second:?}"
+        );
+        assert!(
+            first.unhealthy.is_none() || second.heartbeat == Some(at(2)),
+            "{first:?}, {second:?}"
+        );
         instance.join().expect("an instance");
     });
 }

@@ -13,15 +13,29 @@ use crate::supervisor::machine::{Effect, Event};
 
 /// Returns the rules of a program with QUORUM and CMAP.
 fn clustered(recovery: Recovery, settings: Settings) -> Rules {
-    Rules { policy: Policy { recovery, quorum: true, cmap: true }, ..rules(recovery, settings) }
+    Rules {
+        policy: Policy {
+            recovery,
+            quorum: true,
+            cmap: true,
+        },
+        ..rules(recovery, settings)
+    }
 }
 
 fn report(quorum: QuorumState, published: Option<CmapState>) -> Event {
-    Event::Corosync(ClusterReport { quorum, published, lost: false })
+    Event::Corosync(ClusterReport {
+        quorum,
+        published,
+        lost: false,
+    })
 }
 
 fn publish(state: CmapState, last_updated: Option<u64>) -> Effect {
-    Effect::Publish(CmapRecord { state, last_updated: last_updated.map(at) })
+    Effect::Publish(CmapRecord {
+        state,
+        last_updated: last_updated.map(at),
+    })
 }
 
 #[test]
@@ -35,29 +49,52 @@ fn each_phase_is_published_and_acknowledged_once() {
         (1050, Phase::Finalized, CmapState::Stopped, None),
     ] {
         let page = view(phase, now, 1000);
-        assert_eq!(machine.tick(now, &page), [publish(state, last_updated)], "{phase:?}");
-        assert_eq!(machine.step(now, report(QuorumState::Unknown, None), &page), [], "not yet");
+        assert_eq!(
+            machine.tick(now, &page),
+            [publish(state, last_updated)],
+            "{phase:?}"
+        );
+        assert_eq!(
+            machine.step(now, report(QuorumState::Unknown, None), &page),
+            [],
+            "not yet"
+        );
         let shown = report(QuorumState::Unknown, Some(state));
-        assert_eq!(machine.step(now, shown, &page), [Effect::AckPublished(at(now))], "{phase:?}");
+        assert_eq!(
+            machine.step(now, shown, &page),
+            [Effect::AckPublished(at(now))],
+            "{phase:?}"
+        );
         assert_eq!(machine.step(now, shown, &page), []);
     }
 }
 
 #[test]
 fn heartbeats_are_published_four_times_per_interval() {
-    let mut machine =
-        machine_of(Rules { interval: Some(ms(1000)), ..clustered(Recovery::Quit, Settings::default()) });
+    let mut machine = machine_of(Rules {
+        interval: Some(ms(1000)),
+        ..clustered(Recovery::Quit, Settings::default())
+    });
     let now = 1500;
-    assert_eq!(machine.tick(now, &started(now)), [publish(CmapState::Running, Some(now))]);
+    assert_eq!(
+        machine.tick(now, &started(now)),
+        [publish(CmapState::Running, Some(now))]
+    );
     for now in [1750, 2000, 2250] {
         assert_eq!(machine.wakes_at(), Some(now));
-        assert_eq!(machine.tick(now, &started(now - 1)), [publish(CmapState::Running, Some(now - 1))]);
+        assert_eq!(
+            machine.tick(now, &started(now - 1)),
+            [publish(CmapState::Running, Some(now - 1))]
+        );
     }
 }
 
 #[test]
 fn time_of_a_traced_dying_or_ending_instance_is_not_published() {
-    let settings = Settings { debug_hold: true, ..Settings::default() };
+    let settings = Settings {
+        debug_hold: true,
+        ..Settings::default()
+    };
     let mut machine = machine_of(clustered(Recovery::Restart, settings));
     look(&mut machine, 1001, true, &started(1000));
     assert_eq!(
@@ -67,8 +104,18 @@ fn time_of_a_traced_dying_or_ending_instance_is_not_published() {
 
     let mut machine = machine_of(clustered(Recovery::Restart, Settings::default()));
     machine.tick(1010, &started(1000));
-    machine.step(1100, Event::Inspected { traced: false, dying: Some(CRASHED) }, &started(1000));
-    assert_eq!(machine.tick(1200, &started(1000)), [publish(CmapState::Running, None)]);
+    machine.step(
+        1100,
+        Event::Inspected {
+            traced: false,
+            dying: Some(CRASHED),
+        },
+        &started(1000),
+    );
+    assert_eq!(
+        machine.tick(1200, &started(1000)),
+        [publish(CmapState::Running, None)]
+    );
 
     let mut machine = machine_after_hang_signal(clustered(Recovery::Restart, Settings::default()));
     machine.step(1205, signal(Signal::CONT), &started(1204));
@@ -96,20 +143,34 @@ fn end_waits_for_cmap_for_a_second_at_most() {
         (Restart, Phase::Finalized, false, false, Gone),
     ] {
         let mut machine = machine_of(clustered(recovery, Settings::default()));
-        let page = View { marked_failed, ..view(phase, 1001, 1001) };
+        let page = View {
+            marked_failed,
+            ..view(phase, 1001, 1001)
+        };
         machine.tick(1002, &page);
         if told {
             machine.step(1003, TERM, &page);
         }
         let context = format!("{recovery:?} {phase:?} {marked_failed} {told}");
         let effects = deeds(machine.step(1050, Event::Died(EXITED), &page));
-        assert_eq!(effects, [publish(state, (state == Failed).then_some(1050))], "{context}");
+        assert_eq!(
+            effects,
+            [publish(state, (state == Failed).then_some(1050))],
+            "{context}"
+        );
         let mut shown = machine.clone();
-        assert_eq!(shown.step(1051, report(QuorumState::Unknown, None), &page), []);
+        assert_eq!(
+            shown.step(1051, report(QuorumState::Unknown, None), &page),
+            []
+        );
         let effects = shown.step(1052, report(QuorumState::Unknown, Some(state)), &page);
         assert_eq!(effects, [Effect::Finish(EXITED)], "{context}");
         assert_eq!(machine.tick(2049, &page), []);
-        assert_eq!(machine.tick(2050, &page), [Effect::Finish(EXITED)], "{context}");
+        assert_eq!(
+            machine.tick(2050, &page),
+            [Effect::Finish(EXITED)],
+            "{context}"
+        );
     }
 }
 
@@ -124,12 +185,33 @@ fn abort_by_the_service_manager_is_no_failure() {
 
 #[test]
 fn hang_and_restart_limit_are_failures_and_a_restart_is_none() {
-    let limit = RestartLimit { restarts: 0, window: ms(1000) };
-    let limited = Settings { restart_limit: Some(limit), ..Settings::default() };
+    let limit = RestartLimit {
+        restarts: 0,
+        window: ms(1000),
+    };
+    let limited = Settings {
+        restart_limit: Some(limit),
+        ..Settings::default()
+    };
     for (recovery, settings, hangs, expected) in [
-        (Recovery::Quit, Settings::default(), true, publish(CmapState::Failed, Some(1201))),
-        (Recovery::Restart, limited, false, publish(CmapState::Failed, Some(1201))),
-        (Recovery::Restart, Settings::default(), false, publish(CmapState::Stopped, None)),
+        (
+            Recovery::Quit,
+            Settings::default(),
+            true,
+            publish(CmapState::Failed, Some(1201)),
+        ),
+        (
+            Recovery::Restart,
+            limited,
+            false,
+            publish(CmapState::Failed, Some(1201)),
+        ),
+        (
+            Recovery::Restart,
+            Settings::default(),
+            false,
+            publish(CmapState::Stopped, None),
+        ),
     ] {
         let mut machine = machine_of(clustered(recovery, settings));
         machine.tick(1010, &started(1000));
@@ -162,30 +244,56 @@ fn instance_that_stops_for_quorum_and_starts_again_is_not_killed() {
     for quorum in [QuorumState::No, QuorumState::Yes] {
         machine.step(1050, report(quorum, None), &started(1001));
     }
-    let effects = machine.step(1149, report(QuorumState::Yes, None), &view(Phase::Waiting, 1148, 1001));
+    let effects = machine.step(
+        1149,
+        report(QuorumState::Yes, None),
+        &view(Phase::Waiting, 1148, 1001),
+    );
     assert!(effects.contains(&Effect::GrantStart(at(1148))));
-    assert_eq!(deeds(machine.tick(1150, &started(1149))), [publish(CmapState::Running, Some(1149))]);
+    assert_eq!(
+        deeds(machine.tick(1150, &started(1149))),
+        [publish(CmapState::Running, Some(1149))]
+    );
 }
 
 #[test]
 fn quorum_loss_is_logged_and_shortens_the_time_after_the_hang_signal() {
     let lost = report(QuorumState::No, Some(CmapState::Running));
-    let killed_for_quorum = LogKind::KilledForQuorum { warned_by: Some(Signal::TERM), after: INTERVAL };
+    let killed_for_quorum = LogKind::KilledForQuorum {
+        warned_by: Some(Signal::TERM),
+        after: INTERVAL,
+    };
     let mut machine = machine_of(clustered(Recovery::Restart, Settings::default()));
     machine.tick(1040, &started(1040));
     let effects = machine.step(1050, lost, &started(1050));
-    let warned = LogKind::QuorumWarning { signal: Some(Signal::TERM), after: INTERVAL };
-    assert_eq!(effects[1..3], [log(1, Some(PID), warned), Effect::Send(Signal::TERM)]);
+    let warned = LogKind::QuorumWarning {
+        signal: Some(Signal::TERM),
+        after: INTERVAL,
+    };
+    assert_eq!(
+        effects[1..3],
+        [log(1, Some(PID), warned), Effect::Send(Signal::TERM)]
+    );
     assert_eq!(machine.activity(), (Activity::Warned, Some(at(1150))));
     let effects = machine.tick(1150, &started(1149));
-    assert_eq!(effects[..2], [log(1, Some(PID), killed_for_quorum), Effect::Send(Signal::KILL)]);
+    assert_eq!(
+        effects[..2],
+        [
+            log(1, Some(PID), killed_for_quorum),
+            Effect::Send(Signal::KILL)
+        ]
+    );
 
     for debug_hold in [false, true] {
-        let mut machine = machine_after_hang_signal(clustered(Recovery::Restart, Settings::default()));
+        let mut machine =
+            machine_after_hang_signal(clustered(Recovery::Restart, Settings::default()));
         machine.rules.settings.debug_hold = debug_hold;
         machine.step(1300, lost, &started(1000));
         assert_eq!(machine.activity(), (Activity::Ending, Some(at(1400))));
         let effects = look(&mut machine, 1400, true, &started(1000));
-        assert!(effects.contains(&Effect::Send(Signal::KILL)), "a debugger does not help");
+        assert!(
+            effects.contains(&Effect::Send(Signal::KILL)),
+            "a debugger does not help"
+        );
     }
 }

@@ -22,8 +22,17 @@ const FAR: Duration = Duration::from_secs(1 << 20);
 const LONG_AGO: Duration = Duration::from_secs(6);
 
 const fn signal(signal: Signal, ends_program: bool) -> Act {
-    let received = Received { signal, value: None, by_kernel: false, sender: None, ends_program };
-    Act::Event(Event::Signal { received, shared: false })
+    let received = Received {
+        signal,
+        value: None,
+        by_kernel: false,
+        sender: None,
+        ends_program,
+    };
+    Act::Event(Event::Signal {
+        received,
+        shared: false,
+    })
 }
 
 const fn end(status: ExitStatus) -> Act {
@@ -32,7 +41,10 @@ const fn end(status: ExitStatus) -> Act {
 
 const TERM: Act = signal(Signal::TERM, true);
 const EXIT: Act = end(ExitStatus::Exited(0));
-const CRASH: Act = end(ExitStatus::Killed { signal: Signal::SEGV, core: false });
+const CRASH: Act = end(ExitStatus::Killed {
+    signal: Signal::SEGV,
+    core: false,
+});
 
 /// The acts that are part of each search.
 const ALWAYS: &[Act] = &[
@@ -45,8 +57,16 @@ const ALWAYS: &[Act] = &[
     TERM,
     CRASH,
 ];
-const STOPS: &[Act] = &[Act::Enter(Phase::Stopped, NOW), Act::Enter(Phase::Finalized, NOW), Act::MarkFailed];
-const HEALTH: &[Act] = &[Act::Unhealthy(NOW), signal(Signal::CONT, false), Act::Event(Event::Aborted)];
+const STOPS: &[Act] = &[
+    Act::Enter(Phase::Stopped, NOW),
+    Act::Enter(Phase::Finalized, NOW),
+    Act::MarkFailed,
+];
+const HEALTH: &[Act] = &[
+    Act::Unhealthy(NOW),
+    signal(Signal::CONT, false),
+    Act::Event(Event::Aborted),
+];
 const FORGERY: &[Act] = &[
     Act::Enter(Phase::Started, INTERVAL),
     Act::Enter(Phase::Started, FAR),
@@ -69,37 +89,109 @@ const DAEMONS: &[Act] = &[
     Act::Leave(DaemonizedChild::OutOfReach),
     Act::Leave(DaemonizedChild::None),
 ];
-const FORKS: &[Act] = &[Act::Fork(false), Act::Fork(true), Act::Event(Event::SpareLost)];
+const FORKS: &[Act] = &[
+    Act::Fork(false),
+    Act::Fork(true),
+    Act::Event(Event::SpareLost),
+];
 
 /// `make explore` runs this test optimised, with the depths below or with DEPTH. Other builds are slower, and search less deep.
 #[test]
 fn no_sequence_of_acts_breaks_a_promise() {
-    let less = if cfg!(miri) { 5 } else { 2 * usize::from(cfg!(debug_assertions)) };
+    let less = if cfg!(miri) {
+        5
+    } else {
+        2 * usize::from(cfg!(debug_assertions))
+    };
     let theme = |name: &str, acts: &[&[Act]], rules: &[Rules], depth: usize| {
-        let depth = env::var("DEPTH").ok().and_then(|depth| depth.parse().ok()).unwrap_or(depth - less);
+        let depth = env::var("DEPTH")
+            .ok()
+            .and_then(|depth| depth.parse().ok())
+            .unwrap_or(depth - less);
         for &rules in rules {
             let states = explore(rules, &[ALWAYS, &acts.concat()].concat(), depth);
-            println!("{name:20} {:20} depth {depth:2}, {states:9} states", rules.policy.to_string());
+            println!(
+                "{name:20} {:20} depth {depth:2}, {states:9} states",
+                rules.policy.to_string()
+            );
         }
     };
-    let settings = Settings { standby: Some(false), ..Settings::default() };
-    let policy = Policy { recovery: Recovery::Restart, quorum: false, cmap: false };
-    let plain = Rules { policy, interval: Some(INTERVAL), settings };
-    let endless = Rules { interval: None, ..plain };
-    let quit = Rules { policy: Policy { recovery: Recovery::Quit, ..policy }, ..plain };
-    let clustered =
-        |rules: Rules| Rules { policy: Policy { quorum: true, cmap: true, ..rules.policy }, ..rules };
+    let settings = Settings {
+        standby: Some(false),
+        ..Settings::default()
+    };
+    let policy = Policy {
+        recovery: Recovery::Restart,
+        quorum: false,
+        cmap: false,
+    };
+    let plain = Rules {
+        policy,
+        interval: Some(INTERVAL),
+        settings,
+    };
+    let endless = Rules {
+        interval: None,
+        ..plain
+    };
+    let quit = Rules {
+        policy: Policy {
+            recovery: Recovery::Quit,
+            ..policy
+        },
+        ..plain
+    };
+    let clustered = |rules: Rules| Rules {
+        policy: Policy {
+            quorum: true,
+            cmap: true,
+            ..rules.policy
+        },
+        ..rules
+    };
     let with = |settings| Rules { settings, ..plain };
-    let held = with(Settings { debug_hold: true, ..settings });
+    let held = with(Settings {
+        debug_hold: true,
+        ..settings
+    });
     let first = Duration::from_millis(300);
-    let restart_delay = RestartDelay { reset: 4 * first, ..RestartDelay::between(first, 2 * first) };
-    let standby = |standby| with(Settings { standby, restart_delay, ..settings });
+    let restart_delay = RestartDelay {
+        reset: 4 * first,
+        ..RestartDelay::between(first, 2 * first)
+    };
+    let standby = |standby| {
+        with(Settings {
+            standby,
+            restart_delay,
+            ..settings
+        })
+    };
     theme("silence", &[STOPS, HEALTH], &[plain, quit, endless], 7);
-    theme("forged times", &[STOPS, HEALTH, FORGERY], &[plain, clustered(plain)], 6);
+    theme(
+        "forged times",
+        &[STOPS, HEALTH, FORGERY],
+        &[plain, clustered(plain)],
+        6,
+    );
     theme("debugger", &[HEALTH, DEBUGGER], &[held, clustered(held)], 8);
-    theme("quorum and cmap", &[STOPS, HEALTH, CLUSTER], &[plain, quit, endless].map(clustered), 7);
-    theme("daemons", &[STOPS, DAEMONS], &[plain, endless, clustered(plain)], 7);
-    theme("restarts and spares", &[STOPS, FORKS], &[standby(Some(true)), standby(None)], 8);
+    theme(
+        "quorum and cmap",
+        &[STOPS, HEALTH, CLUSTER],
+        &[plain, quit, endless].map(clustered),
+        7,
+    );
+    theme(
+        "daemons",
+        &[STOPS, DAEMONS],
+        &[plain, endless, clustered(plain)],
+        7,
+    );
+    theme(
+        "restarts and spares",
+        &[STOPS, FORKS],
+        &[standby(Some(true)), standby(None)],
+        8,
+    );
 }
 
 /// Hashes times by their distance from the present, so that states which differ in nothing else are alike.
@@ -115,8 +207,11 @@ impl Hasher for Relative {
 
     fn write_u64(&mut self, number: u64) {
         let is_time = number >= START.as_ns();
-        let distance = number.max(self.now - time::ns(LONG_AGO)).wrapping_sub(self.now);
-        self.hasher.write_u64(if is_time { distance } else { number });
+        let distance = number
+            .max(self.now - time::ns(LONG_AGO))
+            .wrapping_sub(self.now);
+        self.hasher
+            .write_u64(if is_time { distance } else { number });
     }
 
     fn finish(&self) -> u64 {
@@ -125,7 +220,10 @@ impl Hasher for Relative {
 }
 
 fn fingerprint(world: &World) -> u64 {
-    let mut hasher = Relative { hasher: DefaultHasher::new(), now: world.now.as_ns() };
+    let mut hasher = Relative {
+        hasher: DefaultHasher::new(),
+        now: world.now.as_ns(),
+    };
     world.hash(&mut hasher);
     hasher.finish()
 }
@@ -141,7 +239,10 @@ fn explore(rules: Rules, acts: &[Act], depth: usize) -> usize {
             for (place, &act) in acts.iter().enumerate() {
                 let (mut world, way) = (world.clone(), || [&before[..], &[place]].concat());
                 if catch_unwind(AssertUnwindSafe(|| world.apply(act))).is_err() {
-                    panic!("{world:?}\nafter {:#?}", way().iter().map(|&it| acts[it]).collect::<Vec<_>>());
+                    panic!(
+                        "{world:?}\nafter {:#?}",
+                        way().iter().map(|&it| acts[it]).collect::<Vec<_>>()
+                    );
                 }
                 if length < depth && !world.is_over && known.insert(fingerprint(&world)) {
                     layer.push((way(), world));

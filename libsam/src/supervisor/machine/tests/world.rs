@@ -12,7 +12,9 @@ use crate::settings::Rules;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::log_event::{LogEvent, LogKind};
-use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine};
+use crate::supervisor::machine::{
+    DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine,
+};
 use crate::time::MonotonicTime;
 
 // The promises of sam_overview(3) and docs/migrating.md. A panic begins with the promise that is broken.
@@ -20,7 +22,8 @@ const SILENCE: &str = "a silent instance is warned after an interval, and killed
 const WARNING: &str = "no instance is killed without a warning that it had time to answer";
 const DYING: &str =
     "a crashed instance is not taken for a silent one, and has the time to write its core file";
-const QUORUM: &str = "an instance starts with quorum alone, and is killed an interval after its loss";
+const QUORUM: &str =
+    "an instance starts with quorum alone, and is killed an interval after its loss";
 const WAKE_UP: &str = "the supervisor wakes up in time, and not all the time";
 const DEAD: &str = "no signal is sent when the instance has ended";
 const ONE: &str = "there is one instance at most, and one spare";
@@ -120,7 +123,12 @@ impl World {
         let mut machine = Machine::new(rules, Some(Signal::TERM));
         // Long enough for a spare behind an instance that was warned.
         machine.note_fork(Duration::from_millis(5));
-        let mut world = World { now: START, machine, forks: true, ..World::default() };
+        let mut world = World {
+            now: START,
+            machine,
+            forks: true,
+            ..World::default()
+        };
         world.wake_up(Some(Event::Launched(PID)));
         world
     }
@@ -138,7 +146,9 @@ impl World {
                 }
             }
             Act::Sleep(late) => {
-                let Some(wake) = self.machine.wake_at() else { return };
+                let Some(wake) = self.machine.wake_at() else {
+                    return;
+                };
                 self.now = wake + late;
                 self.look_for_activity(false);
                 let was_excused = self.is_excused;
@@ -183,8 +193,14 @@ impl World {
         while let Some(event) = events.pop_front() {
             self.note(event);
             let mut effects = vec![];
-            self.machine
-                .handle(event, EventContext { now: self.now, view: &self.page, effects: &mut effects });
+            self.machine.handle(
+                event,
+                EventContext {
+                    now: self.now,
+                    view: &self.page,
+                    effects: &mut effects,
+                },
+            );
             assert!(effects.len() <= MAX_EFFECTS);
             for effect in effects {
                 self.carry_out(effect, &mut events);
@@ -199,7 +215,11 @@ impl World {
     /// Returns what the cluster helper reports, if there is one.
     fn report(&self) -> Option<Event> {
         let policy = self.machine.rules.policy;
-        let report = ClusterReport { quorum: self.quorum, published: self.cmap[1], lost: false };
+        let report = ClusterReport {
+            quorum: self.quorum,
+            published: self.cmap[1],
+            lost: false,
+        };
         (policy.quorum || policy.cmap).then_some(Event::Corosync(report))
     }
 
@@ -237,9 +257,12 @@ impl World {
     /// A sign of life, or the end of health checking, calls a warning off. Only the latter helps after a loss of quorum.
     fn look_for_activity(&mut self, is_traced: bool) {
         let traced_at = is_traced.then_some(self.now);
-        let signs = [Some(self.page.since), self.page.heartbeat, traced_at].into_iter().flatten();
-        let last_activity =
-            signs.filter(|&sign| sign <= self.now).fold(self.last_activity, MonotonicTime::max);
+        let signs = [Some(self.page.since), self.page.heartbeat, traced_at]
+            .into_iter()
+            .flatten();
+        let last_activity = signs
+            .filter(|&sign| sign <= self.now)
+            .fold(self.last_activity, MonotonicTime::max);
         let is_alive = last_activity > self.last_activity;
         self.last_activity = last_activity;
         let is_started = self.page.phase == Phase::Started;
@@ -287,26 +310,43 @@ impl World {
     }
 
     fn lacks_quorum(&self) -> bool {
-        self.machine.rules.policy.quorum && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
+        self.machine.rules.policy.quorum
+            && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
     }
 
     fn check_sleep(&self) {
         let wake = self.machine.wake_at();
-        assert!(wake.is_none_or(|wake| wake > self.now), "{WAKE_UP}: {wake:?}");
+        assert!(
+            wake.is_none_or(|wake| wake > self.now),
+            "{WAKE_UP}: {wake:?}"
+        );
         if !self.lives {
             let soon = self.now + SECOND;
-            return assert!(wake.is_some_and(|wake| wake <= soon), "{WAKE_UP}: {wake:?}, no instance");
+            return assert!(
+                wake.is_some_and(|wake| wake <= soon),
+                "{WAKE_UP}: {wake:?}, no instance"
+            );
         }
         let is_checked =
             self.page.phase == Phase::Started && matches!(self.stage, Stage::Well | Stage::Warned);
-        assert!(!(is_checked && self.lacks_quorum()), "{QUORUM}: it was not warned");
+        assert!(
+            !(is_checked && self.lacks_quorum()),
+            "{QUORUM}: it was not warned"
+        );
         let mut latest = self.due();
         if matches!(self.stage, Stage::Well | Stage::Warned) {
             latest = latest.map(|due| due.max(self.put_off));
         }
         let is_in_time = latest.is_none_or(|latest| wake.is_some_and(|wake| wake <= latest));
-        let promise = if self.stage == Stage::LostQuorum { QUORUM } else { SILENCE };
-        assert!(is_in_time, "{promise}: wakes up at {wake:?}, due at {latest:?}");
+        let promise = if self.stage == Stage::LostQuorum {
+            QUORUM
+        } else {
+            SILENCE
+        };
+        assert!(
+            is_in_time,
+            "{promise}: wakes up at {wake:?}, due at {latest:?}"
+        );
     }
 
     fn carry_out(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
@@ -317,12 +357,20 @@ impl World {
                 assert!(self.ended.1, "{RESTART}: it was not to be");
                 assert!(!self.told_to_end, "{TOLD}");
                 let is_made = std::mem::take(&mut self.has_spare) || self.forks;
-                if is_made { Event::Launched(PID) } else { Event::LaunchFailed(libc::EAGAIN) }
+                if is_made {
+                    Event::Launched(PID)
+                } else {
+                    Event::LaunchFailed(libc::EAGAIN)
+                }
             }
             Effect::MakeSpare => {
                 assert!(self.lives && !self.has_spare, "{ONE}");
                 self.has_spare = self.forks;
-                if self.forks { Event::SpareMade } else { Event::SpareLost }
+                if self.forks {
+                    Event::SpareMade
+                } else {
+                    Event::SpareLost
+                }
             }
             Effect::FindDaemonizedChild => Event::Searched(self.daemon),
             Effect::Inspect => Event::Inspected {
@@ -330,12 +378,19 @@ impl World {
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
             },
             Effect::Publish(record) => {
-                let failed =
-                    self.page.phase == Phase::Started && !(self.told_to_end && self.stage == Stage::Well);
-                assert!(record.state != CmapState::Failed || failed || self.page.marked_failed, "{CMAP}");
+                let failed = self.page.phase == Phase::Started
+                    && !(self.told_to_end && self.stage == Stage::Well);
+                assert!(
+                    record.state != CmapState::Failed || failed || self.page.marked_failed,
+                    "{CMAP}"
+                );
                 // A warning counts as a heartbeat.
                 let is_silent = record.state == CmapState::Running && self.stage == Stage::Well;
-                let latest = if is_silent { self.last_activity } else { self.now };
+                let latest = if is_silent {
+                    self.last_activity
+                } else {
+                    self.now
+                };
                 assert!(record.last_updated <= Some(latest), "{CMAP}: {record:?}");
                 self.cmap[0] = Some(record.state);
                 return events.extend(self.report());
@@ -359,9 +414,14 @@ impl World {
             Effect::Send(Signal::KILL) => {
                 assert!(self.lives, "{DEAD}");
                 // SIGKILL may be the warning signal.
-                let is_warning = self.since == self.now && self.machine.warn_signal == Some(Signal::KILL);
+                let is_warning =
+                    self.since == self.now && self.machine.warn_signal == Some(Signal::KILL);
                 let is_due = self.is_due() || is_warning;
-                assert!(self.stage != Stage::Well && is_due, "{WARNING}: {:?}", (self.stage, self.since));
+                assert!(
+                    self.stage != Stage::Well && is_due,
+                    "{WARNING}: {:?}",
+                    (self.stage, self.since)
+                );
                 if !is_warning {
                     self.enter(Stage::Killed, self.now);
                 }
@@ -369,11 +429,17 @@ impl World {
             Effect::Send(_) | Effect::Forward(_) => assert!(self.lives, "{DEAD}"),
             Effect::GrantStart(since) => {
                 let waits = self.page.phase == Phase::Waiting && self.page.since == since;
-                assert!(waits && self.quorum == QuorumState::Yes, "{QUORUM}: it was started");
+                assert!(
+                    waits && self.quorum == QuorumState::Yes,
+                    "{QUORUM}: it was started"
+                );
                 (self.page.phase, self.page.since) = (Phase::Started, self.now);
             }
             Effect::AckPublished(since) => {
-                assert!(self.page.since == since && self.cmap[0] == self.cmap[1], "{CMAP}: not yet");
+                assert!(
+                    self.page.since == since && self.cmap[0] == self.cmap[1],
+                    "{CMAP}: not yet"
+                );
             }
             Effect::Log(event) => self.judge(event),
             Effect::Finish(status) => {
@@ -397,7 +463,10 @@ impl World {
                 // The look precedes the warning by a moment.
                 let was_alive = self.now <= self.seen_alive + Duration::from_millis(2);
                 assert!(was_alive || !self.is_dying, "{DYING}");
-                assert!(self.stage == Stage::Well && self.is_due(), "{SILENCE}: warned early");
+                assert!(
+                    self.stage == Stage::Well && self.is_due(),
+                    "{SILENCE}: warned early"
+                );
                 self.enter(Stage::Warned, self.now);
             }
             LogKind::Unhealthy { .. } => {
@@ -405,13 +474,17 @@ impl World {
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
             }
             LogKind::QuorumWarning { .. } => {
-                assert!(self.lacks_quorum() && self.page.phase == Phase::Started, "{QUORUM}: warned");
+                assert!(
+                    self.lacks_quorum() && self.page.phase == Phase::Started,
+                    "{QUORUM}: warned"
+                );
                 self.enter(Stage::LostQuorum, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),
             LogKind::Lost { restarts, .. } => {
-                let failed =
-                    self.page.phase == Phase::Started && !self.told_to_end && !self.page.marked_failed;
+                let failed = self.page.phase == Phase::Started
+                    && !self.told_to_end
+                    && !self.page.marked_failed;
                 let expected = failed && self.machine.rules.policy.recovery == Recovery::Restart;
                 assert!(restarts == expected, "{RESTART}: {event}");
                 self.ended.1 = restarts;
