@@ -12,7 +12,11 @@ use core::ffi::{c_int, c_uint, c_void};
 
 use self::corotypes::cs_error_t::{self, *};
 use self::guard::{guarded, guarded_store};
-use libsam::engine::{Error, HealthCheck, InBuf, Log, OutBuf, Policy, log_panics, session};
+use libsam::engine::error::Error;
+use libsam::engine::ffi::{HealthCheck, InBuf, OutBuf};
+use libsam::engine::log::{Log, log_panics};
+use libsam::engine::policy::Policy;
+use libsam::engine::session;
 
 /// The recovery policy: what the supervisor does when an instance ends while health checking runs, and the use
 /// of corosync.
@@ -247,9 +251,10 @@ pub extern "C-unwind" fn sam_hc_send() -> cs_error_t {
 /// thread.
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn sam_hc_callback_register(cb: sam_hc_callback_t) -> cs_error_t {
-    // SAFETY: the caller hands over a function that can be called from any thread.
     guarded(|| {
-        session::get()?.register_callback(cb.map(|check| unsafe { HealthCheck::new(check) }))
+        // SAFETY: the caller hands over a function that can be called from any thread.
+        let check = cb.map(|check| unsafe { HealthCheck::new(check) });
+        session::get()?.register_callback(check)
     })
 }
 

@@ -8,4 +8,4 @@
 pub mod capi;
 
 #[global_allocator]
-static HEAP: libsam::engine::Heap = libsam::engine::Heap::new();
+static HEAP: libsam::engine::heap::Heap = libsam::engine::heap::Heap::new();

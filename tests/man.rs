@@ -156,7 +156,9 @@ fn variables_that_the_library_reads_are_explained() {
     let explained = tags(&section(ENVIRONMENT, "DESCRIPTION"));
     assert_eq!(
         explained,
-        libsam::engine::variables().map(str::to_owned).collect()
+        libsam::engine::settings::variables()
+            .map(str::to_owned)
+            .collect()
     );
 }
 

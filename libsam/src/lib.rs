@@ -68,6 +68,8 @@
 //! - **`#[test]` functions run in threads**, where `register` refuses. Test a supervised program as a child process.
 
 #![deny(unsafe_code)]
+// Parts of the engine serve only the C library and the tools.
+#![cfg_attr(not(feature = "internal"), allow(dead_code, unused_imports))]
 #![cfg_attr(loom, allow(dead_code, missing_docs, unused_imports))] // the models use a part of the crate
 #![cfg_attr(
     not(test),
@@ -78,6 +80,8 @@
 mod api;
 #[cfg(not(loom))]
 mod cluster;
+#[cfg(all(feature = "internal", not(loom)))]
+pub mod engine;
 mod error;
 #[cfg(all(any(test, fuzzing), not(loom)))]
 pub mod fuzz_targets;
@@ -93,34 +97,7 @@ mod supervisor;
 #[allow(unsafe_code)]
 mod sys;
 mod time;
+mod wrapper;
 
 #[cfg(not(loom))]
 pub use api::*;
-
-/// The internals that the C library and the tools use. They may change with every version.
-#[cfg(not(loom))]
-#[doc(hidden)]
-pub mod engine {
-    pub use crate::error::{Error, Result};
-    pub use crate::instance::panics::log_panics;
-    pub use crate::instance::session;
-    pub use crate::log::{Log, LogId, Priority, datagram_socket};
-    pub use crate::policy::{Policy, Recovery};
-    pub use crate::settings::{Settings, Wrapper, values, variables};
-    pub use crate::shared::control_page::{Phase, View};
-    pub use crate::shared::status_page;
-    pub use crate::signal::{ExitStatus, Pid, Signal};
-    pub use crate::supervisor::{orphans::end_all, service_manager::notify_address};
-    pub use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
-    pub use crate::sys::heap::Heap;
-    pub use crate::sys::proc::{children, field, inspect, parent_of, read, shows_our_pids, values};
-    pub use crate::sys::process::{
-        ChildChange, ProcessHandle, die_of, exit_now, has_children, is_alive, next_change, pidfd,
-    };
-    pub use crate::sys::program::{script, variable};
-    pub use crate::sys::signals::is_ignored;
-    pub use crate::sys::thread::Uncancelled;
-    pub use crate::sys::{clock::poll_until, listeners::null};
-    pub use crate::time::MonotonicTime;
-    pub use nix::errno::Errno;
-}

@@ -18,9 +18,9 @@ use nix::poll::PollTimeout;
 
 pub use self::id::LogId;
 use self::stderr_writer::{END_TIMEOUT, StderrWriter};
-use crate::settings::{LogTarget, values};
+use crate::settings::{LogTarget, environment};
 use crate::sys::stream_socket::{Stream, has_unread};
-use crate::sys::{application, clock, process, program, stderr};
+use crate::sys::{clock, process, program, stderr};
 
 const SYSLOG: &str = "/dev/log";
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -90,9 +90,8 @@ impl Log {
         let socket = needs_socket.then(datagram_socket).and_then(Result::ok);
         let stderr_is_journal = matches!(target, LogTarget::Auto | LogTarget::Journal)
             && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(&stream));
-        let shows_time = application::setting("SAM_LOG_TIME")
-            .and_then(|text| values::switch(std::str::from_utf8(&text).ok()?).ok());
-        let (program, pid) = (program::name(), process::own_pid().as_raw());
+        let shows_time = environment::log_time();
+        let (program, pid) = (environment::program_name(), process::own_pid().as_raw());
         Log {
             target,
             stderr_is_journal,

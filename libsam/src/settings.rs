@@ -1,5 +1,6 @@
 //! The environment variables SAM_..., by which an administrator configures supervision without a change of the program.
 
+pub mod environment;
 pub mod values;
 
 use std::fmt;
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use crate::policy::Policy;
 use crate::signal::Signal;
+use crate::wrapper::Wrapper;
 
 use self::values::Parsed;
 
@@ -82,6 +84,9 @@ pub struct HangSignal {
     pub timeout: Duration,
 }
 
+/// The default of SAM_CORE_GRACE, which is enough for a core file of several GB.
+const CORE_GRACE: Duration = Duration::from_secs(30);
+
 /// Enough for a core file of some GB.
 const HANG_GRACE: Duration = Duration::from_secs(10);
 
@@ -117,14 +122,8 @@ pub struct Settings {
     pub notify: Notify,
     /// `true` if the supervisor passes on only signals that the instance would miss (SAM_FORWARD_SIGNALS=0).
     pub withhold_signals: bool,
+    /// Set by sam-run, and by no variable.
     pub wrapper: Option<Wrapper>,
-}
-
-/// An instance that runs the program as a descendant, as that of sam-run does. No variable sets it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Wrapper {
-    /// The signal that the program gets as its warning.
-    pub warn_signal: Option<Signal>,
 }
 
 /// The number of heartbeats that the library sends per interval for a program with a health check callback. One of them
@@ -174,8 +173,8 @@ const TABLE: [Variable; 16] = [
             ..to
         })
     }),
-    Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // read by log
-    Variable("SAM_NAME", |to, _| Ok(to)),                                  // read by sys::program
+    Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // see `environment`
+    Variable("SAM_NAME", |to, _| Ok(to)),                                  // see `environment`
     Variable("SAM_RESTART_LIMIT", |to, text| {
         let (restarts, window) = values::restart_limit(text)?;
         let restart_limit = Some(RestartLimit { restarts, window });
@@ -265,6 +264,7 @@ const TABLE: [Variable; 16] = [
     }),
 ];
 
+/// Returns the names of all variables.
 pub fn variables() -> impl Iterator<Item = &'static str> {
     TABLE.iter().map(|variable| variable.0)
 }
@@ -292,6 +292,11 @@ pub fn remark_on(name: &str) -> Option<(bool, String)> {
 }
 
 impl Settings {
+    /// Returns the time that the kernel has to write the core file of a crashed instance.
+    pub fn core_grace(&self) -> Duration {
+        self.core_grace.unwrap_or(CORE_GRACE)
+    }
+
     /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable is not set.
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
         let mut settings = Settings::default();

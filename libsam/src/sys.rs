@@ -1,6 +1,7 @@
 //! Safe functions and types around system calls and the C library.
 //!
-//! All `unsafe` code of this library is here, except for the C functions in `src/capi` and a fork in the event loop.
+//! All `unsafe` code of this crate is here, except for the call of [`fork::fork`] in
+//! `supervisor/children.rs`, whose safety depends on locks that its callers hold.
 
 pub mod application;
 pub mod atomic;
@@ -27,6 +28,7 @@ pub mod signals;
 pub mod stderr;
 pub mod stream_socket;
 pub mod thread;
+pub mod wait;
 pub mod wake;
 
 #[cfg(loom)]

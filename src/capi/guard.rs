@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use libsam::engine::{Errno, Error, Result, Uncancelled};
+use libsam::engine::error::{Errno, Error, Result};
+use libsam::engine::ffi::Uncancelled;
 
 use super::corotypes::cs_error_t;
 
@@ -45,7 +46,11 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use libsam::engine::{Policy, Settings, log_panics, session, variable};
+    use libsam::engine::environment::variable;
+    use libsam::engine::log::log_panics;
+    use libsam::engine::policy::Policy;
+    use libsam::engine::session;
+    use libsam::engine::settings::Settings;
 
     #[test]
     fn a_panic_becomes_the_library_error() {

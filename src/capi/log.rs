@@ -1,6 +1,9 @@
 //! The log lines of the C functions, for what an error code does not say.
 
-use libsam::engine::{Error, Log, LogId, Priority, Result, Settings, variable};
+use libsam::engine::environment::variable;
+use libsam::engine::error::{Error, Result};
+use libsam::engine::log::{Log, LogId, Priority};
+use libsam::engine::settings::Settings;
 
 /// Reads the settings of the library from the environment. Logs which variable is invalid.
 pub(super) fn settings() -> Result<Settings> {

@@ -63,7 +63,7 @@ pub enum Error {
 
 impl Error {
     /// Returns the conversion for an error that the engine reports during `action`.
-    pub(super) fn during(action: &'static str) -> impl Fn(Engine) -> Error {
+    pub(crate) fn during(action: &'static str) -> impl Fn(Engine) -> Error {
         move |error| match error {
             // The types rule out every other wrong order of calls.
             Engine::WrongState => Error::Ended,

@@ -369,12 +369,6 @@ impl<State> Instance<State> {
         // Process 1 of a PID namespace survives its own SIGKILL.
         std::process::abort()
     }
-
-    /// Returns the session, for sam-run, whose agent chooses the order of the calls.
-    #[doc(hidden)]
-    pub fn session(&self) -> &'static Session {
-        self.session
-    }
 }
 
 impl Heartbeat for Instance<Started> {

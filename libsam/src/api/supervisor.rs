@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{Error, Instance, LogTarget, Notify, Recovery, Result, Signal};
 use crate::instance::session;
 use crate::policy::Policy;
-use crate::settings::{Malformed, Rules, Settings};
+use crate::settings::{Malformed, Rules, Settings, environment};
 use crate::sys::{application, proc, program};
 
 /// The settings of a supervisor. [`register`](Self::register) makes the calling process that supervisor.
@@ -352,15 +352,13 @@ impl Supervisor {
         self.register_with(settings)
     }
 
-    /// Registers with final settings, for sam-run. It has one thread, and its descriptors are those of its caller.
-    #[doc(hidden)]
-    pub fn register_with(self, settings: Settings) -> Result<Instance> {
+    fn register_with(self, settings: Settings) -> Result<Instance> {
         let rules = Rules {
             policy: self.policy,
             interval: self.interval.map(checked_interval).transpose()?,
             settings,
         };
-        let _ = application::DEFAULTS.set(Box::new(self.defaults.into_iter().collect()));
+        environment::set_defaults(self.defaults.into_iter().collect());
         let failed = Error::during("start the supervisor");
         let session = match session::current() {
             None => session::open(rules, rules.interval.is_some()).map_err(&failed)?,

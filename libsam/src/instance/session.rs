@@ -206,6 +206,12 @@ impl Session {
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
     /// Never returns in the supervisor, which ends with the program.
     pub fn register(&self) -> Result<u32> {
+        self.register_with_cleanup(&|| {})
+    }
+
+    /// Like [`register`](Self::register), but the supervisor calls `cleanup` before it exits, also
+    /// if it runs no exit handlers.
+    pub(crate) fn register_with_cleanup(&self, cleanup: &dyn Fn()) -> Result<u32> {
         let locked = self.lock()?;
         if self.is_registered() {
             return Err(Error::WrongState);
@@ -241,6 +247,7 @@ impl Session {
                 // exit(3) runs the application's exit handlers in this process, and these may call the library.
                 drop(slots);
                 drop(locked);
+                cleanup();
                 process::exit_as(status)
             }
         }

@@ -12,7 +12,7 @@ use nix::poll::PollTimeout;
 
 use crate::signal::{Pid, Signal};
 use crate::sys::stream_socket::Stream;
-use crate::sys::{clock, process, signals, stderr};
+use crate::sys::{clock, process, signals, stderr, wait};
 
 /// The longest wait of an ending supervisor for the writer process. Lines that are not written by then are lost.
 pub const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ impl StderrWriter {
             _ => return Err(Errno::EBADF),
         };
         let sent = stream.send(line);
-        if !self.pid.is_some_and(process::is_alive) {
+        if !self.pid.is_some_and(wait::is_alive) {
             self.pid = stderr::fork_writer(lines).ok();
         }
         sent
@@ -52,7 +52,7 @@ impl StderrWriter {
     /// Kills the writer process, which makes room for a new instance if a limit of processes is reached. Lines that
     /// are not written yet wait for the next writer.
     pub fn make_room(&mut self) {
-        if let Some(pid) = self.pid.take().filter(|&pid| process::is_alive(pid)) {
+        if let Some(pid) = self.pid.take().filter(|&pid| wait::is_alive(pid)) {
             let _ = signals::kill(pid, Signal::KILL);
             process::reap_until(pid, clock::now() + KILL_TIMEOUT);
         }
@@ -65,7 +65,7 @@ impl StderrWriter {
             return;
         };
         drop(stream);
-        match self.pid.take().filter(|&pid| process::is_alive(pid)) {
+        match self.pid.take().filter(|&pid| wait::is_alive(pid)) {
             Some(pid) => drop(process::reap_until(pid, clock::now() + END_TIMEOUT)),
             None => stderr::write_lines(&lines, PollTimeout::ZERO),
         }

@@ -8,8 +8,9 @@ use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
 use crate::shared::control_page::{self, InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::sys::process::{self, ChildChange, ChildSignal, OomScore, ProcessHandle, Subreaper};
+use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::shared_page::SharedPage;
+use crate::sys::wait::{self, ChildChange};
 use crate::sys::{clock, proc, signals};
 
 /// The longest wait until a spare, a process forked in advance, has become the instance. That usually takes some 50 us.
@@ -63,7 +64,7 @@ impl Children {
             instance: None,
             spare: None,
             killed_spare: None,
-            left_alone: if process::has_children() {
+            left_alone: if wait::has_children() {
                 proc::children()
             } else {
                 Vec::new()
@@ -112,7 +113,7 @@ impl Children {
         if let Some(spare) = self
             .spare
             .as_mut()
-            .filter(|spare| process::is_alive(spare.process.pid))
+            .filter(|spare| wait::is_alive(spare.process.pid))
         {
             spare.born = clock::since_boot();
             spare.control_page.prepare(warn_number);
@@ -179,7 +180,7 @@ impl Children {
         if let Some(spare) = self
             .spare
             .take()
-            .filter(|spare| process::is_alive(spare.process.pid))
+            .filter(|spare| wait::is_alive(spare.process.pid))
         {
             let _ = spare.process.send(Signal::KILL);
             self.killed_spare = Some(spare.process.pid);
@@ -229,12 +230,12 @@ impl Children {
         let pid = self
             .living()
             .map(|it| it.process.pid)
-            .filter(|&pid| process::is_reaped_by_another(pid));
+            .filter(|&pid| wait::is_reaped_by_another(pid));
         let died =
             pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
         let spare = self
             .spare
-            .take_if(|spare| process::is_reaped_by_another(spare.process.pid));
+            .take_if(|spare| wait::is_reaped_by_another(spare.process.pid));
         died.into_iter().chain(spare.map(|_| Event::SpareLost))
     }
 

@@ -16,6 +16,7 @@ use crate::sys::clock;
 use crate::sys::corosync::{LIBCMAP, LIBQUORUM, MISSING, Refusal};
 use crate::sys::process::{self, ChildSignal};
 use crate::sys::signals::{self, Blocked};
+use crate::sys::wait;
 use crate::time::MonotonicTime;
 
 /// The longest time that `sam_initialize` and `sam_register` wait for corosync. corosync answers within two seconds
@@ -87,10 +88,10 @@ fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {
 
 fn end(pid: Pid) {
     // If another thread of the application has reaped the child, the pid may be another process's by now.
-    if process::is_alive(pid) {
+    if wait::is_alive(pid) {
         let _ = signals::kill(pid, Signal::KILL);
     }
-    process::reap(pid);
+    wait::reap(pid);
 }
 
 impl ClusterHelper {

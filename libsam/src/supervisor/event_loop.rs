@@ -22,9 +22,10 @@ use crate::log::{self, LogId, Priority};
 use crate::settings::Rules;
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::sys::process::{self, ChildChange};
+use crate::sys::process::{self};
 use crate::sys::robust_futex::RobustList;
 use crate::sys::signals::{self, SignalQueue};
+use crate::sys::wait::{self, ChildChange};
 use crate::sys::{clock, heap, listeners, priority, proc};
 use crate::time::MonotonicTime;
 
@@ -355,7 +356,9 @@ impl Supervisor {
             .children
             .living()
             .and_then(|instance| instance.control_page.silent_worker());
-        let below = |wrapper| event.below(wrapper, self.children.view().program.map(Pid::from_raw));
+        let below = |wrapper| {
+            event.for_wrapped_program(wrapper, self.children.view().program.map(Pid::from_raw))
+        };
         if let Some(event) = self
             .machine
             .rules
@@ -369,7 +372,7 @@ impl Supervisor {
 
     fn kill_orphans(&mut self, id: u32) {
         let mut others = self.other_children();
-        let (ended, left) = orphans::end_all(&mut others);
+        let (ended, left) = orphans::kill_all_children(&mut others);
         self.children
             .leave_alone(&others[others.len().saturating_sub(left)..]);
         if (ended, left) != (0, 0) {
@@ -482,7 +485,7 @@ impl Supervisor {
         let Some(helper) = &mut self.helper else {
             return;
         };
-        if let Some(pid) = helper.pid.filter(|&pid| process::is_reaped_by_another(pid)) {
+        if let Some(pid) = helper.pid.filter(|&pid| wait::is_reaped_by_another(pid)) {
             helper.ended(pid);
         }
         events.push_back(Event::Corosync(helper.report()));
@@ -495,7 +498,7 @@ impl Supervisor {
     /// thread of the application has reaped one of these two.
     fn collect_children(&mut self, events: &mut VecDeque<Event>) {
         let mut count = 0;
-        for (pid, user, change) in iter::from_fn(process::next_change).take(BATCH) {
+        for (pid, user, change) in iter::from_fn(wait::next_change).take(BATCH) {
             count += 1;
             if let Some(successor) = self.successor(pid, change) {
                 self.children.adopt(successor);

@@ -8,10 +8,11 @@ use crate::error::describe;
 use crate::log::Priority::{self, Error, Info, Notice, Warning};
 use crate::log::{Entry, LogId};
 use crate::policy::Recovery;
-use crate::settings::{RestartLimit, Rules, Wrapper};
+use crate::settings::{RestartLimit, Rules};
 use crate::shared::control_page::{Phase, WorkerName};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
+use crate::wrapper::Wrapper;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -344,9 +345,13 @@ impl LogEvent {
         }
     }
 
-    /// Returns the event in the terms of the program below a wrapper such as sam-run: with its pid and its warning signal,
+    /// Returns the event in the terms of the program under a wrapper such as sam-run: with its pid and its warning signal,
     /// and without calls that only the wrapper makes. `None` if the event is about the wrapper alone.
-    pub fn below(mut self, wrapper: Wrapper, program: Option<Pid>) -> Option<LogEvent> {
+    pub fn for_wrapped_program(
+        mut self,
+        wrapper: Wrapper,
+        program: Option<Pid>,
+    ) -> Option<LogEvent> {
         self.pid = self.pid.and(program);
         match &mut self.kind {
             LogKind::Warned { signal, .. }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::shared::control_page::SupervisorSide;
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
-use crate::sys::{clock, heap, process, signals};
+use crate::sys::{clock, heap, process, signals, wait};
 
 /// The longest wait for the end of processes that the supervisor has killed. The kernel may hold one for ever, for
 /// example because of a disk that does not answer.
@@ -24,7 +24,7 @@ pub fn list(
     others: &[Pid],
 ) -> Option<Vec<Option<ChildInfo>>> {
     let children = proc::children();
-    if children.is_empty() && process::has_children() {
+    if children.is_empty() && wait::has_children() {
         return None;
     }
     Some(heap::gather(
@@ -47,7 +47,7 @@ pub fn list(
 
 /// Kills all children of the supervisor except `others`. Returns how many have ended within a second, and how many have
 /// not. Adds the latter to `others`, so that they are left alone from now on.
-pub fn end_all(others: &mut Vec<Pid>) -> (usize, usize) {
+pub fn kill_all_children(others: &mut Vec<Pid>) -> (usize, usize) {
     let deadline = clock::now() + END_TIMEOUT;
     let (mut ended, mut left) = (0, 0);
     // The children of a process that has ended become children of the supervisor, and are found in the next round.

@@ -9,7 +9,7 @@ use super::machine::Machine;
 use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
 use crate::error::Result;
 use crate::log::Log;
-use crate::settings::Rules;
+use crate::settings::{Rules, environment};
 use crate::shared::control_page::Phase;
 use crate::shared::status_page::{self, Activity, Status};
 use crate::signal::{ExitStatus, Pid, Received};
@@ -43,7 +43,7 @@ impl Reporter {
             log: Log::open(settings.log),
             pending: heap::reserve(MAX_PENDING_LOG)?,
             history: EventHistory::default(),
-            program: program::name(),
+            program: environment::program_name(),
             // No instance may write to the page.
             status_page: page
                 .and_then(|mut page| page.keep_to_this_process().map(|()| page))

@@ -1,4 +1,4 @@
-//! The system calls of the Rust interface, and the defaults that a Rust application has chosen.
+//! The system calls of the Rust interface.
 
 use std::ffi::c_int;
 use std::fs;
@@ -8,24 +8,9 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, ppoll};
-use once_cell::race::OnceBox;
 
 use super::ffi_buf::HealthCheck;
-use super::{clock, proc, program};
-
-/// The defaults that the application has chosen for environment variables.
-pub static DEFAULTS: OnceBox<Vec<(&str, String)>> = OnceBox::new();
-
-/// Returns the value of an environment variable, or else its default. For the variables that are not part of `Settings`.
-pub fn setting(name: &str) -> Option<Vec<u8>> {
-    let default = || {
-        DEFAULTS
-            .get()?
-            .iter()
-            .find(|(variable, _)| *variable == name)
-    };
-    program::variable(name).or_else(|| Some(default()?.1.clone().into_bytes()))
-}
+use super::{clock, proc};
 
 pub fn epoll_descriptor() -> Option<RawFd> {
     proc::descriptors().into_iter().find(|fd| {

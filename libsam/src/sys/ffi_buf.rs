@@ -47,9 +47,10 @@ impl InBuf<'_> {
     /// Reads one byte of each memory page. Called before the library blocks all signals: an application that handles
     /// SIGSEGV to make its pages accessible does so now.
     pub fn touch(&self) {
-        // SAFETY: new() was promised readable bytes.
-        self.pages()
-            .for_each(|byte| _ = unsafe { byte.read_volatile() });
+        for byte in self.pages() {
+            // SAFETY: new() was promised readable bytes.
+            unsafe { byte.read_volatile() };
+        }
     }
 
     /// Returns a byte of each memory page.

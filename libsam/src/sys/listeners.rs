@@ -17,7 +17,7 @@ const WITHOUT_PROC: RawFd = 1024;
 ///
 /// All other descriptors stay. To close a file would release the locks that the program has on it (fcntl(2)).
 pub fn release() {
-    let Ok(nothing) = null() else { return };
+    let Ok(nothing) = open_dev_null() else { return };
     let mut descriptors = proc::descriptors();
     if descriptors.is_empty() {
         descriptors.extend(0..WITHOUT_PROC);
@@ -29,7 +29,7 @@ pub fn release() {
 }
 
 /// Opens /dev/null, or a file in memory if the root directory has no devices.
-pub fn null() -> nix::Result<OwnedFd> {
+pub fn open_dev_null() -> nix::Result<OwnedFd> {
     let null = open(
         c"/dev/null",
         OFlag::O_RDWR | OFlag::O_CLOEXEC,
@@ -66,6 +66,6 @@ mod tests {
         }
         assert!(!is_listening(UnixStream::pair().unwrap().0.as_raw_fd()));
         assert!(!is_listening(UnixDatagram::unbound().unwrap().as_raw_fd()));
-        assert!(!is_listening(null().unwrap().as_raw_fd()) && !is_listening(-1));
+        assert!(!is_listening(open_dev_null().unwrap().as_raw_fd()) && !is_listening(-1));
     }
 }

@@ -13,7 +13,7 @@ use std::{fs, iter};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
-use super::{heap, process};
+use super::{heap, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 
 /// The flag in /proc/PID/stat of a process that is ending (PF_EXITING in Linux).
@@ -80,12 +80,12 @@ pub fn is_memory_file(link: &Path, name: &CStr) -> bool {
 
 /// Returns the parent of `process`. `None` if `process` has none in this PID namespace.
 pub fn parent_of(process: Pid) -> Option<Pid> {
-    let parent = field(&read(process, "stat"), 4)?.try_into().ok()?;
+    let parent = stat_field(&read(process, "stat"), 4)?.try_into().ok()?;
     (parent != 0).then_some(Pid::from_raw(parent))
 }
 
 /// Returns the values of the lines `name`, such as S for the line `State: S`.
-pub fn values<'a>(status: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
+pub fn values_of<'a>(status: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
     status
         .lines()
         .filter_map(move |line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
@@ -108,14 +108,14 @@ pub fn inspect(process: Pid) -> Inspection {
 impl Inspection {
     fn of(status: &str, stat: &str) -> Inspection {
         // A tracer outside of this container has no pid here, but the stop that it causes shows.
-        let traced = values(status, "State").any(|state| state.starts_with('t'))
-            || values(status, "TracerPid").any(|pid| pid != "0");
-        let is_dumping = values(status, "CoreDumping").any(|dumps| dumps == "1");
-        let end = field(stat, 52).map_or(0, |status| status as i32);
+        let traced = values_of(status, "State").any(|state| state.starts_with('t'))
+            || values_of(status, "TracerPid").any(|pid| pid != "0");
+        let is_dumping = values_of(status, "CoreDumping").any(|dumps| dumps == "1");
+        let end = stat_field(stat, 52).map_or(0, |status| status as i32);
         // Other threads may go on after the first one, which is a zombie without an exit status then.
         let lives_on = |state: &str| state.starts_with('Z') && end == 0;
-        let is_exiting = field(stat, 9).is_some_and(|flags| flags & EXITING != 0)
-            && values(status, "State").any(|state| !lives_on(state));
+        let is_exiting = stat_field(stat, 9).is_some_and(|flags| flags & EXITING != 0)
+            && values_of(status, "State").any(|state| !lives_on(state));
         let end = match Signal::from_number(libc::WTERMSIG(end)) {
             Some(signal) => ExitStatus::Killed {
                 signal,
@@ -132,7 +132,7 @@ impl Inspection {
 }
 
 /// Returns a field of /proc/PID/stat that has a number, by its place from the fourth on (proc_pid_stat(5)).
-pub fn field(stat: &str, place: usize) -> Option<u64> {
+pub fn stat_field(stat: &str, place: usize) -> Option<u64> {
     // The second field, the name of the process, may contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_ascii_whitespace().nth(place - 3)?.parse().ok()
@@ -159,17 +159,17 @@ impl ChildInfo {
     pub fn of(pid: Pid) -> Option<ChildInfo> {
         let info = ChildInfo::in_text(pid, &read(pid, "stat"), &read(pid, "status"));
         // The state in /proc is that of the first thread, which may have ended before the others.
-        info.filter(|_| process::is_alive(pid))
+        info.filter(|_| wait::is_alive(pid))
     }
 
     fn in_text(pid: Pid, stat: &str, status: &str) -> Option<ChildInfo> {
-        let users = values(status, "Uid").next()?;
+        let users = values_of(status, "Uid").next()?;
         let user = |place| users.split_ascii_whitespace().nth(place)?.parse().ok();
         Some(ChildInfo {
             pid,
-            leads_session: field(stat, 6)? == u64::try_from(pid.as_raw()).ok()?,
-            is_as_forked: field(stat, 9)? & FORKED_WITHOUT_EXEC != 0,
-            started: tick().saturating_mul(field(stat, 22)?.try_into().ok()?),
+            leads_session: stat_field(stat, 6)? == u64::try_from(pid.as_raw()).ok()?,
+            is_as_forked: stat_field(stat, 9)? & FORKED_WITHOUT_EXEC != 0,
+            started: tick().saturating_mul(stat_field(stat, 22)?.try_into().ok()?),
             users: [user(0)?, user(2)?],
         })
     }
@@ -193,12 +193,12 @@ pub fn children() -> Vec<Pid> {
         )
     };
     let listed = heap::gather(threads().into_iter().map(list).flat_map(pids));
-    if !listed.is_empty() || !process::has_children() || !shows_our_pids() {
+    if !listed.is_empty() || !wait::has_children() || !shows_our_pids() {
         return listed;
     }
     // The kernel was built without these lists (CONFIG_PROC_CHILDREN).
     let all = numbers(c"/proc").into_iter().map(Pid::from_raw);
-    heap::gather(all.filter(|&pid| !process::is_reaped_by_another(pid)))
+    heap::gather(all.filter(|&pid| !wait::is_reaped_by_another(pid)))
 }
 
 /// Returns the ids of all threads of this process. If memory is short, some are missing.

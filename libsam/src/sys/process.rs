@@ -1,4 +1,4 @@
-//! Processes: fork, wait, exit, and the attributes of the calling process.
+//! Processes: fork, exit, and the attributes of the calling process.
 
 use std::ffi::CStr;
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::write;
 
 pub use super::fork::{fork, own_pid, parent};
-use super::{clock, priority, signals};
+use super::{clock, priority, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
 
@@ -84,72 +84,6 @@ impl ProcessHandle {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChildChange {
-    /// The child has ended, and was reaped.
-    Ended(ExitStatus),
-    Stopped(Signal),
-}
-
-/// Returns the next child that has ended or stopped: its pid, its real user id and the change. Reaps the child if it
-/// has ended. Returns `None` if no child has changed.
-pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
-    let info = wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
-    // SAFETY: waitid(2) has filled in these fields, or has left them 0.
-    let (pid, user, status, code) =
-        unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
-    let change = match (code, Signal::from_number(status)) {
-        _ if pid == 0 => return None,
-        (libc::CLD_EXITED, _) => ChildChange::Ended(ExitStatus::Exited(status)),
-        (libc::CLD_KILLED | libc::CLD_DUMPED, Some(signal)) => {
-            ChildChange::Ended(ExitStatus::Killed {
-                signal,
-                core: code == libc::CLD_DUMPED,
-            })
-        }
-        (libc::CLD_KILLED | libc::CLD_DUMPED, None) => ChildChange::Ended(ExitStatus::Unknown),
-        (_, signal) => ChildChange::Stopped(signal.unwrap_or(Signal::STOP)),
-    };
-    Some((Pid::from_raw(pid), user, change))
-}
-
-/// Returns `true` if `child` has ended, or any child with the kind `P_ALL`. Does not reap the child.
-///
-/// # Errors
-/// `ECHILD` if the calling process has no such child.
-fn look_at_children(kind: libc::idtype_t, child: libc::id_t) -> nix::Result<bool> {
-    wait(kind, child, libc::WNOWAIT).map(|info| info.si_signo != 0)
-}
-
-/// Calls waitid(2) without waiting. The result is all zeros if there is no news. nix's function fails for real-time signals.
-fn wait(kind: libc::idtype_t, child: libc::id_t, options: i32) -> nix::Result<libc::siginfo_t> {
-    // SAFETY: info is plain data that the kernel fills in.
-    unsafe {
-        let mut info = std::mem::zeroed();
-        Errno::result(libc::waitid(
-            kind,
-            child,
-            &mut info,
-            options | libc::WEXITED | libc::WNOHANG,
-        ))?;
-        Ok(info)
-    }
-}
-
-/// Returns `true` if this process has a child, which may have ended and not be reaped yet.
-pub fn has_children() -> bool {
-    look_at_children(libc::P_ALL, 0).is_ok()
-}
-
-pub fn is_alive(child: Pid) -> bool {
-    look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Ok(false)
-}
-
-/// Returns `true` if `child` is no child of this process any more, because another thread has reaped it.
-pub fn is_reaped_by_another(child: Pid) -> bool {
-    look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
-}
-
 /// Waits for the end of `child`, and reaps it. Returns `false` if `child` has not ended by `deadline`.
 pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
     /// The pause between two looks if the process has no free descriptor for a pidfd.
@@ -201,7 +135,7 @@ impl Drop for ChildSignal {
         }
         // SAFETY: it was in force before, for the same process image.
         let _ = unsafe { sigaction(SIGCHLD, &self.before) };
-        if has_had_children && look_at_children(libc::P_ALL, 0) == Ok(true) {
+        if has_had_children && wait::has_zombie() {
             signals::send_to_self(Signal::CHLD);
         }
     }
@@ -347,11 +281,6 @@ fn close_range(first: RawFd, last: RawFd) {
             }
         }
     }
-}
-
-/// Waits for the end of `child`, without a limit of time, and reaps it.
-pub fn reap(child: Pid) {
-    while waitpid(child, None) == Err(Errno::EINTR) {}
 }
 
 /// The number of the signal by which the supervisor ends itself after the exit handlers, or 0 for none.

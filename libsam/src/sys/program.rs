@@ -15,18 +15,16 @@ unsafe extern "C" {
 /// The length, in bytes, at which names and values are cut off. The user who starts the program chooses their length.
 const MAX_BYTES: usize = 1024;
 
-/// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name by which the program was
-/// called, without directories, or that of its script. Control characters become `?`.
-pub fn name() -> String {
-    if let Some(chosen) =
-        super::application::setting("SAM_NAME").filter(|chosen| !chosen.is_empty())
-    {
-        return in_one_line(&chosen);
+/// Returns the name by which the program was called, without directories, or that of its script.
+pub fn invocation_name() -> Vec<u8> {
+    if let Some(script) = script() {
+        return script.into_bytes();
     }
+
     // SAFETY: the C library sets the pointer to a C string before main (program_invocation_name(3)). A program that
     // changes the pointer must set it to a C string as well, because error(3) and others print it.
-    let name = unsafe { beginning(program_invocation_short_name) }.unwrap_or_default();
-    in_one_line(script().as_deref().map_or(name, str::as_bytes))
+    let name = unsafe { beginning(program_invocation_short_name) };
+    name.unwrap_or_default().to_vec()
 }
 
 /// Returns the name of the script that the process runs, if it is an interpreter.
@@ -36,10 +34,6 @@ fn script() -> Option<String> {
         .and_then(|mut file| file.read(&mut line))
         .ok()?;
     script::name_in(line[..length].split(|&byte| byte == 0))
-}
-
-fn in_one_line(text: &[u8]) -> String {
-    String::from_utf8_lossy(text).replace(char::is_control, "?")
 }
 
 /// Returns the value of an environment variable. Returns `None` if the variable is not set, or if the program has more

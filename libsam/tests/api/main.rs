@@ -12,7 +12,6 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 use std::{env, fs, io, thread};
 
-use libsam::engine::status_page::Status;
 use libtest_mimic::{Arguments, Trial};
 use nix::sys::resource::{Resource, setrlimit};
 
@@ -65,8 +64,10 @@ impl Program {
                 fs::read_link(fd)
                     .is_ok_and(|file| file.to_string_lossy().contains("memfd:sam-status"))
             });
-            if let Some(name) = page.and_then(|page| Status::read(&fs::read(page).ok()?).program) {
-                return name;
+            let text = page.and_then(|page| fs::read_to_string(page).ok());
+            let text = text.unwrap_or_default();
+            if let Some(name) = text.lines().find_map(|line| line.strip_prefix("program ")) {
+                return name.to_owned();
             }
             thread::sleep(Duration::from_millis(10));
         }

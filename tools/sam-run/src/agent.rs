@@ -6,7 +6,9 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine::{self, ChildChange, ExitStatus, ProcessHandle, Signal, exit_now, next_change};
+use libsam::engine;
+use libsam::engine::process::{ChildChange, ExitStatus, ProcessHandle, exit_now, next_change};
+use libsam::engine::signal::Signal;
 use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
@@ -21,7 +23,8 @@ use crate::log::Log;
 use crate::notify::{NotifySocket, Received, ServiceManager};
 use crate::process;
 use crate::program::{self, Setup};
-use crate::warning;
+use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
+use libsam::engine::wrapper;
 
 /// A function of libsam that the agent calls by way of the guard. In libsam, a call of a process that the instance has
 /// forked means that the instance goes on there.
@@ -38,9 +41,6 @@ pub enum Call {
 /// The number of messages that are read before signals and timers get their turn.
 const BATCH: usize = 64;
 
-/// The heartbeats that the agent sends itself per interval.
-const HEARTBEATS_PER_INTERVAL: u32 = 4;
-
 /// The pause after which a message that the service manager had no room for is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -49,9 +49,6 @@ const EARLY: Duration = Duration::from_secs(10);
 
 /// The longest sleep while a time runs. After a longer one, the agent was stopped for the rest.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
-
-/// The time for a core file unless SAM_CORE_GRACE sets another, as in the library.
-const CORE_GRACE: Duration = Duration::from_secs(30);
 
 /// The time in which a process that the program leaves behind may turn out to be the program in the background. daemon(3)
 /// needs some 100 us from the end of the first process to the new session.
@@ -263,10 +260,9 @@ impl Agent {
         if self.own_period.is_none() && !settings.debug_hold {
             return false;
         }
-        let main = engine::inspect(self.main.pid);
+        let main = engine::procfs::inspect(self.main.pid);
         let dumps = main.dying.is_some()
-            && self.dump_begin.get_or_insert_with(Instant::now).elapsed()
-                < settings.core_grace.unwrap_or(CORE_GRACE);
+            && self.dump_begin.get_or_insert_with(Instant::now).elapsed() < settings.core_grace();
         dumps || settings.debug_hold && main.traced
     }
 
@@ -346,7 +342,7 @@ impl Agent {
                 return;
             }
         }
-        self.handle(if signal.number() == warning() {
+        self.handle(if signal.number() == wrapper::warning_signal() {
             Event::Warned
         } else {
             Event::Signal(signal)
@@ -499,9 +495,9 @@ impl Agent {
     /// Returns the processes that the program has left behind.
     fn left_behind(&self) -> impl Iterator<Item = Pid> + use<> {
         let check = self.check.as_ref().and_then(Check::pid);
-        engine::children()
+        engine::procfs::children()
             .into_iter()
-            .filter(move |&pid| Some(pid) != check && engine::is_alive(pid))
+            .filter(move |&pid| Some(pid) != check && engine::process::is_alive(pid))
     }
 
     /// Looks whether the program goes on in the background, as daemon(3) makes it: with its name, in another session.
@@ -591,7 +587,7 @@ impl Agent {
             let _ = killpg(group, SIGKILL);
         }
         // The guard does the same, but may be killed before.
-        engine::end_all(&mut Vec::new());
+        engine::orphans::kill_all_children(&mut Vec::new());
         process::exit_as(self.status)
     }
 

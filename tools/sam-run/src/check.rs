@@ -6,7 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use libsam::engine::{self, ExitStatus, exit_now};
+use libsam::engine;
+use libsam::engine::process::{ExitStatus, exit_now};
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal, kill, killpg};
 use nix::unistd::{ForkResult, Pid, fork};
@@ -142,7 +143,7 @@ fn run(words: &[OsString], inherited: &Inherited) -> ! {
     let _ = prctl::set_pdeathsig(Signal::SIGTERM);
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]);
-    let null = || engine::null().map_or_else(|_| Stdio::null(), Stdio::from);
+    let null = || engine::fd::open_dev_null().map_or_else(|_| Stdio::null(), Stdio::from);
     command.stdin(null()).stdout(null()).stderr(null());
     command
         .env_remove("NOTIFY_SOCKET")

@@ -9,7 +9,8 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine::{self, ExitStatus};
+use libsam::engine;
+use libsam::engine::process::ExitStatus;
 use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
@@ -81,7 +82,7 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
 /// Begins supervision, and makes the calling process fit for its children.
 fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
     // So `killall sam-run` reaches the supervisor alone, and sam-status knows sam-run under any file name.
-    let _ = prctl::set_name(c"sam-guard");
+    let _ = prctl::set_name(engine::wrapper::GUARD_NAME);
     // Supervision begins first of all, because the end of an instance that is not supervised yet ends the supervisor.
     // While the guard waits for quorum, a signal that ends the program ends the guard.
     let mut at_start = SigSet::all();
@@ -141,7 +142,7 @@ impl Guard {
                 .is_some_and(|deadline| Instant::now() >= deadline)
             {
                 self.finish(ExitStatus::Killed {
-                    signal: engine::Signal::KILL,
+                    signal: engine::signal::Signal::KILL,
                     core: false,
                 });
             }

@@ -3,11 +3,12 @@
 
 use std::fmt::Display;
 
-use libsam::engine::{self, LogId, Priority, session};
+use libsam::engine::log::{LogId, Priority};
+use libsam::engine::{self, session};
 use nix::unistd::Pid;
 
 #[derive(Debug)]
-pub struct Log(engine::Log);
+pub struct Log(engine::log::Log);
 
 impl Log {
     pub fn open(supervisor: Pid) -> Log {

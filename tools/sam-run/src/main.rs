@@ -9,7 +9,6 @@
 
 mod agent;
 mod check;
-mod files;
 mod first_start;
 mod guard;
 mod log;
@@ -25,8 +24,13 @@ use std::env;
 use std::ffi::{c_char, c_int};
 
 use clap::Parser;
-use libsam::engine::{self, Heap, Settings, Wrapper};
-use libsam::{Recovery, Supervisor};
+use libsam::engine;
+use libsam::engine::heap::Heap;
+use libsam::engine::policy::{Policy, Recovery};
+use libsam::engine::settings::Rules;
+use libsam::engine::settings::Settings;
+use libsam::engine::wrapper::Wrapper;
+use libsam::engine::{session, wrapper};
 use nix::unistd::{AccessFlags, access, getpid};
 use sam_run::options::{Options, Restart, with_tip};
 use sam_run::{state, values};
@@ -39,12 +43,6 @@ use terminal::Terminal;
 
 #[global_allocator]
 static HEAP: Heap = Heap::new();
-
-/// The signal by which the supervisor warns the instance. No other process is likely to send it, so the agent can tell a
-/// warning from a signal that was passed on.
-pub fn warning() -> i32 {
-    libc::SIGRTMAX() - 1
-}
 
 #[unsafe(no_mangle)]
 pub extern "C" fn main(_count: c_int, _arguments: *const *const c_char) -> c_int {
@@ -76,7 +74,7 @@ fn run(options: Options) -> Result<Infallible, String> {
         .transpose()?;
     let inherited =
         Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
-    let settings = options.settings(engine::variable)?;
+    let settings = options.settings(engine::environment::variable)?;
     let sockets: &Sockets = Box::leak(Box::new(Sockets::open(
         &options.listen,
         options.socket_mode,
@@ -88,7 +86,6 @@ fn run(options: Options) -> Result<Infallible, String> {
             return Err(format!("cannot open a socket for notifications: {error}"));
         }
     };
-    files::remove_at_exit(sockets, notify);
     if options.name.is_some() || env::var_os("SAM_NAME").is_none() {
         // SAFETY: this process has one thread.
         unsafe { env::set_var("SAM_NAME", options.name()) };
@@ -103,7 +100,7 @@ fn run(options: Options) -> Result<Infallible, String> {
         warn_signal: state::warn_signal(&settings),
     });
     let of_supervisor = Settings {
-        warn_signal: Some(warning()),
+        warn_signal: Some(wrapper::warning_signal()),
         wrapper,
         ..settings
     };
@@ -111,20 +108,27 @@ fn run(options: Options) -> Result<Infallible, String> {
         FirstStart::record(sockets.end(), options.non_blocking),
         Terminal::open(),
     );
-    let (supervisor, supervisor_pidfd) = (getpid(), engine::pidfd(getpid()).ok());
-    let builder = options
-        .interval()
-        .map_or_else(Supervisor::without_interval, Supervisor::new);
-    let builder = builder
-        .recovery(recovery)
-        .quorum(options.quorum)
-        .cmap(options.cmap);
-    let instance = builder
-        .register_with(of_supervisor)
-        .map_err(|error| format!("{error:?}"))?;
-    engine::log_panics();
+    let (supervisor, supervisor_pidfd) = (getpid(), engine::process::pidfd(getpid()).ok());
+    let rules = Rules {
+        policy: Policy {
+            recovery,
+            quorum: options.quorum,
+            cmap: options.cmap,
+        },
+        interval: options.interval(),
+        settings: of_supervisor,
+    };
+    let remove_files = || {
+        sockets.remove_files();
+        notify.remove_files();
+    };
+    let (session, instance) = session::register_wrapper(rules, &remove_files).map_err(|error| {
+        remove_files();
+        format!("{error:?}")
+    })?;
+    engine::log::log_panics();
     let setup = Setup {
-        session: instance.session(),
+        session,
         settings,
         options,
         check_words: check_words.unwrap_or_default(),
@@ -136,5 +140,5 @@ fn run(options: Options) -> Result<Infallible, String> {
         supervisor,
         supervisor_pidfd,
     };
-    guard::run(Box::leak(Box::new(setup)), instance.id())
+    guard::run(Box::leak(Box::new(setup)), instance)
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use libsam::engine::script;
+use libsam::engine::environment::script;
 
 /// Commands that become another program: their options that take the next word, and the number of words before the program.
 const WRAPPERS: [(&str, &[&str], usize); 16] = [

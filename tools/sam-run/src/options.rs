@@ -6,8 +6,11 @@ use std::time::Duration;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Parser, ValueEnum};
-use libsam::engine::values::{restart_delay, restart_limit, signal, signal_or_none, time};
-use libsam::engine::{Settings, Signal};
+use libsam::engine::settings::Settings;
+use libsam::engine::settings::values::{
+    restart_delay, restart_limit, signal, signal_or_none, time,
+};
+use libsam::engine::signal::Signal;
 
 use crate::name::name_of;
 use crate::values::{self, Listen, checked_by};

@@ -4,9 +4,11 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 use std::{io, iter, mem};
 
-use libsam::engine::{
-    self, ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, parent_of, pidfd,
+use libsam::engine;
+use libsam::engine::process::{
+    ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, pidfd,
 };
+use libsam::engine::procfs::parent_of;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::kill;
@@ -66,7 +68,7 @@ pub fn is_gone(pid: i32) -> bool {
 
 /// Returns the real user of a process, as the kernel tells it of the sender of a message.
 pub fn user_of(pid: Pid) -> Option<u32> {
-    engine::values(&engine::read(pid, "status"), "Uid")
+    engine::procfs::values_of(&engine::procfs::read(pid, "status"), "Uid")
         .next()?
         .split_whitespace()
         .next()?
@@ -76,7 +78,7 @@ pub fn user_of(pid: Pid) -> Option<u32> {
 
 /// Returns the name of a process, also of one that has ended and is not reaped.
 pub fn name_of(pid: Pid) -> Option<String> {
-    Some(engine::read(pid, "comm")).filter(|name| !name.is_empty())
+    Some(engine::procfs::read(pid, "comm")).filter(|name| !name.is_empty())
 }
 
 /// Returns `true` if the process has left the session of this one, as daemon(3) makes it.
@@ -89,13 +91,13 @@ pub fn has_left_session(pid: Pid) -> bool {
 pub fn end_children() -> Vec<Pid> {
     let all_have_ended = || {
         while next_change().is_some() {}
-        !engine::has_children()
+        !engine::process::has_children()
     };
     let mut left = Vec::new();
     if !all_have_ended() {
-        engine::end_all(&mut left);
+        engine::orphans::kill_all_children(&mut left);
         // Without /proc none was found, but the caller has killed their group.
-        engine::poll_until(END_TIMEOUT, || !left.is_empty() || all_have_ended());
+        engine::time::poll_until(END_TIMEOUT, || !left.is_empty() || all_have_ended());
     }
     left
 }
@@ -113,7 +115,7 @@ pub fn exit_as(status: ExitStatus) -> ! {
     match status {
         ExitStatus::Exited(code) => exit_now(code),
         ExitStatus::Killed { signal, .. } => {
-            engine::die_of(signal);
+            engine::process::die_of(signal);
             exit_now(128 + signal.number())
         }
         ExitStatus::Unknown => exit_now(1),
@@ -125,7 +127,7 @@ pub fn exit_as(status: ExitStatus) -> ! {
 pub fn occupy_standard_descriptors() -> io::Result<()> {
     // A new descriptor has the lowest free number.
     loop {
-        let file = engine::null()?;
+        let file = engine::fd::open_dev_null()?;
         if file.as_raw_fd() > 2 {
             return Ok(());
         }

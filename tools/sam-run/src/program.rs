@@ -7,7 +7,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use libsam::engine::{self, Settings, exit_now, session::Session, variables};
+use libsam::engine::process::exit_now;
+use libsam::engine::settings::{Settings, variables};
+use libsam::engine::{self, session::Session};
 use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
@@ -17,9 +19,9 @@ use sam_run::options::Options;
 use crate::first_start::FirstStart;
 use crate::log::Log;
 use crate::notify::NotifySocket;
+use crate::process;
 use crate::sockets::Sockets;
 use crate::terminal::Terminal;
-use crate::{files, process};
 
 /// The exit code if sam-run itself fails.
 pub const FAILED: i32 = 125;
@@ -66,7 +68,8 @@ impl Setup {
             .as_ref()
             .is_some_and(process::has_ended)
         {
-            files::remove();
+            self.sockets.remove_files();
+            self.notify.remove_files();
         }
     }
 }
@@ -76,16 +79,16 @@ impl Setup {
 pub struct Inherited {
     mask: SigSet,
     /// The signals that are ignored, as a shell makes it for jobs in the background.
-    pub ignored: Vec<engine::Signal>,
+    pub ignored: Vec<engine::signal::Signal>,
 }
 
 impl Inherited {
     pub fn current() -> nix::Result<Inherited> {
-        let changed = engine::Signal::TERMINATION
+        let changed = engine::signal::Signal::TERMINATION
             .into_iter()
-            .chain([engine::Signal::CHLD, engine::Signal::PIPE]);
+            .chain([engine::signal::Signal::CHLD, engine::signal::Signal::PIPE]);
         let ignored = changed
-            .filter(|&signal| engine::is_ignored(signal))
+            .filter(|&signal| engine::signal::is_ignored(signal))
             .collect();
         Ok(Inherited {
             mask: SigSet::thread_get_mask()?,
@@ -96,11 +99,11 @@ impl Inherited {
     fn restore(&self) -> io::Result<()> {
         set_ignored(
             Signal::SIGCHLD,
-            self.ignored.contains(&engine::Signal::CHLD),
+            self.ignored.contains(&engine::signal::Signal::CHLD),
         )?;
         set_ignored(
             Signal::SIGPIPE,
-            self.ignored.contains(&engine::Signal::PIPE),
+            self.ignored.contains(&engine::signal::Signal::PIPE),
         )?;
         Ok(self.mask.thread_set_mask()?)
     }

@@ -126,7 +126,7 @@ impl Sockets {
     /// Replaces the sockets in the calling process, because no instance follows that needs them. When the program closes them,
     /// too, the kernel refuses new clients, which then go elsewhere.
     pub fn release(&self) {
-        let Ok(null) = libsam::engine::null() else {
+        let Ok(null) = libsam::engine::fd::open_dev_null() else {
             return;
         };
         for place in FIRST..self.end() {

@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use libsam::engine::{Settings, Signal};
+use libsam::engine::settings::Settings;
+use libsam::engine::signal::Signal;
 
 use crate::message::Statement;
 use crate::options::{DEFAULT_START_TIMEOUT, Options, Restart};

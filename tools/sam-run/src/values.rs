@@ -6,7 +6,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use libsam::engine::values::Parsed;
+use libsam::engine::settings::values::Parsed;
 
 /// Formats a time as an option takes it.
 pub fn show_time(time: Duration) -> String {
@@ -130,7 +130,10 @@ mod tests {
     #[test]
     fn time_is_shown_as_it_is_read() {
         for text in ["1ms", "1500ms", "10s"] {
-            assert_eq!(show_time(libsam::engine::values::time(text).unwrap()), text);
+            assert_eq!(
+                show_time(libsam::engine::settings::values::time(text).unwrap()),
+                text
+            );
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, CommandFactory, Error, Parser};
-use libsam::engine::values;
+use libsam::engine::settings::values;
 use nix::unistd::Uid;
 
 use crate::user;

@@ -10,7 +10,7 @@ use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{io, iter, thread};
 
-use libsam::engine::View;
+use libsam::engine::control_page::View;
 use libsam::engine::status_page::{self, Status};
 use nix::unistd::Uid;
 use rustix::fs::{FileType, RawDir, readlinkat_raw};

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use libsam::engine::values;
+use libsam::engine::procfs::values_of;
 use rustix::fs::{CWD, MemfdFlags, OFlags, memfd_create};
 use rustix::path::{Arg, DecInt};
 
@@ -79,7 +79,7 @@ fn mount(facts: &OwnedFd, file: &OwnedFd) -> Option<u64> {
         &mut info,
     )
     .ok()?;
-    values(&String::from_utf8_lossy(&info[..length]), "mnt_id")
+    values_of(&String::from_utf8_lossy(&info[..length]), "mnt_id")
         .next()?
         .parse()
         .ok()

@@ -6,7 +6,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 
-use libsam::engine::values;
+use libsam::engine::procfs::values_of;
+use libsam::engine::wrapper::GUARD_NAME;
 use nix::unistd::Uid;
 use rustix::fs::{CWD, Dir, Mode, OFlags, openat, readlinkat};
 use rustix::path::Arg;
@@ -16,9 +17,6 @@ use crate::clocks::ClockOffsets;
 /// The largest part of a list of mappings that is read. An ordinary one has less than a tenth of it, and a hostile process
 /// may have 65,530 mappings, for which the kernel needs 0.1 s.
 const MAX_MAPPINGS: u64 = 256 * 1024;
-
-/// The name of the process that sam-run supervises, whatever its own file is called.
-const GUARD: &str = "sam-guard";
 
 /// The number of processes below sam-run among which the main process is looked for.
 const MAX_DESCENDANTS: usize = 200;
@@ -92,7 +90,7 @@ impl Process {
     /// descendant `named`. The arguments are pids in the supervisor's namespace, the result is one in that of sam-status.
     pub fn program(&self, instance: i32, named: Option<i32>) -> Option<u32> {
         let (instance, status) = self.child(instance)?;
-        if values(&status, "Name").next()? != GUARD {
+        if values_of(&status, "Name").next()?.as_bytes() != GUARD_NAME.to_bytes() {
             return Some(instance.pid);
         }
         let agent = Process::of(*instance.children().first()?)?;
@@ -198,15 +196,15 @@ pub fn text(folder: impl AsFd, path: impl Arg) -> Option<String> {
 }
 
 fn parent(status: &str) -> Option<u32> {
-    values(status, "PPid").next()?.parse().ok()
+    values_of(status, "PPid").next()?.parse().ok()
 }
 
 /// Returns the pid of a process in its own PID namespace, in the text of its `/proc/PID/status` file. The line has the
 /// pids from the outermost PID namespace to the innermost (proc(5)).
 fn own_pid(status: &str) -> Option<i32> {
     // Linux has NSpid since 4.1, and only if it was built with PID namespaces.
-    values(status, "NSpid")
-        .chain(values(status, "Pid"))
+    values_of(status, "NSpid")
+        .chain(values_of(status, "Pid"))
         .next()?
         .split_whitespace()
         .last()?
@@ -217,7 +215,7 @@ fn own_pid(status: &str) -> Option<i32> {
 /// Returns the user who owns the files that a process makes, in the text of its `/proc/PID/status` file. The line has the
 /// real, the effective, the saved and the filesystem user id (credentials(7)), which differ in few processes.
 fn user(status: &str) -> Option<Uid> {
-    values(status, "Uid")
+    values_of(status, "Uid")
         .next()?
         .split_whitespace()
         .nth(3)?

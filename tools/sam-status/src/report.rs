@@ -1,8 +1,8 @@
 //! The report about one supervised program. As JSON it is a stable interface, see sam-status(8).
 
-use libsam::engine::MonotonicTime;
+use libsam::engine::control_page::{Phase, View};
 use libsam::engine::status_page::Activity;
-use libsam::engine::{Phase, View};
+use libsam::engine::time::MonotonicTime;
 use nix::unistd::Uid;
 use serde::{Serialize, Serializer};
 

@@ -20,10 +20,6 @@ const DEBUGGER_POLL: (Duration, Duration) = (Duration::from_millis(10), Duration
 /// systemd itself kills all processes much later (TimeoutAbortSec= in systemd.service(5)).
 const ABORT_GRACE: Duration = Duration::from_secs(5);
 
-/// The time that the kernel has to write the core file of a crashed instance, unless SAM_CORE_GRACE sets another. It is
-/// enough for some GB.
-const CORE_GRACE: Duration = Duration::from_secs(30);
-
 /// The pause before the supervisor sends SIGKILL again after the kernel has refused it. The most likely reason is that
 /// the instance runs as another user.
 const KILL_RETRY: Duration = Duration::from_secs(1);
@@ -227,7 +223,7 @@ impl Machine {
         }
         self.catch_up(cx);
         if let Some(end) = dying.filter(|_| self.is_overdue(cx)) {
-            let grace = self.rules.settings.core_grace.unwrap_or(CORE_GRACE);
+            let grace = self.rules.settings.core_grace();
             self.log(LogKind::Dying { end, grace }, cx);
             (self.watch.dying, self.watch.health) = (
                 dying,

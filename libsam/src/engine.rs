@@ -1,0 +1,124 @@
+//! The internals that the C library, sam-run and sam-status use.
+//!
+//! This module needs the feature `internal`. It is not part of the stable interface, and may
+//! change with every version.
+
+#![doc(hidden)]
+
+/// The page on which an instance tells its supervisor how it is doing.
+pub mod control_page {
+    pub use crate::shared::control_page::{InstanceSide, Phase, View};
+}
+
+/// The environment and the command line of this process.
+pub mod environment {
+    pub use crate::sys::program::{script, variable};
+}
+
+/// The errors of the engine.
+pub mod error {
+    pub use crate::error::{Error, Result};
+    pub use nix::errno::Errno;
+}
+
+/// File descriptors.
+pub mod fd {
+    pub use crate::sys::listeners::open_dev_null;
+}
+
+/// Buffers and functions that C callers lend to the engine.
+pub mod ffi {
+    pub use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
+    pub use crate::sys::thread::Uncancelled;
+}
+
+/// The allocator of programs that become a supervisor.
+pub mod heap {
+    pub use crate::sys::heap::Heap;
+}
+
+/// The log of the supervisor.
+pub mod log {
+    pub use crate::instance::panics::log_panics;
+    pub use crate::log::{Log, LogId, Priority};
+}
+
+/// The processes that an instance leaves behind.
+pub mod orphans {
+    pub use crate::supervisor::orphans::kill_all_children;
+}
+
+/// The recovery policy.
+pub mod policy {
+    pub use crate::policy::{Policy, Recovery};
+}
+
+/// Watching, reaping and terminating processes.
+pub mod process {
+    pub use crate::signal::{ExitStatus, Pid};
+    pub use crate::sys::process::{ProcessHandle, die_of, exit_now, pidfd};
+    pub use crate::sys::wait::{ChildChange, has_children, is_alive, next_change};
+}
+
+/// Facts about processes, read from /proc.
+pub mod procfs {
+    pub use crate::sys::proc::{
+        children, inspect, parent_of, read, shows_our_pids, stat_field, values_of,
+    };
+}
+
+/// The socket of the service manager, see sd_notify(3).
+pub mod service_manager {
+    pub use crate::log::datagram_socket;
+    pub use crate::supervisor::service_manager::notify_address;
+}
+
+/// The calls of the library, and the state that they share.
+pub mod session {
+    pub use crate::instance::session::{Session, current, get, initialize, is_forked, open_log};
+
+    use crate::instance::session::open;
+    use crate::settings::Rules;
+
+    /// Makes this process the supervisor of a [wrapper](super::wrapper), and returns the session
+    /// and the instance id in each instance. The supervisor calls `cleanup` before it exits.
+    ///
+    /// # Errors
+    /// The first instance could not be started.
+    pub fn register_wrapper(
+        rules: Rules,
+        cleanup: &dyn Fn(),
+    ) -> crate::Result<(&'static Session, u32)> {
+        let failed = crate::Error::during("start the supervisor");
+        let session = open(rules, false).map_err(&failed)?;
+        let id = session.register_with_cleanup(cleanup).map_err(failed)?;
+        Ok((session, id))
+    }
+}
+
+/// The `SAM_` variables, and the parsers of their values.
+pub mod settings {
+    pub use crate::settings::{HEARTBEATS_PER_INTERVAL, Rules, Settings, values, variables};
+}
+
+/// Signals.
+pub mod signal {
+    pub use crate::signal::Signal;
+    pub use crate::sys::signals::is_ignored;
+}
+
+/// The page on which a supervisor publishes its state for sam-status.
+pub mod status_page {
+    pub use crate::shared::status_page::*;
+}
+
+/// The monotonic clock.
+pub mod time {
+    pub use crate::sys::clock::poll_until;
+    pub use crate::time::MonotonicTime;
+}
+
+/// What the engine knows about sam-run.
+pub mod wrapper {
+    pub use crate::wrapper::*;
+}

@@ -1,0 +1,40 @@
+//! The variables that are read where they are needed, because they are not part of
+//! [`Settings`](super::Settings): SAM_NAME and SAM_LOG_TIME.
+
+use once_cell::race::OnceBox;
+
+use super::values;
+use crate::sys::program;
+
+/// The defaults that a Rust application has chosen, by the name of the variable.
+static DEFAULTS: OnceBox<Vec<(&str, String)>> = OnceBox::new();
+
+/// Sets the values of the variables that the environment lacks. Only the first call has an effect.
+pub fn set_defaults(defaults: Vec<(&'static str, String)>) {
+    let _ = DEFAULTS.set(Box::new(defaults));
+}
+
+/// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name by which
+/// the program was called. Control characters become `?`.
+pub fn program_name() -> String {
+    let chosen = variable("SAM_NAME").filter(|name| !name.is_empty());
+    let name = chosen.unwrap_or_else(program::invocation_name);
+    String::from_utf8_lossy(&name).replace(char::is_control, "?")
+}
+
+/// Returns whether log lines on standard error begin with the time, if SAM_LOG_TIME says so.
+pub fn log_time() -> Option<bool> {
+    let text = String::from_utf8(variable("SAM_LOG_TIME")?).ok()?;
+    values::switch(&text).ok()
+}
+
+fn variable(name: &str) -> Option<Vec<u8>> {
+    if let Some(value) = program::variable(name) {
+        return Some(value);
+    }
+    let (_, default) = DEFAULTS
+        .get()?
+        .iter()
+        .find(|(variable, _)| *variable == name)?;
+    Some(default.clone().into_bytes())
+}
