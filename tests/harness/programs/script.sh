@@ -1,5 +1,5 @@
 #!/bin/sh
-# A daemon that is a shell script, for tests/check-programs. Its heartbeat is the time stamp of the file $1. The file $2
+# A daemon that is a shell script, for the tests of sam-run. Its heartbeat is the time stamp of the file $1. The file $2
 # tells it to end.
 trap 'kill 0' EXIT
 trap 'trap - EXIT; exit 0' TERM

@@ -1,4 +1,4 @@
-"""A TCP server for tests/check-programs that reports to its service manager (sd_notify(3)).
+"""A TCP server for the tests of sam-run that reports to its service manager (sd_notify(3)).
 
 Usage: server.py PORT. Answers each line with `ok`, its pid and the line. `silent` ends its heartbeats, `exit N` ends
 it, and `send HEX` sends a notification."""

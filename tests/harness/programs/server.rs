@@ -1,4 +1,4 @@
-//! A small TCP server for tests/check-programs, which is linked statically. Answers each line with `ok`, its pid and
+//! A small TCP server for the tests of sam-run, which is linked statically. Answers each line with `ok`, its pid and
 //! the line. Listens on the port that is its argument, or without one on the first socket of LISTEN_FDS. Sends the
 //! heartbeats of sd_notify(3) if it is asked for them. The line `exit N` ends it with that status, and `start PORT` starts
 //! another server that outlives it. A request of HTTP succeeds. With the arguments `ask PORT` it succeeds if the server there answers.

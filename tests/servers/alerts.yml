@@ -1,5 +1,5 @@
 # What promtool expects of examples/alerts.yml. Each character of a series is a minute.
-rule_files: [../examples/alerts.yml]
+rule_files: [../../examples/alerts.yml]
 evaluation_interval: 1m
 tests:
   - interval: 1m

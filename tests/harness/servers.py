@@ -1,4 +1,4 @@
-"""The real servers of tests/check-programs.
+"""The real servers of tests/servers.
 
 Each function writes what its server needs to a folder, and returns the command. `find` returns the path of a file by its pattern.
 """

@@ -1,0 +1,66 @@
+"""Sockets, and clients of the servers under test."""
+
+import contextlib
+import secrets
+import socket
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from harness.basics import PATIENCE, cleanup, wait_for
+
+
+def free_port() -> int:
+    """Returns a port below those that the kernel gives to clients (ip_local_port_range), so that none takes it."""
+    while True:
+        port = 10000 + secrets.randbelow(22000)
+        with contextlib.suppress(OSError), socket.socket() as sock:
+            sock.bind(("127.0.0.1", port))
+            return port
+
+
+def ask(port: int, question: bytes, answer: bytes = b"", timeout: float = 2) -> bytes | None:
+    """Returns what a server answers if it begins with `answer`."""
+    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout) as sock:
+        sock.sendall(question)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, len(answer))
+        got = sock.recv(4096)
+        return got if got.startswith(answer) else None
+
+
+def pid_at(port: int, other_than: int | None = None) -> int:
+    """Waits until server.py or server.rs answers, and returns its pid."""
+    def pid() -> int | None:
+        answer = ask(port, b"hello\n", b"ok ")
+        return answer and int(answer.split()[1])
+    return wait_for("an answer", lambda: (found := pid()) != other_than and found)
+
+
+def unix_socket(kind: int = socket.SOCK_STREAM) -> socket.socket:
+    return cleanup.enter_context(socket.socket(socket.AF_UNIX, kind))
+
+
+@contextlib.contextmanager
+def clients(port: int, question: bytes, answer: bytes) -> Iterator[dict[str, int]]:
+    """Asks a server all the time, and counts what the clients see. None may be refused."""
+    counts = {"answered": 0, "cut off": 0, "refused": 0}
+    done = threading.Event()
+
+    def client() -> None:
+        while not done.wait(0.005):
+            try:
+                with socket.create_connection(("127.0.0.1", port), timeout=PATIENCE) as sock:
+                    sock.sendall(question)
+                    got = sock.recv(100)
+                    counts["answered" if got and got.startswith(answer) else "cut off"] += 1
+            except ConnectionRefusedError:
+                counts["refused"] += 1
+            except OSError:
+                counts["cut off"] += 1
+    with ThreadPoolExecutor(4) as threads, contextlib.ExitStack() as stack:
+        stack.callback(done.set)
+        for _ in range(4):
+            threads.submit(client)
+        yield counts
+    print(f"    {counts}")
+    assert counts["refused"] == 0 and counts["answered"], counts

@@ -1,0 +1,19 @@
+"""Where the programs under test are. SAM_PREFIX, STATIC and CARGO_TARGET_DIR override the defaults."""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+HERE = REPOSITORY / "tests/harness/programs"
+TARGET = os.path.abspath(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target")
+PREFIX = os.path.abspath(os.environ.get("SAM_PREFIX") or f"{TARGET}/prefix")
+SAM_RUN = os.path.join(PREFIX, "bin/sam-run")
+SAM_STATUS = os.path.join(PREFIX, "bin/sam-status")
+# The folder of the static sam-run and sam-status.
+STATIC = os.path.abspath(os.environ.get("STATIC") or f"{TARGET}/release/static")
+ROOT = os.path.join(TARGET, "programs")
+STATIC_SERVER = f"{ROOT}/server"
+LIBRARIES = f"{ROOT}/usr/lib/{os.uname().machine}-linux-gnu:{PREFIX}/lib"
+PYTHON = shutil.which("python3", path="/usr/bin:/usr/local/bin") or sys.executable

@@ -1,0 +1,43 @@
+"""Finds, signals and waits for processes, by way of /proc."""
+
+import contextlib
+import glob
+import os
+import re
+from collections.abc import Iterable
+
+from harness.basics import read, wait_for
+
+
+def name_of(pid: int) -> str:
+    return read(f"/proc/{pid}/comm").strip()
+
+
+def children(pid: int) -> list[int]:
+    """Returns the children of a process, without the one that writes the log of a supervisor."""
+    pids = [int(child) for path in glob.glob(f"/proc/{pid}/task/*/children") for child in read(path).split()]
+    return [child for child in pids if name_of(child) != "sam-log"]
+
+
+def descendants(pid: int) -> list[int]:
+    return [other for child in children(pid) for other in [child, *descendants(child)]]
+
+
+def is_alive(pid: int) -> bool:
+    stat = read(f"/proc/{pid}/stat")
+    return bool(stat) and stat.rpartition(") ")[2][0] not in "ZX"
+
+
+def wait_for_end(*pids: int) -> None:
+    wait_for(f"the end of {pids}", lambda: not any(map(is_alive, pids)))
+
+
+def handles(pid: int, sign: int) -> int:
+    return int(re.search(r"SigCgt:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (sign - 1) & 1
+
+
+def send(sign: int, pids: Iterable[int]) -> None:
+    """Sends a signal to those of the processes that still exist: a worker may end at any time."""
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, sign)
