@@ -1,4 +1,4 @@
-//! The name of a program in sam-status and the log, from the words of its command.
+//! Derives a program's name for sam-status and the log from its command line.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -6,81 +6,198 @@ use std::path::Path;
 
 use libsam::engine::environment::script;
 
-/// Commands that become another program: their options that take the next word, and the number of words before the program.
-const WRAPPERS: [(&str, &[&str], usize); 16] = [
-    ("chroot", &[], 1),
-    ("chrt", &["-T", "-P", "-D"], 1),
-    ("env", &["-u", "--unset", "-C", "--chdir"], 0),
-    ("gosu", &[], 1),
-    ("ionice", &["-c", "--class", "-n", "--classdata"], 0),
-    ("nice", &["-n", "--adjustment"], 0),
-    ("nohup", &[], 0),
-    ("numactl", &["-C", "-N", "-i", "-m", "-p"], 0),
-    ("prlimit", &[], 0),
-    (
-        "runuser",
-        &["-u", "--user", "-g", "--group", "-G", "--supp-group"],
-        0,
-    ),
-    (
-        "setpriv",
-        &[
-            "--reuid",
-            "--regid",
-            "--ruid",
-            "--euid",
-            "--rgid",
-            "--egid",
-            "--groups",
-            "--pdeathsig",
-        ],
-        0,
-    ),
-    ("setsid", &[], 0),
-    ("stdbuf", &["-i", "-o", "-e"], 0),
-    ("su-exec", &[], 1),
-    ("sudo", &["-u", "--user", "-g", "--group"], 0),
-    ("taskset", &[], 1),
-];
-
-/// Returns the file name of the program that `command` runs in the end, or of the script if that is an interpreter.
-pub fn name_of(command: &[OsString]) -> String {
-    let file = |word: &OsString| {
-        Path::new(word)
-            .file_name()
-            .unwrap_or(word)
-            .to_string_lossy()
-            .into_owned()
-    };
-    let Some(first) = command.first().map(file) else {
-        return String::new();
-    };
-    let wrapper = WRAPPERS.iter().find(|(name, ..)| *name == first);
-    if let Some(program) =
-        wrapper.and_then(|(_, with_value, before)| wrapped(&command[1..], with_value, *before))
-    {
-        return name_of(program);
-    }
-    script::name_in(command.iter().map(|word| word.as_bytes())).unwrap_or(first)
+/// A command that executes another program, such as env(1).
+struct Wrapper {
+    name: &'static str,
+    /// The letters of the short options that require a value.
+    short_with_value: &'static str,
+    /// The long options that require a value, separated by spaces.
+    long_with_value: &'static str,
+    operand: Operand,
 }
 
-/// Returns the command behind the options of a wrapper, variables such as `A=b`, and `before` more words.
-fn wrapped<'a>(
-    words: &'a [OsString],
-    with_value: &[&str],
-    before: usize,
-) -> Option<&'a [OsString]> {
-    let (first, rest) = words.split_first()?;
-    let is_variable = || before == 0 && first.as_bytes().contains(&b'=');
-    if first == "--" {
-        rest.get(before..).filter(|command| !command.is_empty())
-    } else if with_value.iter().any(|option| first == option) {
-        wrapped(rest.get(1..)?, with_value, before)
-    } else if first.as_bytes().starts_with(b"-") || is_variable() {
-        wrapped(rest, with_value, before)
-    } else {
-        words.get(before..).filter(|command| !command.is_empty())
+/// What a wrapper expects between its options and the program.
+#[derive(Clone, Copy)]
+enum Operand {
+    None,
+    /// One word, such as a directory or a user.
+    Word,
+    /// A number, which may be omitted.
+    Number,
+    /// Any number of `NAME=value` words.
+    Assignments,
+}
+
+const fn wrapper(
+    name: &'static str,
+    operand: Operand,
+    short_with_value: &'static str,
+    long_with_value: &'static str,
+) -> Wrapper {
+    Wrapper {
+        name,
+        short_with_value,
+        long_with_value,
+        operand,
     }
+}
+
+const WRAPPERS: [Wrapper; 16] = [
+    wrapper("chroot", Operand::Word, "", "groups userspec"),
+    wrapper(
+        "chrt",
+        Operand::Number,
+        "DPT",
+        "sched-deadline sched-period sched-runtime",
+    ),
+    wrapper(
+        "env",
+        Operand::Assignments,
+        "aCSu",
+        "argv0 chdir split-string unset",
+    ),
+    wrapper("gosu", Operand::Word, "", ""),
+    wrapper("ionice", Operand::None, "cn", "class classdata"),
+    wrapper("nice", Operand::None, "n", "adjustment"),
+    wrapper("nohup", Operand::None, "", ""),
+    wrapper(
+        "numactl",
+        Operand::None,
+        "cCimNpPw",
+        "cpubind cpunodebind interleave membind physcpubind preferred preferred-many \
+         weighted-interleave",
+    ),
+    wrapper("prlimit", Operand::None, "o", "output"),
+    wrapper(
+        "runuser",
+        Operand::None,
+        "cgGsuw",
+        "command group session-command shell supp-group user whitelist-environment",
+    ),
+    wrapper(
+        "setpriv",
+        Operand::None,
+        "",
+        "ambient-caps apparmor-profile bounding-set egid euid groups inh-caps landlock-access \
+         landlock-rule pdeathsig ptracer regid reuid rgid ruid seccomp-filter securebits \
+         selinux-label",
+    ),
+    wrapper("setsid", Operand::None, "", ""),
+    wrapper("stdbuf", Operand::None, "eio", "error input output"),
+    wrapper("su-exec", Operand::Word, "", ""),
+    wrapper(
+        "sudo",
+        Operand::Assignments,
+        "CDghprRtTuU",
+        "chdir chroot close-from command-timeout group host other-user prompt role type user",
+    ),
+    wrapper("taskset", Operand::Word, "", ""),
+];
+
+/// Returns the file name of the program that `command` finally runs, or of its script if that
+/// program is an interpreter. A wrapper keeps its own name if its program cannot be identified.
+pub fn name_of(command: &[OsString]) -> String {
+    let Some((program, arguments)) = command.split_first() else {
+        return String::new();
+    };
+    let file_name = Path::new(program).file_name().unwrap_or(program);
+    let file_name = file_name.to_string_lossy().into_owned();
+
+    if let Some(wrapper) = WRAPPERS.iter().find(|wrapper| wrapper.name == file_name) {
+        return wrapper
+            .wrapped_command(arguments)
+            .map_or(file_name, name_of);
+    }
+    script::name_in(command.iter().map(|word| word.as_bytes())).unwrap_or(file_name)
+}
+
+impl Wrapper {
+    /// Returns the command that this wrapper executes when it is called with `arguments`.
+    fn wrapped_command<'a>(&self, arguments: &'a [OsString]) -> Option<&'a [OsString]> {
+        let (options, rest) = arguments.split_at_checked(self.count_options(arguments))?;
+        if self.hides_command(options) {
+            return None;
+        }
+
+        let operands = match self.operand {
+            Operand::None => 0,
+            Operand::Word => 1,
+            Operand::Number => usize::from(rest.first()?.as_bytes().iter().all(u8::is_ascii_digit)),
+            Operand::Assignments => rest.iter().position(|word| !is_assignment(word))?,
+        };
+        let command = rest.get(operands..)?;
+        if is_option(command.first()?) {
+            return None;
+        }
+        Some(command)
+    }
+
+    /// Returns how many leading words are options or their values.
+    fn count_options(&self, arguments: &[OsString]) -> usize {
+        let mut count = 0;
+        while let Some(word) = arguments.get(count) {
+            if word == "--" {
+                return count + 1;
+            }
+            // sudo accepts options after an assignment.
+            let is_setting = matches!(self.operand, Operand::Assignments) && is_assignment(word);
+            if !is_option(word) && !is_setting {
+                break;
+            }
+            count += if self.takes_next_word(&word.to_string_lossy()) {
+                2
+            } else {
+                1
+            };
+        }
+        count
+    }
+
+    /// Returns whether the word after `option` is its value, by the rules of getopt_long(3).
+    fn takes_next_word(&self, option: &str) -> bool {
+        if let Some(long) = option.strip_prefix("--") {
+            // Long options may be abbreviated. `--name=value` matches none.
+            let mut names = self.long_with_value.split(' ');
+            return names.any(|name| name.starts_with(long));
+        }
+
+        // In a group of short options, the first that needs a value takes the rest of the word.
+        let letters = option.strip_prefix('-').unwrap_or_default();
+        let value = letters.split_once(|letter| self.short_with_value.contains(letter));
+        matches!(value, Some((_, "")))
+    }
+
+    /// Returns whether, given these options, the remaining words are not the command.
+    fn hides_command(&self, options: &[OsString]) -> bool {
+        match self.name {
+            // The command is inside the option's value.
+            "env" => self.has_option(options, 'S', "--s"),
+            // Without a user option, runuser works like su(1): a user name follows.
+            "runuser" => !self.has_option(options, 'u', "--u"),
+            _ => false,
+        }
+    }
+
+    /// Returns whether `options` contains a certain option that requires a value.
+    fn has_option(&self, options: &[OsString], short: char, long_prefix: &str) -> bool {
+        options.iter().filter(|word| is_option(word)).any(|word| {
+            let word = word.to_string_lossy();
+            if word.starts_with("--") {
+                return word.starts_with(long_prefix);
+            }
+            word.chars()
+                .find(|&letter| self.short_with_value.contains(letter))
+                == Some(short)
+        })
+    }
+}
+
+fn is_option(word: &OsString) -> bool {
+    word.as_bytes().starts_with(b"-")
+}
+
+fn is_assignment(word: &OsString) -> bool {
+    word.as_bytes().contains(&b'=')
 }
 
 #[cfg(test)]
@@ -105,6 +222,29 @@ mod tests {
             ("gosu mysql mariadbd", "mariadbd"),
             ("chroot --userspec=1 /srv /bin/server", "server"),
             ("taskset 0x3 server", "server"),
+            (
+                "setpriv --inh-caps -all --securebits +keep_caps_locked server",
+                "server",
+            ),
+            ("setpriv --bounding -all server", "server"),
+            ("env -iu HOME server", "server"),
+            ("env -uHOME server", "server"),
+            ("env - A=b server", "server"),
+            ("env -- A=b server", "server"),
+            ("env -S server --port 80", "env"),
+            ("env -Sserver config", "env"),
+            ("nice -5 server", "server"),
+            ("sudo -EHu www A=b -D /srv server", "server"),
+            ("runuser www -c server", "runuser"),
+            ("runuser -l www", "runuser"),
+            ("stdbuf -oL --error 0 server", "server"),
+            ("numactl --membind 0 server", "server"),
+            ("chroot --userspec www /srv server", "server"),
+            ("chroot /srv --help", "chroot"),
+            ("chrt -f 10 server", "server"),
+            ("chrt --idle server config", "server"),
+            ("taskset -c 0-3 server", "server"),
+            ("prlimit --nofile=100 -c0 server", "server"),
             ("env", "env"),
             ("env A=b", "env"),
             ("nice -n", "nice"),
