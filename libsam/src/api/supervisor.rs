@@ -440,7 +440,7 @@ mod tests {
             (
                 new().restart_delay(Duration::from_micros(1), s(2)),
                 "SAM_RESTART_DELAY",
-                "1..2s",
+                "1ms..2s",
             ),
             (new().restart_delay(s(0), s(0)), "SAM_RESTART_DELAY", "0"),
             (new().restart_reset(s(30)), "SAM_RESTART_RESET", "30s"),

@@ -17,21 +17,24 @@ pub fn set_defaults(defaults: Vec<(&'static str, String)>) {
 /// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name by which
 /// the program was called. Control characters become `?`.
 pub fn program_name() -> String {
-    let chosen = variable("SAM_NAME").filter(|name| !name.is_empty());
-    let name = chosen.unwrap_or_else(program::invocation_name);
+    let mut name = match program::variable("SAM_NAME") {
+        Some(value) => values::name(&value).to_vec(),
+        None => default("SAM_NAME").unwrap_or_default(),
+    };
+    if name.is_empty() {
+        name = program::invocation_name();
+    }
     String::from_utf8_lossy(&name).replace(char::is_control, "?")
 }
 
 /// Returns whether log lines on standard error begin with the time, if SAM_LOG_TIME says so.
 pub fn log_time() -> Option<bool> {
-    let text = String::from_utf8(variable("SAM_LOG_TIME")?).ok()?;
+    let value = program::variable("SAM_LOG_TIME").or_else(|| default("SAM_LOG_TIME"))?;
+    let text = String::from_utf8(value).ok()?;
     values::switch(&text).ok()
 }
 
-fn variable(name: &str) -> Option<Vec<u8>> {
-    if let Some(value) = program::variable(name) {
-        return Some(value);
-    }
+fn default(name: &str) -> Option<Vec<u8>> {
     let (_, default) = DEFAULTS
         .get()?
         .iter()

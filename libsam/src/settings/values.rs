@@ -1,106 +1,146 @@
-//! The values of the variables SAM_... and of the options of sam-run, in the forms in which people type them.
+//! Parses the values of the `SAM_*` variables and of command-line options.
 //!
-//! Letter case does not matter, nor do blanks and one pair of quotes around a value: `docker --env-file` keeps the quotes
-//! of the file, and a file from Windows has a carriage return at the end of each line.
+//! The parsers ignore letter case, surrounding whitespace and one pair of quotes, because
+//! `docker --env-file` keeps quotes and a file edited on Windows has carriage returns.
 
 use std::time::Duration;
 
 use crate::signal::Signal;
 
-/// A value, or the forms that were expected.
+/// A value, or a description of the forms that would have been accepted.
 pub type Parsed<T> = Result<T, &'static str>;
 
-const SECOND_MS: u64 = 1000;
+const MICROSECOND: Duration = Duration::from_micros(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(86_400);
+const WEEK: Duration = Duration::from_secs(7 * 86_400);
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
-/// Parses a text by `parse`, which gets it in lower case and without what does not matter.
+/// Calls `parse` with `text` in lower case, without surrounding whitespace and quotes.
 pub fn parse<T>(
     text: &str,
     expected: &'static str,
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Parsed<T> {
-    let text = text.trim();
-    let quoted = ['"', '\'']
-        .iter()
-        .find_map(|&quote| text.strip_prefix(quote)?.strip_suffix(quote));
-    parse(&quoted.unwrap_or(text).trim().to_ascii_lowercase()).ok_or(expected)
+    let unquoted = String::from_utf8_lossy(unquote(text.trim().as_bytes()));
+    parse(&unquoted.trim().to_ascii_lowercase()).ok_or(expected)
 }
 
-/// Parses a time from 1 ms to a day, such as `500ms` or `1m30s`.
+/// Returns a value of `SAM_NAME` without surrounding whitespace and one pair of quotes.
+///
+/// Unlike other values, a name keeps its letter case and need not be UTF-8. It may be empty.
+pub fn name(value: &[u8]) -> &[u8] {
+    unquote(value.trim_ascii()).trim_ascii()
+}
+
+fn unquote(value: &[u8]) -> &[u8] {
+    match value {
+        [b'"', inner @ .., b'"'] | [b'\'', inner @ .., b'\''] => inner,
+        _ => value,
+    }
+}
+
+/// Parses a time from 1 ms to one day, such as `500ms`, `1m30s` or `1min 30sec`.
 pub fn time(text: &str) -> Parsed<Duration> {
-    parse(
-        text,
-        "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s",
-        |text| up_to_a_day(with_units(text)?),
-    )
+    const EXPECTED: &str = "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
+    parse(text, EXPECTED, |text| up_to_a_day(with_units(text)?))
 }
 
-/// Parses a time as [`time`] does, and a plain number as milliseconds.
+/// Like [`time`], but also accepts a plain number of milliseconds.
 pub fn time_or_ms(text: &str) -> Parsed<Duration> {
-    parse(
-        text,
-        "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s, or a number of ms",
-        |text| up_to_a_day(with_default_unit(text, 1)?),
-    )
+    const EXPECTED: &str =
+        "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s, or a number of ms";
+    parse(text, EXPECTED, |text| {
+        up_to_a_day(with_default_unit(text, MILLISECOND)?)
+    })
 }
 
-/// Parses a limit on restarts, such as `5/60` or `5/1min`: their number, and the time for which it holds.
+/// Parses a restart limit, such as `5/60`, `5/1min` or `5/hour`, into a count and a window.
 pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
-    const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, N from 1 to 100000 and TIME in whole seconds up to 8760h";
+    const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, \
+                            N from 1 to 100000 and TIME in whole seconds up to 8760h";
     parse(text, EXPECTED, |text| {
         let (restarts, window) = text.split_once('/')?;
-        let restarts = number(restarts).filter(|restarts| (1..=100_000).contains(restarts))?;
-        let window = with_default_unit(window, SECOND_MS)
-            .or_else(|| unit_ms(window).map(Duration::from_millis))?;
-        let is_valid = !window.is_zero() && window <= YEAR && window.subsec_nanos() == 0;
+        let restarts = number(restarts.trim_end())?;
+        let window = window.trim_start();
+        let window = unit(window).or_else(|| with_default_unit(window, SECOND))?;
+
+        let is_valid = (1..=100_000).contains(&restarts)
+            && (SECOND..=YEAR).contains(&window)
+            && window.subsec_nanos() == 0;
         is_valid.then_some((restarts as usize, window))
     })
 }
 
-/// Parses the shortest and the longest delay of restarts, such as `100..5000`, `100ms..5s`, or `1s` for both. Both are zero
-/// for `0`.
+/// Parses the shortest and the longest restart delay, such as `100..5000`, `100ms..5s` or `1..5s`.
+///
+/// A single time stands for both. `0` and `0s` turn the delay off.
 pub fn restart_delay(text: &str) -> Parsed<(Duration, Duration)> {
     const EXPECTED: &str =
         "expected TIME or MIN..MAX, such as 500 or 100ms..5s, from 1ms to 24h, or 0 for no delay";
     parse(text, EXPECTED, |text| {
-        if text == "0" {
+        if is_zero(text) {
             return Some((Duration::ZERO, Duration::ZERO));
         }
-        let (first, last) = text.split_once("..").unwrap_or((text, text));
-        let first = up_to_a_day(with_default_unit(first, 1)?)?;
-        let last = up_to_a_day(with_default_unit(last, 1)?)?;
-        (first <= last).then_some((first, last))
+
+        let (min, max) = text.split_once("..").unwrap_or((text, text));
+        delay_range(min.trim_end(), max.trim_start())
     })
+}
+
+fn is_zero(text: &str) -> bool {
+    match text.strip_prefix('0') {
+        Some(rest) => rest.is_empty() || unit(rest.trim_start()).is_some(),
+        None => false,
+    }
+}
+
+fn delay_range(min: &str, max: &str) -> Option<(Duration, Duration)> {
+    // `1...5s` is a typo, not a range that ends at `.5s`.
+    if max.starts_with('.') {
+        return None;
+    }
+    let longest = up_to_a_day(with_default_unit(max, MILLISECOND)?)?;
+    let valid_range = MILLISECOND..=longest;
+
+    // `1..5s` means one to five seconds. `100..5s` cannot mean seconds, so it starts at 100 ms.
+    let in_unit_of_max = first_term(max).and_then(|term| multiply(min, term.unit));
+    let shortest = match in_unit_of_max {
+        Some(shortest) if valid_range.contains(&shortest) => whole_milliseconds(shortest),
+        _ => with_default_unit(min, MILLISECOND)?,
+    };
+    valid_range
+        .contains(&shortest)
+        .then_some((shortest, longest))
 }
 
 /// Parses the name or the number of a signal.
 pub fn signal(text: &str) -> Parsed<Signal> {
-    parse(
-        text,
-        "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10",
-        any_signal,
-    )
+    const EXPECTED: &str =
+        "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10";
+    parse(text, EXPECTED, any_signal)
 }
 
-/// Parses a signal as [`signal`] does, and `0` or `none` as none.
+/// Like [`signal`], but also accepts `0` and `none` for no signal.
 pub fn signal_or_none(text: &str) -> Parsed<Option<Signal>> {
-    const EXPECTED: &str = "expected a signal by its name or number, such as USR1, SIGRTMIN+3 or 10, or 0 or none for no signal";
+    const EXPECTED: &str = "expected a signal by its name or number, \
+                            such as USR1, SIGRTMIN+3 or 10, or 0 or none for no signal";
     parse(text, EXPECTED, |text| match text {
         "0" | "none" => Some(None),
         _ => any_signal(text).map(Some),
     })
 }
 
+/// Parses a Boolean value, such as `1`, `yes` or `off`.
 pub fn switch(text: &str) -> Parsed<bool> {
-    parse(
-        text,
-        "expected 1, yes, true or on, or 0, no, false or off",
-        is_on,
-    )
+    const EXPECTED: &str = "expected 1, yes, true or on, or 0, no, false or off";
+    parse(text, EXPECTED, is_on)
 }
 
-/// Returns `true` for `1` and the like, and `false` for `0` and the like.
+/// Like [`switch`], for text that [`parse`] has already normalised.
 pub fn is_on(text: &str) -> Option<bool> {
     match text {
         "1" | "yes" | "true" | "on" => Some(true),
@@ -110,15 +150,21 @@ pub fn is_on(text: &str) -> Option<bool> {
 }
 
 fn any_signal(text: &str) -> Option<Signal> {
-    let numbered = || Signal::from_number(i32::try_from(number(text)?).ok()?);
-    Signal::from_name(text).or_else(numbered)
+    match number(text) {
+        Some(number) => Signal::from_number(i32::try_from(number).ok()?),
+        None => Signal::from_name(text),
+    }
 }
 
 fn up_to_a_day(time: Duration) -> Option<Duration> {
-    (!time.is_zero() && time <= DAY).then_some(time)
+    (MILLISECOND..=DAY).contains(&time).then_some(time)
 }
 
-/// Parses a number. Returns `None` if the text has anything but digits, such as a sign.
+fn whole_milliseconds(time: Duration) -> Duration {
+    Duration::from_secs(time.as_secs()) + MILLISECOND * time.subsec_millis()
+}
+
+/// Parses a number that consists only of digits. `str::parse` would also accept a sign.
 fn number(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         text.parse().ok()
@@ -127,44 +173,74 @@ fn number(text: &str) -> Option<u64> {
     }
 }
 
-fn with_default_unit(text: &str, unit_ms: u64) -> Option<Duration> {
-    let plain = number(text).and_then(|number| number.checked_mul(unit_ms));
-    plain
-        .map(Duration::from_millis)
-        .or_else(|| with_units(text))
-}
-
-/// Parses one or more numbers, each with its unit. Leaves out fractions of a millisecond.
-fn with_units(mut text: &str) -> Option<Duration> {
-    let is_of_number = |c: char| c.is_ascii_digit() || c == '.';
-    let mut sum_ms = 0_u64;
-    loop {
-        let (number, rest) = text.split_at(text.find(|c| !is_of_number(c))?);
-        let (unit, rest) = rest.split_at(rest.find(is_of_number).unwrap_or(rest.len()));
-        sum_ms = sum_ms.checked_add(multiple(number, unit_ms(unit)?)?)?;
-        if rest.is_empty() {
-            return Some(Duration::from_millis(sum_ms));
-        }
-        text = rest;
+fn with_default_unit(text: &str, unit: Duration) -> Option<Duration> {
+    match number(text) {
+        Some(count) => unit.checked_mul(u32::try_from(count).ok()?),
+        None => with_units(text),
     }
 }
 
-fn unit_ms(unit: &str) -> Option<u64> {
-    match unit {
-        "ms" => Some(1),
-        "s" => Some(SECOND_MS),
-        "m" | "min" => Some(60 * SECOND_MS),
-        "h" => Some(3600 * SECOND_MS),
+/// Parses a sum of terms, such as `1min 30s`, and rounds it down to whole milliseconds.
+fn with_units(mut text: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    loop {
+        let term = first_term(text)?;
+        sum = sum.checked_add(multiply(term.decimal, term.unit)?)?;
+
+        if term.rest.is_empty() {
+            return Some(whole_milliseconds(sum));
+        }
+        text = term.rest;
+    }
+}
+
+/// A number with a unit at the start of a time, and the text that follows it.
+struct Term<'a> {
+    decimal: &'a str,
+    unit: Duration,
+    rest: &'a str,
+}
+
+fn first_term(text: &str) -> Option<Term<'_>> {
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let (decimal, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
+    let (unit_name, rest) = rest.split_at(rest.find(is_numeric).unwrap_or(rest.len()));
+
+    Some(Term {
+        decimal,
+        unit: unit(unit_name.trim())?,
+        rest,
+    })
+}
+
+/// Looks up a unit of systemd.time(7). Months and years are left out: `M` would clash with `m`.
+fn unit(name: &str) -> Option<Duration> {
+    match name {
+        "us" | "usec" | "\u{b5}s" | "\u{3bc}s" => Some(MICROSECOND),
+        "ms" | "msec" | "millisecond" | "milliseconds" => Some(MILLISECOND),
+        "s" | "sec" | "secs" | "second" | "seconds" => Some(SECOND),
+        "m" | "min" | "mins" | "minute" | "minutes" => Some(MINUTE),
+        "h" | "hr" | "hrs" | "hour" | "hours" => Some(HOUR),
+        "d" | "day" | "days" => Some(DAY),
+        "w" | "week" | "weeks" => Some(WEEK),
         _ => None,
     }
 }
 
-/// Returns the product of a decimal number, such as `0.5`, and a unit.
-fn multiple(decimal: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = decimal.split_once('.').unwrap_or((decimal, "0"));
+/// Multiplies a decimal number, such as `2`, `0.5` or `.5`, by a unit.
+fn multiply(decimal: &str, unit: Duration) -> Option<Duration> {
+    let (whole, fraction) = match decimal.split_once('.') {
+        Some(("", fraction)) => ("0", fraction),
+        Some(parts) => parts,
+        None => (decimal, "0"),
+    };
     let divisor = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let part = number(fraction)?.checked_mul(unit)? / divisor;
-    number(whole)?.checked_mul(unit)?.checked_add(part)
+
+    // Neither product can overflow: a week has fewer than 2^40 microseconds.
+    let whole_us = u128::from(number(whole)?) * unit.as_micros();
+    let fraction_us = u128::from(number(fraction)?) * unit.as_micros() / u128::from(divisor);
+    let total_us = u64::try_from(whole_us + fraction_us).ok()?;
+    Some(Duration::from_micros(total_us))
 }
 
 #[cfg(test)]
@@ -200,6 +276,15 @@ mod tests {
             ("1m30s", 90_000),
             ("1h1m1s1ms", 3_661_001),
             ("24h", 86_400_000),
+            ("1d", 86_400_000),
+            ("10 s", 10_000),
+            ("10sec", 10_000),
+            ("1min 30s", 90_000),
+            ("2 Hours 1 minute", 7_260_000),
+            ("250msec", 250),
+            (".5s", 500),
+            ("1500us", 1),
+            ("500000\u{b5}s", 500),
         ] {
             assert_eq!(
                 [time(text), time_or_ms(text)],
@@ -212,7 +297,7 @@ mod tests {
             [Ok(ms(250)), Ok(ms(7))]
         );
         assert!(time("250").is_err());
-        let never = "0s|0.0001s|s|1d|1 s|1m30|1.2.3s|.5s|5.s|1s,1ms|24h1ms|18446744073709551615h|\
+        let never = "0s|0.0001s|s|2d|1w|999us|1 2s|1 m s|1m30|1.2.3s|.s|5.s|1s,1ms|24h1ms|18446744073709551615h|\
                      0.00000000000000000000001s|1..2";
         refuses(time, never);
         refuses(time_or_ms, never);
@@ -226,6 +311,10 @@ mod tests {
             ("5/1min", 5, 60),
             ("5/min", 5, 60),
             ("5/H", 5, 3600),
+            ("5/hour", 5, 3600),
+            ("5 / 60", 5, 60),
+            ("5/10 minutes", 5, 600),
+            ("100/day", 100, 86_400),
             ("5/0.5m", 5, 30),
             ("007/08", 7, 8),
             ("100000/31536000", 100_000, 31_536_000),
@@ -239,7 +328,7 @@ mod tests {
         }
         refuses(
             restart_limit,
-            "0|1|5|5/|/60|/|0/60|5/0|-5/60|5/-60|+5/60|5/60x|5 / 60|5/60/1|5,60|5/500ms|5/1500ms|100001/60|5/31536001|\
+            "0|1|5|5/|/60|/|0/60|5/0|-5/60|5/-60|+5/60|5/60x|5/ms|5/6 0|5/60/1|5,60|5/500ms|5/1500ms|100001/60|5/31536001|\
              18446744073709551617/1|1/18446744073709551617|5s/60",
         );
     }
@@ -253,6 +342,16 @@ mod tests {
             ("100..30000", 100, 30_000),
             ("100ms..5s", 100, 5000),
             ("100..5s", 100, 5000),
+            ("0s", 0, 0),
+            ("0 ms", 0, 0),
+            ("1..5s", 1000, 5000),
+            ("2..10min", 120_000, 600_000),
+            ("0.5..2s", 500, 2000),
+            ("1..1m30s", 60_000, 90_000),
+            ("10..500ms", 10, 500),
+            ("1s..5000", 1000, 5000),
+            ("1 s .. 5 s", 1000, 5000),
+            ("10 .. 20", 10, 20),
             ("1m", 60_000, 60_000),
             ("0.5s..1.5s", 500, 1500),
         ] {
@@ -260,7 +359,7 @@ mod tests {
         }
         refuses(
             restart_delay,
-            "00|0..10|10..|..10|..|10..9|5s..100|10...20|10..20..30|10-20|10 ..20|10.. 20|86400001|1..86400001|\
+            "00|0..10|10..|..10|..|10..9|5s..100|10...20|10..20..30|10-20|1...5s|0..5s|0x|0.0001s|7.5..5s|86400001|1..86400001|\
              1..18446744073709551617|1..-2",
         );
     }
@@ -325,6 +424,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn name_loses_quotes_and_whitespace_but_nothing_else() {
+        for value in [
+            "Web 1",
+            "\"Web 1\"",
+            "'Web 1'\r",
+            "Web 1\r",
+            " \" Web 1 \"\t",
+        ] {
+            assert_eq!(name(value.as_bytes()), b"Web 1", "{value:?}");
+        }
+        for value in ["", " ", "\r", "\"\"", "' '"] {
+            assert_eq!(name(value.as_bytes()), b"", "{value:?}");
+        }
+        for value in [&b"caf\xe9"[..], b"\"", b"\"web", b"\"web'", b"it's"] {
+            assert_eq!(name(value), value);
+        }
+    }
+
     proptest! {
         // The same few inputs in each run.
         #![proptest_config(ProptestConfig {
@@ -353,7 +471,7 @@ mod tests {
             let forms = [
                 format!("{total}ms"),
                 format!("{}.{rest:03}s", total / 1000),
-                format!("{h}h{m}min{s}s{rest}ms"),
+                format!("{h}h{m}min{s}s{rest}ms"), format!("{h} hours {m} minutes {s}sec {rest}000us"),
                 format!("\"{h}H{m}M{s}.{rest:03}S\"\r"),
             ];
             for form in forms {
