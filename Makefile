@@ -85,7 +85,7 @@ small       = --profile $(if $(filter dev,$(PROFILE)),dev,small) --target $(plat
 
 # cargo knows what is out of date.
 all: library static-library
-	tools/cargo-build $(built) $(CARGO) build --profile $(PROFILE) $(TARGET:%=--target %) $(programs:%=--package %)
+	scripts/build/cargo-build $(built) $(CARGO) build --profile $(PROFILE) $(TARGET:%=--target %) $(programs:%=--package %)
 	@touch $(stamp)
 
 $(building): writable
@@ -94,21 +94,21 @@ writable:
 	    echo 'cannot write to $(target): set CARGO_TARGET_DIR to a folder that can be written' >&2; exit 1; }
 
 library:
-	tools/cargo-build $(dir $(archive)) $(CARGO) rustc --profile $(PROFILE) $(TARGET:%=--target %) --package libsam-c --lib \
+	scripts/build/cargo-build $(dir $(archive)) $(CARGO) rustc --profile $(PROFILE) $(TARGET:%=--target %) --package libsam-c --lib \
 	    --crate-type staticlib
 	@mkdir -p $(dir $(library))
-	$(link) && tools/check-library $(library).$$PPID
+	$(link) && scripts/build/check-library $(library).$$PPID
 	@cmp -s $(library).$$PPID $(library) && rm $(library).$$PPID || mv $(library).$$PPID $(library)
 
 static-library:
-	$(with_static) tools/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
+	$(with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
 	    --package libsam-c --lib --crate-type staticlib --no-default-features
-	CC='$(CC)' OBJCOPY='$(OBJCOPY)' tools/static-library $(static)/archive/libsam.a $(static)/libsam.a
+	CC='$(CC)' OBJCOPY='$(OBJCOPY)' scripts/build/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # sam-run and sam-status as single files, which run on every machine of their architecture and in every container. They need
 # the static C library: package libc6-dev of Debian, glibc-static of Fedora.
 static:
-	$(with_static) tools/cargo-build $(static) $(CARGO) build $(small) $(programs:%=--package %)
+	$(with_static) scripts/build/cargo-build $(static) $(CARGO) build $(small) $(programs:%=--package %)
 	@! readelf -lW $(programs:%=$(static)/%) | grep INTERP || \
 	    { echo 'these programs are not static: set flags for rustc in RUSTFLAGS and nowhere else' >&2; exit 1; }
 
@@ -121,7 +121,7 @@ install-strip: install
 install: $(stamp)
 install install-static uninstall:
 	@$(foreach name,prefix exec_prefix bindir libdir includedir mandir bash_dir zsh_dir fish_dir DESTDIR INSTALL COROTYPES \
-	    STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') packaging/install $@
+	    STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') scripts/build/install $@
 
 # Writes what cbindgen makes of src/capi.rs to include/corosync.
 header:
@@ -139,7 +139,7 @@ demo:
 	@echo 'Fetching crates ..'
 	@$(CARGO) fetch --quiet
 	@echo 'Building the library, without optimisation ..'
-	@tools/cargo-build '$(demo)' $(CARGO) build --quiet --package libsam-c --package demo
+	@scripts/build/cargo-build '$(demo)' $(CARGO) build --quiet --package libsam-c --package demo
 	@ln -sf libsam.so '$(demo)/$(soname)'
 	@echo 'Building the daemon ..'
 	@$(CC) -std=c99 -D_GNU_SOURCE -Wall -Wextra -O2 -Iinclude demo/counter.c -o '$(demo)/counter' \
@@ -149,7 +149,7 @@ demo:
 # What is done to a supervised program, and what becomes of it with both libraries: one table. check runs corosync's libsam
 # only where it differs.
 faults: test-packages stage
-	SAM_COMPARE=all SAM_TESTS='oracle faults' SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
+	SAM_COMPARE=all SAM_TESTS=behaviour SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
 # Hundreds of supervised programs under random attack: make soak SECONDS=3600.
 # SEED=n repeats a run, SAM_STANDBY=1 is taken over by faults and soak. check runs fewer programs for less time.
@@ -170,7 +170,7 @@ check: export PROPTEST_CASES ?= 10000
 check: test-packages
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 4 minutes on 2 processors.'
 	@$(MAKE) -s --no-print-directory stage
-	@SAM_PREFIX='$(stage)' tests/check $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
+	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
 	    '$(CARGO) test --workspace --doc'
 
 # TESTS chooses tests, in cargo's words.
@@ -193,7 +193,7 @@ miri:
 
 # Installs what the tests need and this machine does not have.
 test-packages:
-	tests/install-packages
+	scripts/ci/install-packages
 
 # Looks for bytes with which an instance could harm its supervisor or the next instance: make fuzz SECONDS=600. Needs a
 # nightly toolchain and cargo-fuzz.
@@ -222,22 +222,22 @@ $(target)/bench/empty-linked: benches/empty.c | test-packages
 	$(CC) -std=c99 -Wall -Wextra -O2 $< -o $@ -Wl,--no-as-needed -lsam
 
 lint:
-	@CARGO='$(CARGO)' tests/lint $(target)
+	@CARGO='$(CARGO)' scripts/ci/lint $(target)
 
 # The sources with all crates in one file, from which packages are built without a network.
 dist:
-	packaging/dist $(version) $(target)/dist
+	scripts/release/dist $(version) $(target)/dist
 
 need-deb:
-	@packaging/need-deb $(DEB_FLAGS)
+	@scripts/release/need-deb $(DEB_FLAGS)
 
 need-rpm:
-	@tests/need rpm git=git xz=xz-utils rpmbuild=rpm
+	@scripts/build/need rpm git=git xz=xz-utils rpmbuild=rpm
 
 # Debian packages, for a Debian of 13 or later, in target/deb. DEB_FLAGS are for dpkg-buildpackage: -Pnocheck leaves out the
 # tests and their packages, -d accepts a cargo and a rustc that came in no package.
 deb: need-deb dist
-	packaging/deb $(target)/dist/libsam-$(version).tar.xz $(target)/deb $(DEB_FLAGS)
+	scripts/release/deb $(target)/dist/libsam-$(version).tar.xz $(target)/deb $(DEB_FLAGS)
 
 # RPM packages, in target/rpm/RPMS. RPM_FLAGS are for rpmbuild, such as --nodeps.
 rpm: need-rpm dist
@@ -246,33 +246,33 @@ rpm: need-rpm dist
 
 # CONTRIBUTING.md says what each of the following checks is for, and the head of its script what it does.
 check-release:
-	tests/steps 'make faults' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
+	scripts/ci/run-commands 'make faults' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
 	    'make explore &' 'make check-builds' 'make check-packages' 'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
 check-fresh:
-	tests/check-fresh $(target) $(SUITE) $(SETTING) 'make demo' 'make check' $(if $(filter sid-root,$(SUITE)-$(SETTING)), \
-	    'tests/install-packages rustfmt rust-clippy shellcheck python3-pip' 'make lint &' tests/debian-crates)
+	scripts/ci/check-fresh $(target) $(SUITE) $(SETTING) 'make demo' 'make check' $(if $(filter sid-root,$(SUITE)-$(SETTING)), \
+	    'scripts/ci/install-packages rustfmt rust-clippy shellcheck python3-pip' 'make lint &' scripts/ci/debian-crates)
 
 check-packages: dist
-	packaging/check $(version) $(abspath $(target)) $(if $(QUICK),once)
+	packaging/tests/run $(version) $(abspath $(target)) $(if $(QUICK),once)
 
 check-architectures: dist
-	tests/check-architectures $(version) $(abspath $(target)) $(ARCHITECTURES)
+	scripts/ci/check-architectures $(version) $(abspath $(target)) $(ARCHITECTURES)
 
 check-builds:
-	tests/check-builds $(abspath $(target))
+	scripts/ci/check-builds $(abspath $(target))
 
 # The last release, and one with another status page.
 OLD = dfe09fb
 version_0_2 = ccf7286
 check-upgrade: stage
-	tests/check-upgrade '$(OLD)' $(abspath $(target)) '$(stage)'
+	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
 
 check-systemd: stage
-	tests/check-systemd $(abspath $(target)) '$(stage)' '$(TEST)'
+	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'
 
 check-programs: stage static
 	STATIC='$(abspath $(static))' tests/check-programs '$(stage)' '$(target)' '$(TEST)'

@@ -1,27 +1,15 @@
-//! The tests of the installed library and its tools, a module for each subject. SAM_TESTS selects modules by name.
+//! The tests of the installed library and its tools. README.md in this directory describes the
+//! layout and how to select tests.
 
 mod common;
 
-mod archive;
-mod bad_input;
+mod abi;
+mod behaviour;
 mod cluster;
-mod codes;
-mod counts;
-mod driver;
-mod elf;
-mod examples;
-mod faults;
-mod headers;
-mod hostile;
-mod install;
-mod man;
+mod docs;
 mod operations;
-mod oracle;
-mod readme;
-mod relink;
-mod repetition;
-mod soak;
-mod tools;
+mod robustness;
+mod selftest;
 
 use std::process::ExitCode;
 
@@ -30,26 +18,11 @@ fn main() -> ExitCode {
         eprintln!("these tests need an installed library: run `make check`");
         return ExitCode::FAILURE;
     }
-    common::runner::run_modules(vec![
-        archive::tests(),
-        bad_input::tests(),
-        cluster::tests(),
-        codes::tests(),
-        counts::tests(),
-        driver::tests(),
-        elf::tests(),
-        examples::tests(),
-        faults::tests(),
-        headers::tests(),
-        hostile::tests(),
-        install::tests(),
-        man::tests(),
-        operations::tests(),
-        oracle::tests(),
-        readme::tests(),
-        relink::tests(),
-        repetition::tests(),
-        soak::tests(),
-        tools::tests(),
-    ])
+
+    let mut modules = vec![behaviour::tests(), cluster::tests(), operations::tests()];
+    modules.extend(abi::modules());
+    modules.extend(docs::modules());
+    modules.extend(robustness::modules());
+    modules.extend(selftest::modules());
+    common::runner::run_modules(modules)
 }

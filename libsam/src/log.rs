@@ -336,15 +336,6 @@ mod tests {
     }
 
     #[test]
-    fn documentation_lists_every_step_with_its_message_id() {
-        let text = include_str!("../../docs/log.md");
-        for id in LogId::ALL {
-            let row = format!("| `{}` | {} |", id.name(), id.message_id());
-            assert!(text.contains(&row), "docs/log.md has no row {row}");
-        }
-    }
-
-    #[test]
     fn steps_have_distinct_names_and_message_ids() {
         let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         for id in LogId::ALL {

@@ -17,7 +17,7 @@ Name:           libsam-rs
 Version:        0.3.0
 Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
-# packaging/crates writes the tags License and the provides bundled(crate(NAME)), of each package.
+# scripts/release/crates writes the tags License and the provides bundled(crate(NAME)), of each package.
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
 Provides:       bundled(crate(bitflags)) = 2.13.2
 Provides:       bundled(crate(cfg-if)) = 1.0.5
@@ -150,7 +150,7 @@ machine of the same architecture. They need neither a C library nor a shell ther
 %build
 %cargo_environment
 %make_build all static LDFLAGS="%{?build_ldflags}"
-packaging/licences > LICENSE.dependencies
+scripts/release/licences > LICENSE.dependencies
 
 %install
 %cargo_environment

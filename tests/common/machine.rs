@@ -182,7 +182,7 @@ pub fn as_nobody(command: &mut Command) -> &mut Command {
     command.uid(NOBODY).gid(NOBODY)
 }
 
-/// Makes a command find corosync and its tools: the installed ones, or those that tests/install-packages unpacked.
+/// Makes a command find corosync and its tools: the installed ones, or those that scripts/ci/install-packages unpacked.
 pub fn with_corosync(command: &mut Command) -> &mut Command {
     let unpacked =
         std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");

@@ -129,13 +129,14 @@ impl Row {
         self.theirs(ended, says).ours(ended, says)
     }
 
+    /// Returns `true` if the row expects the same of both libraries.
+    pub fn is_shared(&self) -> bool {
+        matches!(&self.theirs, Theirs::Shows(theirs) if *theirs == self.ours)
+    }
+
     /// Returns `true` if the row runs with corosync's libsam, too.
     fn compares(&self) -> bool {
-        let differs = match &self.theirs {
-            Theirs::Shows(theirs) => *theirs != self.ours,
-            Theirs::GoesWrong => true,
-            Theirs::Varies => false,
-        };
+        let differs = !self.is_shared() && !matches!(self.theirs, Theirs::Varies);
         has_original() && (differs || compares_all())
     }
 

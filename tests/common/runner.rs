@@ -2,6 +2,7 @@
 //! runs a test about a time again that failed while the machine was late.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::panic::{self, AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 use std::{env, process::ExitCode};
@@ -29,7 +30,7 @@ pub struct Module {
 impl Module {
     /// Makes a module from the result of `module_path!`.
     pub fn new(path: &'static str, tests: Vec<Test>) -> Module {
-        let name = path.rsplit("::").next().unwrap_or(path);
+        let name = path.split_once("::").map_or(path, |(_crate, name)| name);
         Module {
             name,
             tests,
@@ -79,14 +80,46 @@ pub fn allow_lateness(most: Duration) {
     LATENESS.set(Some(most));
 }
 
-/// Runs the modules that SAM_TESTS names, by default all, one after the other.
+/// Returns `true` if a test is in the directory or file that a word of SAM_TESTS names, such as
+/// `abi`, `elf` or `behaviour::signals`.
+fn is_selected_by(word: &str, module: &str, test: &str) -> bool {
+    // Scripts may still use the earlier names of these modules.
+    let word = match word {
+        "oracle" | "faults" => "behaviour",
+        "tools" => "memory_checkers",
+        word => word,
+    };
+    format!("::{module}::{test}").contains(&format!("::{word}::"))
+}
+
+/// Removes the tests that no word of `wanted` selects.
+///
+/// # Panics
+///
+/// Panics if a word selects nothing, so that a misspelt name does not pass as a success.
+fn select(modules: &mut [Module], wanted: &str) {
+    let mut unused: BTreeSet<&str> = wanted.split_whitespace().collect();
+    assert!(!unused.is_empty(), "SAM_TESTS is empty");
+
+    for module in modules {
+        for word in wanted.split_whitespace() {
+            let mut names = module.tests.iter().map(|(name, _)| name);
+            if names.any(|test| is_selected_by(word, module.name, test)) {
+                unused.remove(word);
+            }
+        }
+        module.tests.retain(|(test, _)| {
+            let mut words = wanted.split_whitespace();
+            words.any(|word| is_selected_by(word, module.name, test))
+        });
+    }
+    assert!(unused.is_empty(), "SAM_TESTS: no such module: {unused:?}");
+}
+
+/// Runs the tests that SAM_TESTS selects, by default all, one module after the other.
 pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
     if let Ok(wanted) = env::var("SAM_TESTS") {
-        modules.retain(|module| wanted.split_whitespace().any(|name| name == module.name));
-        assert!(
-            !modules.is_empty(),
-            "no module of SAM_TESTS={wanted:?} exists"
-        );
+        select(&mut modules, &wanted);
     }
     super::reset_process_state();
     canary::start();
@@ -165,7 +198,7 @@ fn run(name: &str, body: &dyn Fn(), attempt: u32) -> Result<Completion, Failed> 
 }
 
 /// Returns `true` if a test that has failed is run again: it has not been run too often, and between `begin` and now the
-/// machine was later than the test allows. Then prints a line for tests/check.
+/// machine was later than the test allows. Then prints a line for scripts/ci/run-tests.
 pub fn is_repeated(name: &str, begin: Instant, allowed: Duration, attempt: u32) -> bool {
     let lateness = canary::lateness_since(begin);
     let is_repeated = attempt < ATTEMPTS && lateness > allowed;

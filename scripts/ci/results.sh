@@ -1,0 +1,39 @@
+# shellcheck shell=bash
+# The beginning and the end of each check script, which reads this file first and calls `finish` last.
+set -uo pipefail
+project=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+ci=$project/scripts/ci
+passed=0 failed=0 skipped=0
+
+step() { printf '%5d s  %s\n' "$SECONDS" "$*"; }
+
+# result STATUS NAME LOG: counts a test, and prints the end of its log if it failed.
+result() {
+    if [ "$1" -eq 0 ]; then
+        passed=$((passed + 1))
+        step "ok      $2"
+    else
+        failed=$((failed + 1))
+        tail -n 60 "$3"
+        step "FAILED  $2, see $3"
+    fi
+}
+
+# skip NUMBER REASON: counts tests that this machine cannot run.
+skip() {
+    skipped=$((skipped + $1))
+    printf 'skipped: %s\n\n' "$2"
+}
+
+# need_root NUMBER PACKAGE..: installs the packages. If this user cannot, skips that number of tests and ends the script.
+need_root() {
+    [ "$(id -u)" -eq 0 ] && "$ci/install-packages" "${@:2}" >/dev/null && return
+    skip "$1" "$0 needs root, and the Debian packages ${*:2}"
+    finish
+}
+
+finish() {
+    echo "$passed passed, $failed failed, $skipped skipped"
+    [ "${SAM_TESTS_REQUIRE:-}" != all ] || failed=$((failed + skipped))
+    exit $((failed > 0))
+}

@@ -1,0 +1,22 @@
+//! What programs are built against: return codes, headers, the ELF file, `libsam.a` and the files
+//! that `make install` writes.
+
+mod archive;
+pub mod codes;
+mod elf;
+mod headers;
+mod install;
+mod relink;
+
+use crate::common::runner::Module;
+
+pub fn modules() -> Vec<Module> {
+    vec![
+        archive::tests(),
+        codes::tests(),
+        elf::tests(),
+        headers::tests(),
+        install::tests(),
+        relink::tests(),
+    ]
+}

@@ -1,0 +1,28 @@
+//! A program with a real-time priority spins on the only CPU that it and its supervisor may use.
+
+use crate::common::Ended::Exit;
+use crate::common::rows::{Row, row};
+
+pub fn rows() -> Vec<Row> {
+    vec![
+        row("a program with a real-time priority spins")
+            .steps(&[
+                "atexit priority_of self; one_processor; priority 10; initialize 500; register",
+                "start; compute 30000; say late",
+                "start; priority_of supervisor; priority_of self; fork priority_of self; wait; stop; quick_exit",
+            ])
+            .ours(Exit(0), "instance 1, instance 2, SCHED_FIFO 11, SCHED_RR 10, SCHED_RR 10, SCHED_RR 10"),
+        row("a thread that got a real-time priority in the instance spins")
+            .steps(&[
+                "one_processor; initialize 500; register",
+                "thread { priority 20; set A; await B; compute 30000; say late }; await A; start; set B; hang",
+                "start; priority_of supervisor; priority_of self; stop",
+            ])
+            .ours(Exit(0), "instance 1, instance 2, SCHED_FIFO 21, SCHED_OTHER 0"),
+        row("a program with the highest priority is told that its supervisor has no higher one")
+            .steps(&["one_processor; priority 99; initialize 0; register quietly; repeat 2 { start; stop }"])
+            .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'real-time priority 99'"#, "sh"])
+            .theirs(Exit(1), "0")
+            .ours(Exit(0), "1"),
+    ]
+}

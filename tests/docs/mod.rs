@@ -1,0 +1,17 @@
+//! The documentation is true: its commands work as printed, and its examples compile and run.
+
+mod examples;
+mod log;
+mod man;
+mod readme;
+
+use crate::common::runner::Module;
+
+pub fn modules() -> Vec<Module> {
+    vec![
+        examples::tests(),
+        log::tests(),
+        man::tests(),
+        readme::tests(),
+    ]
+}
