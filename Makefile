@@ -65,7 +65,7 @@ stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 building = all library static-library static demo test-packages explore models miri lint dist \
     check-fresh check-builds check-release
 .PHONY: $(building) writable install install-static install-strip uninstall header stage check test try faults soak \
-    fuzz bench bench-chart deb rpm need-deb need-rpm check-packages check-upgrade check-systemd check-programs \
+    fuzz bench bench-chart compare-run deb rpm need-deb need-rpm check-packages check-upgrade check-systemd check-programs \
     check-architectures clean
 
 # cargo has a variable for the compiler driver that links for a platform. Whoever sets that has chosen.
@@ -171,7 +171,7 @@ check: test-packages
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 4 minutes on 2 processors.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
-	    '$(CARGO) test --workspace --doc'
+	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/drop_in))
 
 # TESTS chooses tests, in cargo's words.
 test: stage
@@ -205,6 +205,10 @@ fuzz:
 # Compares with Debian's libsam4. QUICK=1 takes fewer samples.
 bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked
 	$(CARGO) run --quiet --profile untuned --package libsam-bench -- $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
+
+# Compares sam-run with other supervisors. Needs the programs of Debian's runit and s6.
+compare-run: stage
+	benches/compare_run.py '$(stage)'
 
 # Keeps the table and the chart of the last comparison.
 bench-chart:
@@ -274,8 +278,9 @@ check-upgrade: stage
 check-systemd: stage
 	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'
 
-check-programs: stage static
-	STATIC='$(abspath $(static))' tests/check-programs '$(stage)' '$(target)' '$(TEST)'
+check-programs: test-packages stage static
+	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-programs.log \
+	    'pytest tests/servers$(if $(TEST), -k "$(TEST)")'
 
 clean:
 	$(CARGO) clean

@@ -33,7 +33,7 @@ fn prints(file: &str, arguments: &[&str], exit: i32, lines: &[&str]) {
     );
 }
 
-/// tests/check-programs tests `alerts.yml`.
+/// tests/servers/test_alerts.py tests `alerts.yml`.
 fn every_example_is_tested() {
     let mut there = files(&example(""));
     there.retain(|name| !name.starts_with('.'));
