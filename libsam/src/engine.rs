@@ -114,7 +114,7 @@ pub mod status_page {
 
 /// The monotonic clock.
 pub mod time {
-    pub use crate::sys::clock::poll_until;
+    pub use crate::sys::clock::{now, poll_until};
     pub use crate::time::MonotonicTime;
 }
 

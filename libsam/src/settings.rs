@@ -123,7 +123,7 @@ pub struct Settings {
     /// `true` if the supervisor passes on only signals that the instance would miss (SAM_FORWARD_SIGNALS=0).
     pub withhold_signals: bool,
     /// Set by sam-run, and by no variable.
-    pub wrapper: Option<Wrapper>,
+    pub wrapper: Option<&'static Wrapper>,
 }
 
 /// The number of heartbeats that the library sends per interval for a program with a health check callback. One of them
@@ -292,6 +292,11 @@ pub fn remark_on(name: &str) -> Option<(bool, String)> {
 }
 
 impl Settings {
+    /// Returns the signals that sam-run was told to treat like SIGTERM.
+    pub fn end_signals(&self) -> &'static [Signal] {
+        self.wrapper.map_or(&[], |wrapper| &wrapper.end_signals)
+    }
+
     /// Returns the time that the kernel has to write the core file of a crashed instance.
     pub fn core_grace(&self) -> Duration {
         self.core_grace.unwrap_or(CORE_GRACE)

@@ -14,4 +14,5 @@ pub mod orphans;
 pub mod reporter;
 pub mod restarts;
 pub mod service_manager;
+pub mod start_line;
 pub mod upgrade;

@@ -2,14 +2,23 @@
 //!
 //! Under sam-run, the instance is a *wrapper*: it calls the library on behalf of a program that
 //! runs as its descendant. Users care about the program, so the supervisor and sam-status report
-//! the program's pid and signals in place of the wrapper's.
+//! on the program instead of the wrapper.
 //!
-//! The two sides share three things:
-//! - [`Wrapper`], which sam-run puts into the settings before it registers;
-//! - the words `Program` and `Starting` of the control page, which the wrapper writes;
-//! - the constants below.
+//! sam-run puts a [`Wrapper`] into the settings before it registers. From then on, the two sides
+//! use these words of the control page, which the supervisor ignores for any other instance:
+//!
+//! | Word | Written by | Meaning |
+//! |---|---|---|
+//! | `Program` | wrapper | the pid of the program's main process |
+//! | `Condition` | wrapper | a [`Condition`], which sam-status shows |
+//! | `Postponed` | wrapper | when it last asked to put off the kill of a warned program |
+//! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
+//! | `Delivered` | supervisor | a termination signal that the program may have received directly |
+//!
+//! Either side wakes the other with SIGCHLD after it has written `Program` or `Delivered`.
 
 use std::ffi::CStr;
+use std::time::Duration;
 
 use crate::signal::Signal;
 
@@ -17,11 +26,40 @@ use crate::signal::Signal;
 /// any file name.
 pub const GUARD_NAME: &CStr = c"sam-guard";
 
+/// The exit code of sam-run if it gives up on a hung program that then exited with 0. timeout(1)
+/// uses the same code.
+pub const EXIT_AFTER_HANG: i32 = 124;
+
+/// The time after SIGQUIT in which any exit counts as the answer to that signal.
+pub const QUIT_ANSWER_TIME: Duration = Duration::from_secs(10);
+
+/// The time that a program is given for a shutdown, as by systemd's `DefaultTimeoutStopSec=`.
+pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);
+
 /// The settings of a supervisor whose instance is a wrapper.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Wrapper {
-    /// The signal that the program gets when the wrapper is warned.
+    /// The signal that warns a silent program.
     pub warn_signal: Option<Signal>,
+    /// The signal that the program gets in place of SIGTERM.
+    pub stop_signal: Signal,
+    /// The signals that stop the program for good, in addition to SIGTERM and SIGINT.
+    pub end_signals: Vec<Signal>,
+    /// `true` unless the user has chosen a restart delay.
+    pub has_default_delay: bool,
+    /// A second name by which sam-status finds the program.
+    pub alias: Option<String>,
+}
+
+impl Wrapper {
+    /// Returns the signal that the program gets when the wrapper is warned. A program that is stuck
+    /// in its shutdown gets the stop signal, which may select a faster one.
+    pub fn warn_signal_for(&self, is_stopping: bool) -> Option<Signal> {
+        match self.warn_signal {
+            Some(_) if is_stopping => Some(self.stop_signal),
+            signal => signal,
+        }
+    }
 }
 
 /// Returns the number of the signal by which the supervisor warns a wrapper.
@@ -29,4 +67,53 @@ pub struct Wrapper {
 /// No other process is likely to send it, so the wrapper can tell a warning from a forwarded signal.
 pub fn warning_signal() -> i32 {
     libc::SIGRTMAX() - 1
+}
+
+/// The condition of a wrapped program. In every condition but `Running`, the heartbeats may come
+/// from the wrapper, and do not show that the program is healthy.
+///
+/// Earlier versions of sam-status show every value other than 0 as "starting".
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Condition {
+    Running = 0,
+    /// The program has not shown yet that it works.
+    Starting = 1,
+    /// The program is shutting down, or has exited.
+    Stopping = 2,
+    /// A debugger traces the program (SAM_DEBUG_HOLD).
+    Held = 3,
+}
+
+/// What the supervisor cannot tell from the exit status of a wrapper.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ExitReport {
+    /// The program dumped core. The wrapper dies of the same signal, but without a core dump.
+    pub dumped_core: bool,
+    /// The program exited, or was killed, because it was silent or missed a time limit.
+    pub was_silent: bool,
+    /// The program was killed because it had declared itself failed.
+    pub was_unhealthy: bool,
+    /// The wrapper has seen SIGQUIT, and has stopped supervision if the exit is the answer to it.
+    pub has_judged_quit: bool,
+}
+
+impl ExitReport {
+    /// The report of a wrapper that has nothing to add.
+    pub const NONE: ExitReport = ExitReport::from_word(0);
+
+    pub(crate) const fn from_word(word: u64) -> ExitReport {
+        ExitReport {
+            dumped_core: word & 1 != 0,
+            was_silent: word & 2 != 0,
+            was_unhealthy: word & 4 != 0,
+            has_judged_quit: word & 8 != 0,
+        }
+    }
+
+    pub(crate) fn to_word(self) -> u64 {
+        u64::from(self.dumped_core)
+            | (u64::from(self.was_silent) << 1)
+            | (u64::from(self.was_unhealthy) << 2)
+            | (u64::from(self.has_judged_quit) << 3)
+    }
 }

@@ -15,12 +15,13 @@ use self::view::Word;
 pub use self::view::{Phase, View};
 pub use self::worker_name::WorkerName;
 
-use crate::signal::Pid;
+use crate::signal::{Pid, Signal};
 use crate::sys::atomic::Ordering;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
+use crate::wrapper::{Condition, ExitReport};
 
 pub const FILE: &std::ffi::CStr = c"sam-control-page";
 
@@ -109,8 +110,26 @@ impl InstanceSide {
         store(&self.0, Word::MarkedFailed, 1);
     }
 
-    pub fn set_starting(&self, starting: bool) {
-        store(&self.0, Word::Starting, starting.into());
+    /// Stores the condition of a wrapped program.
+    pub fn set_condition(&self, condition: Condition) {
+        store(&self.0, Word::Condition, condition as u64);
+    }
+
+    /// Gives a wrapped program that was warned one more interval from `now`. Unlike a heartbeat,
+    /// this does not cancel the warning.
+    pub fn postpone_kill(&self, now: MonotonicTime) {
+        store(&self.0, Word::Postponed, now.as_ns());
+    }
+
+    /// Stores the facts about the exit of a wrapped program, before the wrapper exits.
+    pub fn report_exit(&self, report: ExitReport) {
+        store(&self.0, Word::ExitReport, report.to_word());
+    }
+
+    /// Returns the signal of [`SupervisorSide::note_delivered`], once.
+    pub fn take_delivered(&self) -> Option<Signal> {
+        let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
+        Signal::from_number(i32::try_from(number).ok()?)
     }
 
     /// Names the descendant of the instance that runs the program, for the log and sam-status. 0: none does.
@@ -249,6 +268,11 @@ impl SupervisorSide {
         EventCount(&self.0.futexes()[ANSWERS]).notify();
     }
 
+    /// Tells a wrapper of a termination signal that its program may have received directly.
+    pub fn note_delivered(&self, signal: Signal) {
+        store(&self.0, Word::Delivered, signal.number() as u64);
+    }
+
     /// Returns the process that claims to be the daemonized child. A hostile instance may name any process.
     pub fn claimant(&self) -> Option<i32> {
         i32::try_from(load(&self.0, Word::Claimant))
@@ -318,7 +342,7 @@ mod tests {
         instance.report_unhealthy(at(7));
         instance.set_warn_signal(10);
         instance.mark_failed();
-        instance.set_starting(true);
+        instance.set_condition(Condition::Starting);
         let view = supervisor.view();
         assert_eq!((view.heartbeat, view.unhealthy), (Some(at(5)), Some(at(7))));
         assert_eq!(

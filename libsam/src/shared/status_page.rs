@@ -84,6 +84,8 @@ status! {
     takes_successor: bool,
     restarts: u64,
     recent_restarts: RecentRestarts,
+    /// The recent restarts, except those that followed a completed job.
+    recent_failures: RecentRestarts,
     /// The id of the instance that ended last.
     end_instance: u32,
     /// The pid of the instance that ended last, in the PID namespace of the supervisor.
@@ -102,6 +104,8 @@ status! {
     last_at_ns: u64,
     /// The last notable line of the log, such as the end of an instance or the loss of quorum.
     last: Text,
+    /// A second name of the program under sam-run: that of the command, such as `env`, that starts it.
+    alias: Text,
     /// The name of the program. It is the last line, because the page may have no room for a long name.
     program: Text,
 }
@@ -268,6 +272,7 @@ end_is_final true
 takes_successor true
 restarts 3
 recent_restarts 7 1 0 0 0 0 0 0 2 0 0
+recent_failures 7 1 0 0 0 0 0 0 1 0 0
 end_instance 3
 end_pid 455
 end_at_ns 88
@@ -277,6 +282,7 @@ end_signal SIGABRT
 end_core true
 last_at_ns 89
 last instance 3 (pid 455) died of SIGABRT (core requested)
+alias env
 program daemon
 ";
 

@@ -92,10 +92,7 @@ pub fn supervise(
     };
     become_supervisor();
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        supervisor
-            .reporter
-            .log
-            .write(&log_event::started(&rules, first));
+        supervisor.reporter.log_start(&rules, first);
         if threads > 1 {
             supervisor
                 .reporter
@@ -165,7 +162,7 @@ impl Supervisor {
         }
         let refused = |errno: Errno| Error::System(errno as i32);
         let (signals, children) = (
-            SignalQueue::open().map_err(refused)?,
+            SignalQueue::open(rules.settings.end_signals()).map_err(refused)?,
             Children::new().map_err(refused)?,
         );
         let mut machine = Machine::new(rules, warn_signal);
@@ -296,6 +293,10 @@ impl Supervisor {
             (Effect::AckPublished(since), Some(instance)) => {
                 instance.control_page.ack_published(since)
             }
+            (Effect::NoteDelivered(signal), Some(instance)) => {
+                instance.control_page.note_delivered(signal);
+                let _ = self.children.forward(Received::by_supervisor(Signal::CHLD));
+            }
             (Effect::Suspend, _) => signals::send_to_self(Signal::STOP),
             (Effect::Publish(record), _) => {
                 if let Some(helper) = &self.helper {
@@ -356,16 +357,12 @@ impl Supervisor {
             .children
             .living()
             .and_then(|instance| instance.control_page.silent_worker());
-        let below = |wrapper| {
-            event.for_wrapped_program(wrapper, self.children.view().program.map(Pid::from_raw))
+
+        let event = match self.machine.rules.settings.wrapper {
+            Some(wrapper) => event.for_wrapped_program(wrapper, &self.children.view()),
+            None => Some(event),
         };
-        if let Some(event) = self
-            .machine
-            .rules
-            .settings
-            .wrapper
-            .map_or(Some(event), below)
-        {
+        if let Some(event) = event {
             self.reporter.note(event);
         }
     }

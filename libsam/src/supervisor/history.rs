@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::log_event::{InstanceLabel, LogEvent, LogKind};
+use super::restarts::SHORTEST_JOB;
 use crate::shared::status_page::RecentRestarts;
+use crate::signal::ExitStatus;
 use crate::time::MonotonicTime;
 
 /// The latest events of each sort, with their times since boot.
@@ -13,11 +15,23 @@ pub struct EventHistory {
     pub last: Option<(LogEvent, Duration)>,
     pub last_end: Option<(LogEvent, Duration)>,
     pub recent_restarts: RecentRestarts,
+    /// The recent restarts, except those that followed a completed job.
+    pub recent_failures: RecentRestarts,
+    /// The time at which the latest instance was started.
+    born: Duration,
     /// The event that explains why there is no instance now, such as a restart delay.
     awaited: Option<LogEvent>,
 }
 
 impl EventHistory {
+    /// Returns the history of a supervisor that starts its first instance now.
+    pub fn new(since_boot: Duration) -> EventHistory {
+        EventHistory {
+            born: since_boot,
+            ..EventHistory::default()
+        }
+    }
+
     /// Records an event. `now` and `since_boot` are the same moment.
     pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
         let this = Some((event, since_boot));
@@ -29,12 +43,31 @@ impl EventHistory {
             LogKind::Restarted { .. } => {
                 self.awaited = None;
                 self.recent_restarts.count(now);
+                if !self.last_instance_completed_job() {
+                    self.recent_failures.count(now);
+                }
+                self.born = since_boot;
             }
             LogKind::GroupEnded { .. } => {}
             LogKind::Lost { .. } => (self.last, self.last_end, self.awaited) = (this, this, None),
             LogKind::Adopted { .. } => (self.last, self.awaited) = (this, None),
             _ => self.last = this,
         }
+    }
+
+    fn last_instance_completed_job(&self) -> bool {
+        let Some((end, at)) = self.last_end else {
+            return false;
+        };
+        let has_succeeded = matches!(
+            end.kind,
+            LogKind::Lost {
+                status: ExitStatus::Exited(0),
+                reason: None,
+                ..
+            }
+        );
+        has_succeeded && at.saturating_sub(self.born) >= SHORTEST_JOB
     }
 
     /// Returns the line that `systemctl status` shows.
@@ -59,7 +92,43 @@ impl EventHistory {
 mod tests {
     use super::*;
     use crate::shared::control_page::Phase;
-    use crate::signal::{ExitStatus, Pid};
+    use crate::signal::Pid;
+
+    #[test]
+    fn only_exit_status_0_after_a_second_is_not_a_failure() {
+        let now = MonotonicTime::from_ns(0);
+        let silent = Some(crate::supervisor::log_event::WarnReason::Silent);
+        for (code, reason, ran_ms, failures) in [
+            (0, None, 1000, 0),
+            (0, None, 999, 3),
+            (1, None, 5000, 3),
+            (0, silent, 5000, 3),
+        ] {
+            let mut time = Duration::from_secs(100);
+            let mut history = EventHistory::new(time);
+            for id in 1..=3 {
+                time += Duration::from_millis(ran_ms);
+                let lost = LogKind::Lost {
+                    status: ExitStatus::Exited(code),
+                    phase: Phase::Started,
+                    reason,
+                    planned: false,
+                    restarts: true,
+                };
+                history.note(LogEvent::of(id, None, lost), now, time);
+                let restarted = LogKind::Restarted {
+                    took: Duration::ZERO,
+                };
+                history.note(LogEvent::of(id + 1, None, restarted), now, time);
+            }
+            assert_eq!(history.recent_restarts.number_at(now), 3);
+            assert_eq!(
+                history.recent_failures.number_at(now),
+                failures,
+                "{code} after {ran_ms} ms"
+            );
+        }
+    }
 
     #[test]
     fn history_names_the_instance_the_restarts_and_the_last_event() {

@@ -9,7 +9,7 @@ use crate::log::Priority::{self, Error, Info, Notice, Warning};
 use crate::log::{Entry, LogId};
 use crate::policy::Recovery;
 use crate::settings::{RestartLimit, Rules};
-use crate::shared::control_page::{Phase, WorkerName};
+use crate::shared::control_page::{Phase, View, WorkerName};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
 use crate::wrapper::Wrapper;
@@ -347,24 +347,22 @@ impl LogEvent {
 
     /// Returns the event in the terms of the program under a wrapper such as sam-run: with its pid and its warning signal,
     /// and without calls that only the wrapper makes. `None` if the event is about the wrapper alone.
-    pub fn for_wrapped_program(
-        mut self,
-        wrapper: Wrapper,
-        program: Option<Pid>,
-    ) -> Option<LogEvent> {
-        self.pid = self.pid.and(program);
+    pub fn for_wrapped_program(mut self, wrapper: &Wrapper, view: &View) -> Option<LogEvent> {
+        // The program of a new instance has no pid yet, see `StartLine`.
+        if !matches!(self.kind, LogKind::Restarted { .. }) {
+            self.pid = self.pid.and(view.program.map(Pid::from_raw));
+        }
         match &mut self.kind {
             LogKind::Warned { signal, .. }
             | LogKind::QuorumWarning { signal, .. }
             | LogKind::KilledForQuorum {
                 warned_by: signal, ..
-            } => *signal = wrapper.warn_signal,
+            } => *signal = wrapper.warn_signal_for(view.stopping),
             LogKind::Lost {
                 phase: phase @ (Phase::Registered | Phase::Waiting),
                 ..
             } => *phase = Phase::Waiting,
             LogKind::Lost { phase, .. } => *phase = Phase::Started,
-            LogKind::Restarted { .. } => self.pid = None,
             LogKind::GroupEnded { left: 0, .. } => return None,
             _ => {}
         }

@@ -2,11 +2,12 @@
 //! returns effects, such as the launch of the next one. It makes no system call, and gets the time with each event.
 //!
 //! [`Machine::supervise`] is a table of the states of the supervisor and the events. `health.rs` decides about a living
-//! instance, and `daemonized.rs` about a process that continues in its place.
+//! instance, `exit.rs` about one that has exited, and `daemonized.rs` about a process that continues in its place.
 
 mod cluster;
 mod cmap;
 mod daemonized;
+mod exit;
 mod health;
 mod signals;
 mod spare;
@@ -17,13 +18,13 @@ use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance};
 use self::health::{Health, WatchedInstance};
 use super::backoff::Backoff;
-use super::log_event::{LogEvent, LogKind, WarnReason};
+use super::log_event::{LogEvent, LogKind};
 use super::restarts::RestartLimiter;
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{ACK_TIMEOUT, CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::settings::Rules;
-use crate::shared::control_page::{Phase, View};
+use crate::shared::control_page::View;
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::time::MonotonicTime;
@@ -33,12 +34,6 @@ pub const MAX_EFFECTS: usize = 16;
 
 /// The first and the longest pause before the supervisor tries again to fork, or to find a daemonized child.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
-
-/// The end of a supervisor that the service manager has aborted.
-const ABORTED: ExitStatus = ExitStatus::Killed {
-    signal: Signal::ABRT,
-    core: false,
-};
 
 /// Something that has happened, such as the end of the instance. The event loop reports it to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +98,8 @@ pub enum Effect {
     Inspect,
     /// Tell the processes left behind by this instance that supervision is over. With SAM_KILL_GROUP=1, kill them.
     CleanUp(u32),
+    /// Tell a wrapper of a termination signal that its program may have received directly.
+    NoteDelivered(Signal),
     /// Stop the supervisor, because a terminal has stopped the program. The shell can then continue both.
     Suspend,
     /// Let `sam_start` return, because there is quorum. The time is that at which the call began to wait.
@@ -156,8 +153,10 @@ pub struct Machine {
     pub id: u32,
     pub restarted: u64,
     warn_signal: Option<Signal>,
-    /// The last termination signal for the program, such as SIGTERM, see [`Machine::has_obeyed`].
+    /// The last termination signal for the program, such as SIGTERM.
     termination: Option<Received>,
+    /// The time of that signal if it is a SIGQUIT that the program may survive.
+    quit_at: Option<MonotonicTime>,
     /// The time of the last stop signal of a terminal, such as SIGTSTP after Ctrl-Z. SIGCONT and a restart clear it.
     stop_received: Option<MonotonicTime>,
     lost_at: Option<MonotonicTime>,
@@ -206,24 +205,11 @@ impl Machine {
         self.fork_times = [took, self.fork_times[0]];
     }
 
-    /// Returns `true` if the program has received SIGTERM or SIGINT. No restart follows, however the instance ends.
+    /// Returns `true` if the program was told to stop, so that no restart follows however the
+    /// instance exits.
     pub fn end_is_final(&self) -> bool {
         self.termination
-            .is_some_and(|told| told.signal != Signal::QUIT)
-    }
-
-    /// Returns `true` if an instance that ends with `status` ends because the program was told to. `reason` is that for
-    /// which the supervisor has warned it.
-    ///
-    /// Some programs answer SIGQUIT with a list of their threads and run on, as those in Java do. So that signal ends only
-    /// a program that then exits, or dies of it. A hung one is restarted, unless it makes a clean end when it is warned.
-    fn has_obeyed(&self, status: ExitStatus, reason: Option<WarnReason>) -> bool {
-        let answers = match status {
-            ExitStatus::Exited(0) => true,
-            ExitStatus::Killed { signal, .. } if signal != Signal::QUIT => false,
-            _ => reason.is_none(),
-        };
-        self.end_is_final() || self.termination.is_some() && answers
+            .is_some_and(|told| self.is_final(told.signal))
     }
 
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
@@ -361,109 +347,6 @@ impl Machine {
             CmapState::Failed
         };
         self.close(self.last_status, state, cx);
-    }
-
-    /// Decides what follows after the end of the instance: a restart, a pause before it, or the end of the supervisor.
-    fn died(&mut self, status: ExitStatus, cx: &mut EventContext) {
-        let (now, view) = (cx.now, cx.view);
-        self.update_warn_signal(view);
-        let status = match (status, self.watch.dying) {
-            // SIGKILL after a crash hides its signal.
-            (
-                ExitStatus::Killed {
-                    signal: Signal::KILL,
-                    ..
-                },
-                Some(end),
-            ) if end != ExitStatus::Unknown => end,
-            _ => status,
-        };
-        self.last_status = status;
-        self.catch_up_quietly(cx);
-
-        let (phase, reason) = (self.watch.phase(view), self.watch.reason);
-        // A restart would not help a program whose first instance ends early, for example because of its configuration.
-        let is_early =
-            matches!(phase, Phase::Registered | Phase::Waiting) && self.lost_at.is_some();
-        let has_obeyed = self.has_obeyed(status, reason);
-        let is_final = has_obeyed
-            || self.rules.policy.recovery == Recovery::Quit
-            || phase != Phase::Started && !(is_early && self.rules.settings.restart_early)
-            // sam_mark_failed calls no recovery off, so it counts also after the decision to end the instance.
-            || view.marked_failed;
-        // The end is as intended after a termination signal, or with exit status 0 while health checking was off.
-        let is_orderly = status
-            .signal()
-            .is_none_or(|signal| Signal::TERMINATION.contains(&signal));
-        let said = phase != Phase::Started && status == ExitStatus::Exited(0);
-        let planned = is_final
-            && reason.is_none()
-            && !view.marked_failed
-            && (has_obeyed && is_orderly || said);
-        // Neither a hang nor a core dump is time in which the instance was well.
-        let well_until = match reason {
-            None if self.watch.dying.is_none() => now,
-            Some(WarnReason::NoQuorum) => now,
-            _ => self.watch.last_activity,
-        };
-        let ran = well_until.saturating_since(self.watch.born);
-        let has_failed = status != ExitStatus::Exited(0) || reason.is_some();
-        let restart = (!is_final).then(|| self.restarts.count(now));
-        let restarts = restart == Some(Ok(()));
-        self.log(
-            LogKind::Lost {
-                status,
-                phase,
-                reason,
-                planned,
-                restarts,
-            },
-            cx,
-        );
-        cx.effects.push(Effect::CleanUp(self.id));
-        (self.watch, self.retry) = Default::default();
-        match restart {
-            Some(Ok(())) => {
-                self.publish(
-                    CmapRecord {
-                        state: CmapState::Stopped,
-                        last_updated: None,
-                    },
-                    cx,
-                );
-                self.lost_at = Some(now);
-                self.termination = None;
-                // An id is an int in C.
-                self.id = if self.id >= i32::MAX as u32 {
-                    0
-                } else {
-                    self.id + 1
-                };
-                match self.restarts.delay_after(ran, has_failed) {
-                    Duration::ZERO => self.launch(cx),
-                    pause => self.pause(pause, LogKind::Delayed { pause }, cx),
-                }
-            }
-            Some(Err(limit)) => {
-                self.log(LogKind::LimitReached { limit }, cx);
-                self.close(status, CmapState::Failed, cx);
-            }
-            None => {
-                // An instance that ends after a termination signal has not failed.
-                let obeyed = has_obeyed && matches!(reason, None | Some(WarnReason::Aborted));
-                let failed = self.rules.policy.recovery == Recovery::Quit
-                    && phase == Phase::Started
-                    && !obeyed;
-                let state = if failed || view.marked_failed {
-                    CmapState::Failed
-                } else {
-                    CmapState::Gone
-                };
-                // A clean end of the instance must not look like a success of the program.
-                let is_aborted = reason == Some(WarnReason::Aborted);
-                self.close(if is_aborted { ABORTED } else { status }, state, cx);
-            }
-        }
     }
 
     /// Catches up with an instance that has ended. The log tells of the end alone, not of what it did since the last look.

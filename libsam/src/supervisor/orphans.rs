@@ -51,7 +51,8 @@ pub fn kill_all_children(others: &mut Vec<Pid>) -> (usize, usize) {
     let deadline = clock::now() + END_TIMEOUT;
     let (mut ended, mut left) = (0, 0);
     // The children of a process that has ended become children of the supervisor, and are found in the next round.
-    loop {
+    // Usually there is no child at all, which is known without reading /proc.
+    while wait::has_children() {
         let mut found = proc::children();
         found.retain(|pid| !others.contains(pid));
         if found.is_empty() {
@@ -74,4 +75,5 @@ pub fn kill_all_children(others: &mut Vec<Pid>) -> (usize, usize) {
             }
         }
     }
+    (ended, left)
 }

@@ -1,12 +1,14 @@
 //! Reports what the supervisor does: to the log, to the service manager, and on the status page for sam-status.
 
 use std::fmt::Display;
+use std::mem;
 
 use super::children::Children;
 use super::history::EventHistory;
-use super::log_event::{InstanceLabel, LogEvent, LogKind};
+use super::log_event::{self, InstanceLabel, LogEvent, LogKind};
 use super::machine::Machine;
 use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
+use super::start_line::StartLine;
 use crate::error::Result;
 use crate::log::Log;
 use crate::settings::{Rules, environment};
@@ -28,6 +30,9 @@ pub struct Reporter {
     pub log: Log,
     pending: Vec<LogEvent>,
     history: EventHistory,
+    is_wrapped: bool,
+    /// Boxed, because each fork copies the pages of the stack.
+    start_line: Option<Box<StartLine>>,
     program: String,
     /// `None` if the kernel refused the memory file. sam-status does not show the program then.
     status_page: Option<SharedPage>,
@@ -42,7 +47,9 @@ impl Reporter {
         Ok(Reporter {
             log: Log::open(settings.log),
             pending: heap::reserve(MAX_PENDING_LOG)?,
-            history: EventHistory::default(),
+            history: EventHistory::new(clock::since_boot()),
+            is_wrapped: settings.wrapper.is_some(),
+            start_line: None,
             program: environment::program_name(),
             // No instance may write to the page.
             status_page: page
@@ -55,6 +62,16 @@ impl Reporter {
                 process::own_pid(),
             ),
         })
+    }
+
+    /// Logs that supervision has begun with the instance `first`.
+    pub fn log_start(&mut self, rules: &Rules, first: Pid) {
+        let entry = log_event::started(rules, first);
+        if self.is_wrapped {
+            self.start_line = Some(Box::new(StartLine::new(entry, 1, first, clock::now())));
+        } else {
+            self.log.write(&entry);
+        }
     }
 
     /// Keeps an event for the next report, so that its line delays no signal and no restart.
@@ -81,20 +98,71 @@ impl Reporter {
 
     /// Returns the latest time for the next report.
     pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.service_manager.as_ref()?.due(now)
+        let manager = self
+            .service_manager
+            .as_ref()
+            .and_then(|manager| manager.due(now));
+        let start_line = self.start_line.as_ref().and_then(|line| line.due());
+        manager.into_iter().chain(start_line).min()
     }
 
     pub fn report(&mut self, machine: &Machine, children: &Children) {
         self.write_log();
+        self.write_start_line(children);
         self.tell_service_manager(machine, children);
         self.write_status_page(machine, children);
     }
 
     fn write_log(&mut self) {
-        for event in self.pending.drain(..) {
-            self.log.write(&event.entry());
+        let mut pending = mem::take(&mut self.pending);
+        for event in pending.drain(..) {
+            if self.is_wrapped {
+                self.write_event_of_wrapper(event);
+            } else {
+                self.log.write(&event.entry());
+            }
             self.history.note(event, clock::now(), clock::since_boot());
         }
+        self.pending = pending;
+    }
+
+    fn write_event_of_wrapper(&mut self, event: LogEvent) {
+        let is_restart = matches!(event.kind, LogKind::Restarted { .. });
+
+        // The lines keep their order, so the start line cannot wait any longer.
+        if let Some(mut line) = self.start_line.take() {
+            match event.pid {
+                Some(program) if event.id == Some(line.id) => line.finish(program, &mut self.log),
+                _ => {
+                    line.write_without_program(&mut self.log);
+                    self.start_line = Some(line);
+                }
+            }
+        }
+
+        match (event.id, event.pid) {
+            (Some(id), Some(wrapper)) if is_restart => {
+                let entry = LogEvent { pid: None, ..event }.entry();
+                self.start_line = Some(Box::new(StartLine::new(entry, id, wrapper, clock::now())));
+            }
+            _ => self.log.write(&event.entry()),
+        }
+    }
+
+    /// Writes the line about the start of a wrapper if its program has started or its time is up.
+    fn write_start_line(&mut self, children: &Children) {
+        let Some(mut line) = self.start_line.take() else {
+            return;
+        };
+
+        if let Some(program) = children.view().program {
+            line.finish(Pid::from_raw(program), &mut self.log);
+            return;
+        }
+        if line.due().is_some_and(|due| clock::now() >= due) {
+            line.write_without_program(&mut self.log);
+        }
+        self.start_line = Some(line);
     }
 
     fn tell_service_manager(&mut self, machine: &Machine, children: &Children) {
@@ -154,6 +222,8 @@ impl Reporter {
             Some(ExitStatus::Killed { signal, core }) => (None, Some(signal), Some(core)),
             _ => (None, None, None),
         };
+        let wrapper = machine.rules.settings.wrapper;
+        let alias = wrapper.and_then(|wrapper| wrapper.alias.as_ref());
         let status: Status<&dyn Display> = Status {
             library: Some(&env!("CARGO_PKG_VERSION")),
             policy: Some(&machine.rules.policy),
@@ -173,6 +243,7 @@ impl Reporter {
             takes_successor: Some(true),
             restarts: Some(machine.restarted),
             recent_restarts: Some(self.history.recent_restarts),
+            recent_failures: Some(self.history.recent_failures),
             end_instance: end.and_then(|end| end.id),
             end_pid: end.and_then(|end| end.pid).map(Pid::as_raw),
             end_at_ns: end_at.map(time::ns),
@@ -182,6 +253,7 @@ impl Reporter {
             end_core,
             last_at_ns: last_at.map(time::ns),
             last: last.as_ref().map(|last| last as _),
+            alias: alias.map(|alias| alias as _),
             program: Some(&self.program),
         };
         status.write(page.words());

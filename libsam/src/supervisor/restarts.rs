@@ -14,6 +14,10 @@ const LOOP_TIME: Duration = Duration::from_secs(1);
 /// The number of such instances that are replaced at once. If one more fails, it is a crash loop.
 const LOOP_LENGTH: u32 = 10;
 
+/// The time for which an instance must have run for its exit with status 0 to count as a completed
+/// job. runit, s6 and supervisord draw the line at one second, too.
+pub const SHORTEST_JOB: Duration = Duration::from_secs(1);
+
 /// The past restarts of the program, which decide whether another one is allowed and how long it is delayed.
 #[derive(Debug, Clone, Hash, Default)]
 pub struct RestartLimiter {
@@ -88,6 +92,32 @@ impl RestartLimiter {
             return Duration::ZERO;
         }
         self.backoff.advance([first, last])
+    }
+
+    /// Returns the delay before the next instance under sam-run, where a completed job resets it.
+    ///
+    /// Unless the user has chosen the delay, the first restart is immediate, and a program that
+    /// keeps exiting with 0 at once is still started every second.
+    pub fn delay_of_wrapper(
+        &mut self,
+        ran: Duration,
+        has_failed: bool,
+        is_default: bool,
+    ) -> Duration {
+        if !has_failed && ran >= SHORTEST_JOB {
+            self.backoff = Backoff::default();
+        }
+        let delay = self.delay_after(ran, has_failed);
+
+        if !is_default {
+            delay
+        } else if delay == self.delay.first {
+            Duration::ZERO
+        } else if has_failed {
+            delay
+        } else {
+            delay.min(SHORTEST_JOB.saturating_sub(ran))
+        }
     }
 }
 
@@ -214,6 +244,27 @@ mod tests {
             (0, false),
         ];
         assert_eq!(delays(&mut restarts, ends), [100, 200, 400, 800, 100, 200]);
+    }
+
+    #[test]
+    fn wrapper_slows_down_failures_and_instant_exits_but_not_jobs() {
+        let delays = |is_default, exits: &[(u64, bool)]| -> Vec<u128> {
+            let mut restarts = RestartLimiter::new(None, delay(1, 10_000));
+            let next = |&(ran, has_failed): &(u64, bool)| {
+                restarts
+                    .delay_of_wrapper(ms(ran), has_failed, is_default)
+                    .as_millis()
+            };
+            exits.iter().map(next).collect()
+        };
+
+        assert_eq!(delays(true, &[(0, true); 4]), [0, 2, 4, 8]);
+        assert_eq!(delays(true, &[(0, true); 20])[19], 10_000);
+        assert_eq!(delays(true, &[(1000, false); 20]), [0; 20]);
+        assert_eq!(delays(true, &[(0, false); 20])[19], 1000);
+        assert_eq!(delays(true, &[(300, false); 20])[19], 700);
+        assert_eq!(delays(false, &[(1000, false); 3]), [1, 1, 1]);
+        assert_eq!(delays(false, &[(0, false); 20])[19], 10_000);
     }
 
     #[test]

@@ -99,6 +99,8 @@ pub struct Inspection {
     /// The end of a process that is dying: the kernel writes its core file or frees its memory. `Unknown` on kernels that
     /// do not tell it.
     pub dying: Option<ExitStatus>,
+    /// `true` while the kernel writes the core file of the process.
+    pub is_dumping: bool,
 }
 
 pub fn inspect(process: Pid) -> Inspection {
@@ -127,6 +129,7 @@ impl Inspection {
         Inspection {
             traced,
             dying: (is_dumping || is_exiting).then_some(end),
+            is_dumping,
         }
     }
 }
@@ -262,7 +265,7 @@ mod tests {
                 "Name:\tTracerPid:\tState\nState:\t{state}\nTracerPid:\t{tracer}\nCoreDumping:\t{dumping}\n"
             );
             let stat = format!("1 (a) b) R 0 0 0 0 0 {flags}{} {end}\n", " 0".repeat(42));
-            let Inspection { traced, dying } = Inspection::of(&status, &stat);
+            let Inspection { traced, dying, .. } = Inspection::of(&status, &stat);
             (traced, dying)
         };
         let lives = |state, tracer| inspect(state, FORKED_WITHOUT_EXEC, tracer, 0, 0);

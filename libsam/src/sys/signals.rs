@@ -91,24 +91,30 @@ pub struct SignalQueue {
     pub others: OwnedFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
+    end_signals: &'static [Signal],
 }
 
 impl SignalQueue {
-    pub fn open() -> nix::Result<SignalQueue> {
-        let open = |signals: &SigSet| {
-            let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-            super::above_standard(SignalFd::with_flags(signals, flags)?.into())
-        };
-        let urgent =
+    /// Opens the queue. `end_signals` stop the program in addition to [`Signal::TERMINATION`].
+    pub fn open(end_signals: &'static [Signal]) -> nix::Result<SignalQueue> {
+        let always_urgent =
             SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
-        let mut others = SigSet::all();
-        urgent.iter().for_each(|signal| others.remove(signal));
+        let numbers = always_urgent.iter().map(|signal| signal as i32);
+        let numbers = numbers.chain(end_signals.iter().map(|signal| signal.number()));
+        let (urgent, others) = partition(numbers);
+
         let ignored = Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal));
         Ok(SignalQueue {
-            urgent: open(&urgent)?,
-            others: open(&others)?,
+            urgent: open_signalfd(&urgent)?,
+            others: open_signalfd(&others)?,
             ignored,
+            end_signals,
         })
+    }
+
+    fn ends_program(&self, signal: Signal) -> bool {
+        self.end_signals.contains(&signal)
+            || (Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)))
     }
 
     /// Reads the signals for the program that have arrived at one of the two descriptors.
@@ -120,11 +126,33 @@ impl SignalQueue {
                 value: (info.ssi_code == libc::SI_QUEUE).then_some(info.ssi_ptr),
                 by_kernel: info.ssi_code == libc::SI_KERNEL,
                 sender: sender(info.ssi_code, info.ssi_pid),
-                ends_program: Signal::TERMINATION.contains(&signal)
-                    && !self.ignored.contains(&Some(signal)),
+                ends_program: self.ends_program(signal),
             })
         })
     }
+}
+
+/// Returns the set of the signals with these numbers, and the set of all others. nix cannot add a
+/// real-time signal to a set.
+fn partition(numbers: impl Iterator<Item = i32>) -> (SigSet, SigSet) {
+    let mut chosen = *SigSet::empty().as_ref();
+    let mut others = *SigSet::all().as_ref();
+    // SAFETY: both sets are initialised, and the functions refuse an invalid number.
+    unsafe {
+        for number in numbers {
+            libc::sigaddset(&mut chosen, number);
+            libc::sigdelset(&mut others, number);
+        }
+        (
+            SigSet::from_sigset_t_unchecked(chosen),
+            SigSet::from_sigset_t_unchecked(others),
+        )
+    }
+}
+
+fn open_signalfd(signals: &SigSet) -> nix::Result<OwnedFd> {
+    let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
+    super::above_standard(SignalFd::with_flags(signals, flags)?.into())
 }
 
 pub fn is_ignored(signal: Signal) -> bool {

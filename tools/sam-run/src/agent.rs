@@ -65,7 +65,6 @@ struct Daemonizing {
 pub fn run(
     setup: &'static Setup,
     guard: Pid,
-    instance: u32,
     rules: Rules,
     channel: UnixStream,
     signals: SignalFd,
@@ -77,7 +76,7 @@ pub fn run(
         }
         program::give_up(log, rules.is_first, code, &error)
     };
-    let mut log = setup.log();
+    let log = setup.log();
     let _ = prctl::set_name(c"sam-agent");
     if let Err(error) = prctl::set_child_subreaper(true) {
         give_up(
@@ -111,7 +110,6 @@ pub fn run(
     }
     // The terminal signals the group, and the agent has to know.
     let _ = setpgid(Pid::from_raw(0), main.pid);
-    log.info(format_args!("instance {instance} has pid {}", main.pid));
     let now = Instant::now();
     let check = setup.options.check.as_deref();
     let check_times = setup.options.check_times();

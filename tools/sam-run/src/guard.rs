@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use libsam::engine;
 use libsam::engine::process::ExitStatus;
+use libsam::engine::wrapper::Condition;
 use nix::poll::PollTimeout;
 use nix::sys::prctl;
 use nix::sys::signal::{SigSet, Signal};
@@ -52,7 +53,7 @@ pub fn run(setup: &'static Setup, instance: u32) -> ! {
         match unsafe { fork() }.map_err(|error| format!("cannot fork: {error}"))? {
             ForkResult::Child => {
                 drop(channel);
-                agent::run(setup, guard, instance, rules, agent_side, signals, notify)
+                agent::run(setup, guard, rules, agent_side, signals, notify)
             }
             ForkResult::Parent { child } => {
                 if setup.options.restart == Restart::Never {
@@ -92,10 +93,13 @@ fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
     at_start
         .thread_set_mask()
         .map_err(|error| format!("cannot block signals: {error}"))?;
-    setup
-        .session
-        .page()
-        .inspect(|page| page.set_starting(rules.begins_unproven()));
+    setup.session.page().inspect(|page| {
+        page.set_condition(if rules.begins_unproven() {
+            Condition::Starting
+        } else {
+            Condition::Running
+        })
+    });
     if rules.begin_with_supervision() {
         setup.session.start().map_err(|error| error.to_string())?;
     }
@@ -199,7 +203,9 @@ impl Guard {
                     let _ = session.stop();
                     self.setup.sockets.release();
                 } else if call == Call::Works as u8 {
-                    session.page().inspect(|page| page.set_starting(false));
+                    session
+                        .page()
+                        .inspect(|page| page.set_condition(Condition::Running));
                 } else if let Err(error) = session.start() {
                     self.setup.log().warn(error);
                 }

@@ -20,8 +20,4 @@ impl Log {
     pub fn warn(&mut self, text: impl Display) {
         self.0.say(Priority::Warning, LogId::Program, &text);
     }
-
-    pub fn info(&mut self, text: impl Display) {
-        self.0.say(Priority::Info, LogId::Program, &text);
-    }
 }

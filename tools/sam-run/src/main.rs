@@ -96,9 +96,14 @@ fn run(options: Options) -> Result<Infallible, String> {
         Recovery::Restart
     };
     // The agent sends the warning signal to the program.
-    let wrapper = Some(Wrapper {
+    let wrapper = Some(&*Box::leak(Box::new(Wrapper {
         warn_signal: state::warn_signal(&settings),
-    });
+        stop_signal: options.stop_signal.unwrap_or(engine::signal::Signal::TERM),
+        end_signals: options.end_signal.clone(),
+        has_default_delay: options.restart_delay.is_none()
+            && env::var_os("SAM_RESTART_DELAY").is_none(),
+        alias: options.alias(),
+    })));
     let of_supervisor = Settings {
         warn_signal: Some(wrapper::warning_signal()),
         wrapper,

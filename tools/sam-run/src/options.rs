@@ -198,6 +198,19 @@ impl Options {
         self.name.clone().unwrap_or_else(|| name_of(&self.command))
     }
 
+    /// Returns a second name for sam-status: that of the command which starts the program, such as `env`.
+    pub fn alias(&self) -> Option<String> {
+        let command = std::path::Path::new(&self.command[0])
+            .file_name()?
+            .to_string_lossy();
+        let is_script = libsam::engine::environment::script::name_in(
+            self.command.iter().map(|word| word.as_encoded_bytes()),
+        )
+        .is_some();
+        (self.name.is_none() && !is_script && command != self.name())
+            .then(|| command.replace(char::is_control, "?"))
+    }
+
     /// Returns the settings of supervision: those of the options, of the variables, and of sam-run itself, in this order.
     /// `variable` returns the value of a variable.
     ///

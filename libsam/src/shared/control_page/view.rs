@@ -3,6 +3,7 @@
 use std::{fs::File, os::unix::fs::FileExt};
 
 use crate::time::MonotonicTime;
+use crate::wrapper::{Condition, ExitReport};
 
 /// The phase of health checking that the instance last entered by a call of the library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -51,17 +52,20 @@ pub enum Word {
     WorkerHeartbeat = 1,
     /// The first of four words with the name of that worker.
     WorkerName = 2,
+    Postponed = 6,
     Program = 7,
     Phase = 8,
     Unhealthy = 9,
     WarnSignal = 10,
     MarkedFailed = 11,
     Id = 12,
-    Starting = 13,
+    Condition = 13,
     StartGranted = 14,
     Published = 15,
     Claimant = 16,
     Adopted = 17,
+    ExitReport = 18,
+    Delivered = 19,
 }
 
 /// The values that an instance has stored on its control page, read by the supervisor or sam-status. A hostile instance
@@ -79,8 +83,15 @@ pub struct View {
     pub warn_signal: i32,
     /// `true` if the instance called `sam_mark_failed`, so that it is not restarted.
     pub marked_failed: bool,
-    /// `true` while the program has not shown yet that it works. For sam-status only.
+    /// `true` while a wrapped program is in [`Condition::Starting`].
     pub starting: bool,
+    /// `true` while a wrapped program is in [`Condition::Stopping`].
+    pub stopping: bool,
+    /// `true` while a wrapped program is in [`Condition::Held`].
+    pub held: bool,
+    /// The time at which a wrapper last asked to put off the kill of its program.
+    pub postponed: Option<MonotonicTime>,
+    pub exit_report: ExitReport,
     /// The pid of the program, if a descendant of the instance runs it. A hostile instance may name any process.
     pub program: Option<i32>,
 }
@@ -101,11 +112,15 @@ impl View {
         warn_signal: 15, // SIGTERM
         marked_failed: false,
         starting: false,
+        stopping: false,
+        held: false,
+        postponed: None,
+        exit_report: ExitReport::NONE,
         program: None,
     };
 
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
-    pub const WORDS: usize = 16;
+    pub const WORDS: usize = 19;
 
     /// Reads the memory file of a control page.
     pub fn read(file: &File) -> Option<View> {
@@ -126,7 +141,11 @@ impl View {
             unhealthy: time(Word::Unhealthy),
             warn_signal: word(Word::WarnSignal) as i32,
             marked_failed: word(Word::MarkedFailed) != 0,
-            starting: word(Word::Starting) != 0,
+            starting: word(Word::Condition) == Condition::Starting as u64,
+            stopping: word(Word::Condition) == Condition::Stopping as u64,
+            held: word(Word::Condition) == Condition::Held as u64,
+            postponed: time(Word::Postponed),
+            exit_report: ExitReport::from_word(word(Word::ExitReport)),
             program: i32::try_from(word(Word::Program))
                 .ok()
                 .filter(|&pid| pid > 0),

@@ -250,6 +250,7 @@ impl Machine {
     /// be healthy, and SIGABRT would make it dump core.
     pub(super) fn aborted(&mut self, cx: &mut EventContext) {
         self.termination = Some(super::Received::by_supervisor(Signal::TERM));
+        self.quit_at = None;
         self.release_listeners(cx);
         if !matches!(
             self.watch.health,
@@ -311,6 +312,7 @@ impl Machine {
         }
         let last_activity = self.watch.last_activity_in(cx);
         self.watch.note_activity(last_activity);
+        self.forget_old_quit();
         if view.phase != Phase::Started {
             return self.watch.recover();
         }
@@ -324,6 +326,10 @@ impl Machine {
                 let silent = last_activity.saturating_since(before);
                 self.log(LogKind::Recovered { silent, at }, cx);
                 self.watch.recover();
+            }
+            Health::Warned { at, last_activity } if self.rules.settings.wrapper.is_some() => {
+                let at = past(now, view.postponed).map_or(at, |postponed| postponed.max(at));
+                self.watch.health = Health::Warned { at, last_activity };
             }
             _ => {}
         }
@@ -339,6 +345,7 @@ impl Machine {
             // The instance has warned itself, at that time.
             self.watch
                 .warn(Health::Warned { at, last_activity }, WarnReason::Unhealthy);
+            self.forget_quit();
             let until = self.next_tick(at).unwrap_or(now);
             let (after, then) = (until.saturating_since(now), self.kill_signal());
             self.log(LogKind::Unhealthy { after, then }, cx);
@@ -386,6 +393,7 @@ impl Machine {
                 },
                 WarnReason::Silent,
             );
+            self.forget_quit();
             let signal = self.warn_signal;
             self.log(
                 LogKind::Warned {

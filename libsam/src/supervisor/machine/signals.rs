@@ -11,6 +11,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
+use crate::wrapper::SHUTDOWN_TIME;
 
 /// The longest time between a stop signal of a terminal, such as SIGTSTP, and a SIGSTOP that counts as the answer of
 /// the instance. Some programs save the state of their terminal in a handler, and then stop themselves by SIGSTOP.
@@ -37,11 +38,7 @@ impl Machine {
     /// `true` if a terminal has sent the signal to the instance, too.
     pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut EventContext) {
         let (now, signal, sender) = (cx.now, received.signal, received.sender);
-        let had_one = self.termination.is_some_and(|told| told.signal == signal);
-        let is_first_end_signal = received.ends_program && !self.end_is_final() && !had_one;
-        if received.ends_program && (signal != Signal::QUIT || !self.end_is_final()) {
-            self.termination = Some(received);
-        }
+        let is_first_end_signal = received.ends_program && self.note_termination(received, now);
         if self.end_is_final() {
             self.release_listeners(cx);
         }
@@ -73,6 +70,9 @@ impl Machine {
                         self.log(LogKind::PassedOn { signal, sender }, cx);
                     }
                 }
+                if self.wrapper_may_miss(received, delivery) {
+                    cx.effects.push(Effect::NoteDelivered(signal));
+                }
                 if is_first_end_signal {
                     self.log(
                         LogKind::ToldToEnd {
@@ -93,14 +93,16 @@ impl Machine {
                     },
                     cx,
                 );
-                self.close(
+                // Raising a stop signal would suspend the supervisor instead of terminating it.
+                let status = if Signal::JOB_CONTROL.contains(&signal) {
+                    ExitStatus::Exited(128 + signal.number())
+                } else {
                     ExitStatus::Killed {
                         signal,
                         core: false,
-                    },
-                    CmapState::Gone,
-                    cx,
-                );
+                    }
+                };
+                self.close(status, CmapState::Gone, cx);
             }
             State::Pausing if Signal::JOB_CONTROL.contains(&signal) => {
                 cx.effects.push(Effect::Suspend)
@@ -108,6 +110,58 @@ impl Machine {
             // The search for a daemonized child passes the signal on, or ends the program.
             _ => {}
         }
+    }
+
+    /// Returns `true` if no restart follows this termination signal, whatever the program does.
+    pub(super) fn is_final(&self, signal: Signal) -> bool {
+        signal != Signal::QUIT || self.rules.settings.end_signals().contains(&signal)
+    }
+
+    /// Remembers a termination signal. Returns `true` if it changes what follows the next exit.
+    fn note_termination(&mut self, received: Received, now: MonotonicTime) -> bool {
+        let was_final = self.end_is_final();
+        if self.is_final(received.signal) {
+            self.termination = Some(received);
+            self.quit_at = None;
+            return !was_final;
+        }
+        if was_final {
+            return false;
+        }
+
+        self.termination = Some(received);
+        self.quit_at.replace(now).is_none()
+    }
+
+    /// Forgets a SIGQUIT that the program has survived.
+    pub(super) fn forget_quit(&mut self) {
+        if !self.end_is_final() {
+            self.termination = None;
+            self.quit_at = None;
+        }
+    }
+
+    /// Forgets a SIGQUIT if the instance still sends heartbeats when a shutdown would be over. An
+    /// earlier heartbeat proves nothing, because an instance has to send them while it shuts down.
+    pub(super) fn forget_old_quit(&mut self) {
+        let is_old = self
+            .quit_at
+            .is_some_and(|at| self.watch.last_activity > at + SHUTDOWN_TIME);
+        // The heartbeats of a wrapper may be its own, for a program that is still draining.
+        if is_old && self.rules.settings.wrapper.is_none() {
+            self.forget_quit();
+        }
+    }
+
+    /// Returns `true` if a wrapper might not learn from the signal itself that it is to stop.
+    ///
+    /// If the sender signals every process, the wrapper ignores its own copy, and the kernel may
+    /// merge the forwarded one into it.
+    fn wrapper_may_miss(&self, received: Received, delivery: ForwardOutcome) -> bool {
+        self.rules.settings.wrapper.is_some()
+            && received.ends_program
+            && (self.is_final(received.signal)
+                || (delivery == ForwardOutcome::Withheld && !self.end_is_final()))
     }
 
     /// Decides whether to pass a signal on. With SAM_FORWARD_SIGNALS=0, senders signal the instance themselves, so only

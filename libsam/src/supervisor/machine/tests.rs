@@ -8,3 +8,5 @@ mod decisions;
 #[cfg(test)]
 mod search;
 pub mod world;
+#[cfg(test)]
+mod wrapper;

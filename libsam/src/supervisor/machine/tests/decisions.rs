@@ -141,7 +141,7 @@ impl Machine {
     }
 
     /// Ends the instance, which leaves no daemonized child.
-    fn end(&mut self, now: u64, status: ExitStatus, view: &View) -> Vec<Effect> {
+    pub fn end(&mut self, now: u64, status: ExitStatus, view: &View) -> Vec<Effect> {
         match deeds(self.step(now, Event::Died(status), view)) {
             search if search == [Effect::FindDaemonizedChild] => {
                 deeds(self.step(now, Event::Searched(DaemonizedChild::None), view))
@@ -233,6 +233,30 @@ fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
 }
 
 #[test]
+fn sigquit_is_forgotten_when_the_program_keeps_running() {
+    for (status, at_ms, is_final) in [
+        (EXITED, 11_000, true),
+        (EXITED, 11_020, false),
+        (SUCCESS, 91_000, true),
+        (SUCCESS, 91_020, false),
+    ] {
+        let mut machine = machine();
+        machine.step(1010, signal(Signal::QUIT), &started(1001));
+        let page = view(Phase::Started, 1001, at_ms);
+        let next = if is_final {
+            vec![Effect::Finish(status)]
+        } else {
+            launch(2)
+        };
+        assert_eq!(
+            machine.end(at_ms, status, &page),
+            next,
+            "{status} at {at_ms} ms"
+        );
+    }
+}
+
+#[test]
 fn sigquit_ends_a_program_that_exits_or_dies_of_it_and_no_other() {
     let page = started(1001);
     for (status, hangs, is_final) in [
@@ -241,8 +265,8 @@ fn sigquit_ends_a_program_that_exits_or_dies_of_it_and_no_other() {
         (killed_by(Signal::QUIT), false, true),
         (CRASHED, false, false),
         (killed_by(Signal::KILL), false, false),
-        // A program that stops sending heartbeats for its end, and one that hangs.
-        (SUCCESS, true, true),
+        // The exit of a hung program is its answer to the warning.
+        (SUCCESS, true, false),
         (EXITED, true, false),
         (killed_by(Signal::QUIT), true, false),
     ] {

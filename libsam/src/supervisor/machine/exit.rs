@@ -1,0 +1,231 @@
+//! What follows the exit of an instance: a restart, a delay before it, or the exit of the
+//! supervisor.
+
+use std::time::Duration;
+
+use super::health::WatchedInstance;
+use super::{Effect, EventContext, Machine};
+use crate::cluster::record::{CmapRecord, CmapState};
+use crate::policy::Recovery;
+use crate::shared::control_page::Phase;
+use crate::signal::{ExitStatus, Signal};
+use crate::supervisor::backoff::Backoff;
+use crate::supervisor::log_event::{LogKind, WarnReason};
+use crate::time::MonotonicTime;
+use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, QUIT_ANSWER_TIME};
+
+/// The facts about the exit of an instance.
+struct Exit {
+    status: ExitStatus,
+    phase: Phase,
+    /// The reason for which the instance was warned or killed.
+    reason: Option<WarnReason>,
+    /// `true` if the instance called `sam_mark_failed`.
+    marked_failed: bool,
+    /// `true` if the exit is the answer to a termination signal.
+    on_request: bool,
+    /// The time for which the instance was healthy.
+    healthy_for: Duration,
+}
+
+impl Exit {
+    fn has_failed(&self) -> bool {
+        self.status != ExitStatus::Exited(0) || self.reason.is_some()
+    }
+
+    /// Returns `true` if the instance obeyed a termination signal, or exited with 0 while health
+    /// checking was off.
+    fn is_intended(&self) -> bool {
+        if self.reason.is_some() || self.marked_failed {
+            return false;
+        }
+
+        let has_crashed = self
+            .status
+            .signal()
+            .is_some_and(|signal| !Signal::TERMINATION.contains(&signal));
+        let has_finished = self.phase != Phase::Started && self.status == ExitStatus::Exited(0);
+        (self.on_request && !has_crashed) || has_finished
+    }
+}
+
+impl Machine {
+    /// Handles the exit of the instance.
+    pub(super) fn died(&mut self, status: ExitStatus, cx: &mut EventContext) {
+        self.update_warn_signal(cx.view);
+        self.catch_up_quietly(cx);
+        let exit = self.describe_exit(status, cx);
+        self.last_status = exit.status;
+
+        let wants_restart = self.wants_restart(&exit);
+        let allowed = if wants_restart {
+            Some(self.restarts.count(cx.now))
+        } else {
+            None
+        };
+        let lost = LogKind::Lost {
+            status: exit.status,
+            phase: exit.phase,
+            reason: exit.reason,
+            planned: !wants_restart && exit.is_intended(),
+            restarts: allowed == Some(Ok(())),
+        };
+        self.log(lost, cx);
+
+        cx.effects.push(Effect::CleanUp(self.id));
+        self.watch = WatchedInstance::default();
+        self.retry = Backoff::default();
+
+        match allowed {
+            Some(Ok(())) => self.begin_restart(&exit, cx),
+            Some(Err(limit)) => {
+                self.log(LogKind::LimitReached { limit }, cx);
+                self.close(self.final_status(&exit), CmapState::Failed, cx);
+            }
+            None => self.close(self.final_status(&exit), self.final_cmap_state(&exit), cx),
+        }
+    }
+
+    fn describe_exit(&self, mut status: ExitStatus, cx: &EventContext) -> Exit {
+        let report = match self.rules.settings.wrapper {
+            Some(_) => cx.view.exit_report,
+            None => ExitReport::NONE,
+        };
+
+        // A SIGKILL that cuts a core dump short hides the signal of the crash.
+        let crash = self
+            .watch
+            .dying
+            .filter(|&crash| crash != ExitStatus::Unknown);
+        if status.signal() == Some(Signal::KILL) {
+            status = crash.unwrap_or(status);
+        }
+        if let ExitStatus::Killed { core, .. } = &mut status {
+            *core |= report.dumped_core;
+        }
+
+        let reason = match self.watch.reason {
+            None if report.was_unhealthy => Some(WarnReason::Unhealthy),
+            None if report.was_silent => Some(WarnReason::Silent),
+            reason => reason,
+        };
+
+        let phase = self.watch.phase(cx.view);
+        let answers_quit = if report.has_judged_quit {
+            self.quit_at.is_some() && phase == Phase::Stopped
+        } else {
+            reason.is_none() && self.answers_quit(status, cx.now)
+        };
+
+        // Neither a hang nor a core dump is time in which the instance was healthy.
+        let healthy_until = match reason {
+            None if self.watch.dying.is_none() => cx.now,
+            Some(WarnReason::NoQuorum) => cx.now,
+            _ => self.watch.last_activity,
+        };
+
+        Exit {
+            status,
+            phase,
+            reason,
+            marked_failed: cx.view.marked_failed,
+            on_request: self.end_is_final() || answers_quit,
+            healthy_for: healthy_until.saturating_since(self.watch.born),
+        }
+    }
+
+    /// Returns `true` if an exit with `status` is the answer to a SIGQUIT that is still in force.
+    ///
+    /// Many servers shut down on SIGQUIT, but Java prints its threads and keeps running.
+    fn answers_quit(&self, status: ExitStatus, now: MonotonicTime) -> bool {
+        let Some(quit_at) = self.quit_at else {
+            return false;
+        };
+
+        match status {
+            ExitStatus::Exited(0) => true,
+            ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
+            ExitStatus::Exited(_) | ExitStatus::Unknown => now <= quit_at + QUIT_ANSWER_TIME,
+        }
+    }
+
+    /// Returns `true` if the policy calls for a restart. The caller applies the restart limit.
+    fn wants_restart(&self, exit: &Exit) -> bool {
+        // Unlike sam_stop, sam_mark_failed cannot be used to dodge a kill, so it counts even if one
+        // was pending.
+        if exit.on_request || exit.marked_failed || self.rules.policy.recovery == Recovery::Quit {
+            return false;
+        }
+
+        match exit.phase {
+            Phase::Started => true,
+            // If the very first instance dies during startup, it is probably misconfigured.
+            Phase::Registered | Phase::Waiting => {
+                self.rules.settings.restart_early && self.lost_at.is_some()
+            }
+            Phase::Stopped | Phase::Finalized => false,
+        }
+    }
+
+    fn begin_restart(&mut self, exit: &Exit, cx: &mut EventContext) {
+        self.publish(
+            CmapRecord {
+                state: CmapState::Stopped,
+                last_updated: None,
+            },
+            cx,
+        );
+        self.lost_at = Some(cx.now);
+        self.forget_quit();
+        // An id is an int in C.
+        self.id = if self.id >= i32::MAX as u32 {
+            0
+        } else {
+            self.id + 1
+        };
+
+        let (ran, has_failed) = (exit.healthy_for, exit.has_failed());
+        let pause = match self.rules.settings.wrapper {
+            Some(wrapper) => {
+                self.restarts
+                    .delay_of_wrapper(ran, has_failed, wrapper.has_default_delay)
+            }
+            None => self.restarts.delay_after(ran, has_failed),
+        };
+        if pause.is_zero() {
+            self.launch(cx);
+        } else {
+            self.pause(pause, LogKind::Delayed { pause }, cx);
+        }
+    }
+
+    /// Returns the status with which the supervisor exits. That is the instance's, except where a
+    /// clean exit would make a failure look like success.
+    fn final_status(&self, exit: &Exit) -> ExitStatus {
+        let is_wrapped_success =
+            self.rules.settings.wrapper.is_some() && exit.status == ExitStatus::Exited(0);
+        match exit.reason {
+            Some(WarnReason::Aborted) => ExitStatus::Killed {
+                signal: Signal::ABRT,
+                core: false,
+            },
+            Some(WarnReason::Silent | WarnReason::Unhealthy)
+                if is_wrapped_success && !exit.on_request =>
+            {
+                ExitStatus::Exited(EXIT_AFTER_HANG)
+            }
+            _ => exit.status,
+        }
+    }
+
+    /// Returns what cmap shows after an exit that calls for no restart.
+    fn final_cmap_state(&self, exit: &Exit) -> CmapState {
+        let has_obeyed = exit.on_request && matches!(exit.reason, None | Some(WarnReason::Aborted));
+        let has_quit = self.rules.policy.recovery == Recovery::Quit && exit.phase == Phase::Started;
+        if exit.marked_failed || (has_quit && !has_obeyed) {
+            CmapState::Failed
+        } else {
+            CmapState::Gone
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The log line about the start of an instance under sam-run.
+//!
+//! Its field SAM_PID is the pid of the program, as in all later lines. That pid is known only once
+//! the wrapper has started the program, so the line waits for a moment.
+
+use std::time::Duration;
+
+use crate::log::{Entry, Log, LogId, Priority};
+use crate::signal::Pid;
+use crate::time::MonotonicTime;
+
+/// The longest wait for the pid. A program usually starts within a millisecond, but it may have to
+/// wait for quorum.
+const TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The start of an instance whose program has no known pid yet.
+pub struct StartLine {
+    pub id: u32,
+    /// The line `started` or `restarted`, until it is written.
+    entry: Option<Entry>,
+    wrapper: Pid,
+    deadline: MonotonicTime,
+}
+
+impl StartLine {
+    /// Keeps `entry`, which has no field SAM_PID, about the instance `id` with the pid `wrapper`.
+    pub fn new(entry: Entry, id: u32, wrapper: Pid, now: MonotonicTime) -> StartLine {
+        StartLine {
+            id,
+            entry: Some(entry),
+            wrapper,
+            deadline: now + TIMEOUT,
+        }
+    }
+
+    /// Returns the time at which the line must be written. `None` if it has been.
+    pub fn due(&self) -> Option<MonotonicTime> {
+        self.entry.as_ref().map(|_| self.deadline)
+    }
+
+    /// Writes the line with the pid of the wrapper, because no program has started so far.
+    pub fn write_without_program(&mut self, log: &mut Log) {
+        self.write(self.wrapper, log);
+    }
+
+    /// Writes the line if it is still waiting, and then one that names the program's pid.
+    pub fn finish(mut self, program: Pid, log: &mut Log) {
+        self.write(program, log);
+        log.write(&Entry {
+            priority: Priority::Info,
+            id: LogId::Program,
+            text: format!("instance {} has pid {program}", self.id),
+            fields: vec![
+                ("INSTANCE", self.id.to_string()),
+                ("PID", program.to_string()),
+            ],
+        });
+    }
+
+    fn write(&mut self, pid: Pid, log: &mut Log) {
+        if let Some(mut entry) = self.entry.take() {
+            entry.fields.push(("PID", pid.to_string()));
+            log.write(&entry);
+        }
+    }
+}
