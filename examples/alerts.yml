@@ -1,13 +1,15 @@
-# Alerts of Prometheus for programs under libsam. The metrics come from `sam-status --metrics`, see docs/operations.md.
+# Prometheus alerts for programs that libsam-rs supervises.
+# The metrics come from `sam-status --metrics`; see docs/operations.md.
 groups:
   - name: supervision
     rules:
-      # It was restarted three times within five minutes.
+      # The program has failed three times within five minutes. A worker that exits with status 0
+      # after each job is not failing, which is why this rule does not use sam_recent_restarts.
       - {alert: ProgramFails, expr: sam_failing > 0}
-      # sam-status tells why.
+      # sam-status shows why. The five minutes allow for an ordinary start or shutdown.
       - {alert: ProgramNeedsAttention, expr: sam_needs_attention > 0, for: 5m}
-      # It is silent, and its supervisor does not act: the supervisor is stopped or frozen.
+      # The program is silent, but its supervisor is stopped or frozen and cannot act.
       - {alert: ProgramNotWatched, expr: 'sam_programs{state="not_watched"} > 0', for: 1m}
-      # It has given up or was stopped, and `systemctl --failed` may list its unit. The alert ends when the program runs
-      # again, or after a day.
+      # The supervisor has given up or was stopped; `systemctl --failed` may list its unit.
+      # The alert resolves when the program runs again, or after a day.
       - {alert: ProgramGone, expr: 'present_over_time(sam_needs_attention[1d]) unless sam_needs_attention', for: 3m}
