@@ -27,11 +27,13 @@ fn sam_status() -> PathBuf {
 fn said(arguments: &[&str]) -> (String, String, i32) {
     let output = Command::new(sam_status()).args(arguments).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    (
-        text(output.stdout),
-        text(output.stderr),
-        output.status.code().unwrap(),
-    )
+
+    // A test that runs at the same time may start processes with too many descriptors.
+    let errors = text(output.stderr)
+        .split_inclusive('\n')
+        .filter(|line| !line.contains("the search was cut short"))
+        .collect();
+    (text(output.stdout), errors, output.status.code().unwrap())
 }
 
 /// Returns the list that `sam-status --json` prints with these arguments, and its exit code.

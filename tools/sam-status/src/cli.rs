@@ -1,6 +1,7 @@
-//! The command line.
+//! Parses the command line.
 
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -9,18 +10,23 @@ use clap::{Arg, CommandFactory, Error, Parser};
 use libsam::engine::settings::values;
 use nix::unistd::Uid;
 
-use crate::user;
+use crate::{metrics, user};
 
 const AFTER_HELP: &str = "\
-To restart a program: kill $(sam-status --pid PROGRAM)
-To stop it for good:  kill $(sam-status --supervisor PROGRAM)
+To restart a program:   kill $(sam-status --pid PROGRAM)
+To stop it permanently: kill $(sam-status --supervisor PROGRAM)
 
 Exit status:
-  0  no listed program needs attention
+  0  all listed programs are healthy
   1  a listed program needs attention
-  2  an error, or a name that must mean one program means several
-  3  no program is listed, or a named one was not found";
+  2  an error occurred, or the name after --pid or --supervisor is ambiguous
+  3  no program is listed, or a named program was not found";
 
+const DEFAULT_PAUSE: Duration = Duration::from_secs(2);
+const VALID_PAUSES: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(86_400);
+
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// A table with the columns that fit the terminal.
@@ -28,17 +34,31 @@ pub enum Form {
     /// A table with all columns, however wide.
     Wide,
     Json,
-    /// Metrics in the Prometheus text format.
-    Metrics,
+    Metrics(metrics::Format),
 }
 
 /// The programs that the command line asks for.
 #[derive(Debug, PartialEq)]
 pub struct Wanted {
-    /// The user whose programs are meant. `None`: names mean programs of the user who asks, and pids those of any user.
+    /// The value of `--user`. Without it, names refer to the caller's programs and pids to anyone's.
     pub user: Option<Uid>,
-    /// The names of programs and pids of supervisors. If empty, all programs are meant.
+    /// Program names and supervisor pids. An empty list selects all programs.
     pub programs: Vec<String>,
+}
+
+impl Wanted {
+    /// Returns the words that could be pids.
+    pub fn pids(&self) -> Vec<u32> {
+        self.programs
+            .iter()
+            .filter_map(|word| word.parse().ok())
+            .collect()
+    }
+
+    /// Returns whether `--user` is absent or names this user.
+    pub fn includes_user(&self, uid: Uid) -> bool {
+        self.user.is_none_or(|user| user == uid)
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -49,134 +69,144 @@ pub enum Request {
     Supervisor,
 }
 
-/// Lists the programs that libsam-rs supervises on this machine
+/// List the programs that libsam-rs supervises on this machine
 #[derive(Parser)]
 #[command(name = "sam-status", version, after_help = AFTER_HELP)]
 struct Options {
     /// Print a JSON array
     #[arg(long, group = "form")]
     json: bool,
-    /// Print metrics, for the textfile collector of node_exporter
-    #[arg(long, alias = "openmetrics", groups = ["form", "mode"])]
+    /// Print metrics in the Prometheus text format
+    #[arg(long, groups = ["form", "mode"])]
     metrics: bool,
-    /// Print all columns, also beyond the width of the terminal
+    /// Print metrics in the OpenMetrics text format
+    #[arg(long, groups = ["form", "mode"])]
+    openmetrics: bool,
+    /// Print all columns, even if they do not fit the terminal
     #[arg(long, group = "form")]
     wide: bool,
-    /// Print the list again every SECONDS (0.1 to 86400, without a number 2)
-    #[arg(long, value_name = "SECONDS", value_parser = name(), group = "mode")]
+    /// Refresh the list every TIME, such as 5 or 500ms [default: 2s]
+    #[arg(long, value_name = "TIME", value_parser = lossy_string(), group = "mode")]
     watch: Option<Option<String>>,
-    /// First wait until the programs run and need no attention, at most for TIME, such as 30s
+    /// Wait up to TIME, such as 30s, for the programs to be healthy
     #[arg(long, value_name = "TIME", value_parser = values::time, group = "mode")]
     wait: Option<Duration>,
-    /// Print the pid of one program
-    #[arg(long, value_name = "PROGRAM", value_parser = name(), groups = ["form", "mode"])]
+    /// Print only the pid of PROGRAM
+    #[arg(long, value_name = "PROGRAM", value_parser = lossy_string(), groups = ["form", "mode"])]
     pid: Option<String>,
-    /// Print the pid of the supervisor of one program
-    #[arg(long, value_name = "PROGRAM", value_parser = name(), groups = ["form", "mode"])]
+    /// Print only the pid of PROGRAM's supervisor
+    #[arg(long, value_name = "PROGRAM", value_parser = lossy_string(), groups = ["form", "mode"])]
     supervisor: Option<String>,
-    /// Only programs of this user, a name or a number; without it, a name means your own programs
+    /// Select the programs of USER (a name or UID); by default, names refer to your own programs
     #[arg(long, value_parser = user::uid)]
     user: Option<Uid>,
-    /// The name of a program or the pid of its supervisor; without one, all are listed
-    #[arg(value_name = "PROGRAM", value_parser = name(), conflicts_with_all = ["pid", "supervisor"])]
+    /// A program's name or its supervisor's pid [default: all programs]
+    #[arg(value_name = "PROGRAM", value_parser = lossy_string())]
+    #[arg(conflicts_with_all = ["pid", "supervisor"])]
     programs: Vec<String>,
 }
 
-/// Returns a parser that changes a name that is not UTF-8 as the list does.
-fn name() -> impl TypedValueParser<Value = String> {
-    OsStringValueParser::new().map(|name| name.to_string_lossy().into_owned())
+impl Options {
+    fn form(&self) -> Form {
+        if self.json {
+            Form::Json
+        } else if self.metrics {
+            Form::Metrics(metrics::Format::Prometheus)
+        } else if self.openmetrics {
+            Form::Metrics(metrics::Format::OpenMetrics)
+        } else if self.wide {
+            Form::Wide
+        } else {
+            Form::Table
+        }
+    }
+}
+
+/// Returns a parser that replaces invalid UTF-8 in the same way as the status page's reader.
+fn lossy_string() -> impl TypedValueParser<Value = String> {
+    OsStringValueParser::new().map(|word| word.to_string_lossy().into_owned())
 }
 
 /// Parses the command line.
 ///
 /// # Errors
-/// The command line is invalid, or asks for the help or the version.
+///
+/// Fails if the command line is invalid, or asks for the help or the version.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, Wanted), Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let Options {
-        json,
-        metrics,
-        wide,
-        watch,
-        wait,
-        pid,
-        supervisor,
-        user,
-        mut programs,
-    } = Options::try_parse_from(&arguments).map_err(with_tip)?;
-    let forms = [
-        (json, Form::Json),
-        (metrics, Form::Metrics),
-        (wide, Form::Wide),
-    ];
-    let form = forms
-        .into_iter()
-        .find_map(|(is_set, form)| is_set.then_some(form))
-        .unwrap_or(Form::Table);
-    let is_pause = |text: &str| {
-        text.starts_with(|c: char| c.is_ascii_digit() || c == '.' || c == '-')
-            || arguments.contains(&format!("--watch={text}").into())
+    let options = Options::try_parse_from(&arguments).map_err(suggest_long_options)?;
+    let form = options.form();
+    let mut programs = options.programs;
+
+    let request = if let Some(value) = options.watch {
+        let mut pause = DEFAULT_PAUSE;
+        match value {
+            Some(text) if is_meant_as_pause(&text, &arguments) => pause = parse_pause(&text)?,
+            Some(program) => programs.push(program),
+            None => {}
+        }
+        Request::Watch { form, pause }
+    } else if let Some(program) = options.pid {
+        programs.push(program);
+        Request::Pid
+    } else if let Some(program) = options.supervisor {
+        programs.push(program);
+        Request::Supervisor
+    } else {
+        let timeout = options.wait.unwrap_or_default();
+        Request::List { form, timeout }
     };
-    let (request, program) = match watch {
-        Some(Some(text)) if is_pause(&text) => (
-            Request::Watch {
-                form,
-                pause: seconds(&text)?,
-            },
-            None,
-        ),
-        // `--watch counter` means the program.
-        Some(program) => (
-            Request::Watch {
-                form,
-                pause: Duration::from_secs(2),
-            },
-            program,
-        ),
-        None if pid.is_some() => (Request::Pid, pid),
-        None if supervisor.is_some() => (Request::Supervisor, supervisor),
-        None => (
-            Request::List {
-                form,
-                timeout: wait.unwrap_or_default(),
-            },
-            None,
-        ),
-    };
-    programs.extend(program);
+
+    let user = options.user;
     Ok((request, Wanted { user, programs }))
 }
 
-/// Adds the long options that may be meant to the error about a short one.
-fn with_tip(mut error: Error) -> Error {
-    let given = error
-        .get(ContextKind::InvalidArg)
-        .map(ToString::to_string)
-        .unwrap_or_default();
-    let command = Options::command();
-    let options = command
-        .get_arguments()
-        .filter_map(Arg::get_long)
-        .map(|long| format!("--{long}"));
-    let meant: Vec<String> = options.filter(|option| option[1..3] == given).collect();
-    if !meant.is_empty() {
-        error.remove(ContextKind::Suggested);
-        error.insert(ContextKind::SuggestedArg, ContextValue::Strings(meant));
-    }
-    error
+/// Tells `--watch 5` and `--watch=x` from `--watch counter`, which names a program.
+fn is_meant_as_pause(text: &str, arguments: &[OsString]) -> bool {
+    let looks_numeric = text.starts_with(|c: char| c.is_ascii_digit() || c == '.' || c == '-');
+    let is_attached = arguments.contains(&format!("--watch={text}").into());
+    looks_numeric || is_attached
 }
 
-/// Parses a number of seconds from 0.1 to 86400, which is a day. Fractions are allowed.
-fn seconds(text: &str) -> Result<Duration, Error> {
-    let seconds = text
-        .parse::<f64>()
-        .ok()
-        .filter(|seconds| (0.1..=86_400.0).contains(seconds));
-    seconds.map(Duration::from_secs_f64).ok_or_else(|| {
-        let message =
-            format!("invalid value {text:?} for '--watch [<SECONDS>]': expected 0.1 to 86400");
-        Options::command().error(ErrorKind::ValueValidation, message)
-    })
+/// Parses a time with a unit, or a plain number of seconds.
+fn parse_pause(text: &str) -> Result<Duration, Error> {
+    let pause = match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => values::time(text).ok(),
+    };
+
+    match pause {
+        Some(pause) if VALID_PAUSES.contains(&pause) => Ok(pause),
+        _ => {
+            let message = format!(
+                "invalid value {text:?} for '--watch [<TIME>]': \
+                 expected a time from 100ms to 24h, such as 2s, or a number of seconds"
+            );
+            Err(Options::command().error(ErrorKind::ValueValidation, message))
+        }
+    }
+}
+
+/// Extends the error about an unknown short option with the long options that have its letter.
+fn suggest_long_options(mut error: Error) -> Error {
+    let Some(given) = error.get(ContextKind::InvalidArg).map(ToString::to_string) else {
+        return error;
+    };
+
+    let suggestions: Vec<String> = Options::command()
+        .get_arguments()
+        .filter_map(Arg::get_long)
+        .filter(|long| given.strip_prefix('-') == long.get(..1))
+        .map(|long| format!("--{long}"))
+        .collect();
+    if !suggestions.is_empty() {
+        error.remove(ContextKind::Suggested);
+        error.insert(
+            ContextKind::SuggestedArg,
+            ContextValue::Strings(suggestions),
+        );
+    }
+    error
 }
 
 #[cfg(test)]
@@ -224,8 +254,12 @@ mod tests {
             list(Form::Json, Some(0.5), &["daemon", "123"])
         );
         assert_eq!(parsed(&["--wide"]), list(Form::Wide, None, &[]));
-        assert_eq!(parsed(&["--metrics"]), list(Form::Metrics, None, &[]));
-        assert_eq!(parsed(&["--openmetrics"]), parsed(&["--metrics"]));
+        for (option, format) in [
+            ("--metrics", metrics::Format::Prometheus),
+            ("--openmetrics", metrics::Format::OpenMetrics),
+        ] {
+            assert_eq!(parsed(&[option]), list(Form::Metrics(format), None, &[]));
+        }
     }
 
     #[test]
@@ -244,8 +278,15 @@ mod tests {
             parsed(&["--watch", "--json"]),
             list(Form::Json, Some(2.0), &[])
         );
+        for (time, seconds) in [("3s", 3.0), ("500ms", 0.5), ("1min", 60.0), ("0.1", 0.1)] {
+            assert_eq!(
+                parsed(&["--watch", time]),
+                list(Form::Table, Some(seconds), &[])
+            );
+        }
         for wrong in [
             "--watch=0",
+            "--watch=99ms",
             "--watch=nan",
             "--watch=1e9",
             "--watch=-1",

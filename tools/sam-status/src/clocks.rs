@@ -1,46 +1,52 @@
-//! The clocks of this machine, and those of another time namespace.
+//! Reads the clocks, and converts times between time namespaces (time_namespaces(7)).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::time::{ClockId, clock_gettime};
 
-/// The clocks of a time namespace (time_namespaces(7)), in comparison with those of another one.
+/// How far the clocks of one time namespace are ahead of those of another, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ClockOffsets {
-    /// The ns that CLOCK_MONOTONIC is ahead.
+    /// The offset of CLOCK_MONOTONIC.
     pub monotonic: i64,
-    /// The ns that CLOCK_BOOTTIME is ahead.
+    /// The offset of CLOCK_BOOTTIME.
     pub since_boot: i64,
 }
 
-/// The times that the clocks show.
+/// A reading of the clocks, in nanoseconds.
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
-    /// The time of CLOCK_MONOTONIC in ns.
+    /// CLOCK_MONOTONIC
     pub monotonic: u64,
-    /// The time of CLOCK_BOOTTIME in ns.
+    /// CLOCK_BOOTTIME
     pub since_boot: u64,
-    /// The time in ns since 1970.
+    /// CLOCK_REALTIME
     pub since_1970: u64,
+}
+
+/// A moment in the past. Both fields are `None` if it was measured on clocks with unknown offsets.
+#[derive(Debug, Default)]
+pub struct Moment {
+    /// Rounded to whole seconds, so that it does not jitter from one run to the next.
+    pub unix_time: Option<f64>,
+    /// Unaffected by changes of the system time.
+    pub age_ms: Option<u64>,
 }
 
 impl Now {
     pub fn read() -> Now {
-        let clock = |id| {
-            clock_gettime(id)
-                .map_or(Duration::ZERO, Duration::from)
-                .as_nanos() as u64
-        };
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+        let since_1970 = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         Now {
-            monotonic: clock(ClockId::CLOCK_MONOTONIC),
-            since_boot: clock(ClockId::CLOCK_BOOTTIME),
-            since_1970: since_1970.map_or(0, |time| time.as_nanos() as u64),
+            monotonic: read_ns(ClockId::CLOCK_MONOTONIC),
+            since_boot: read_ns(ClockId::CLOCK_BOOTTIME),
+            since_1970: since_1970.as_nanos() as u64,
         }
     }
 
-    /// Returns the same time as clocks show it that are ahead by `offsets`.
-    pub fn on(self, offsets: ClockOffsets) -> Now {
+    /// Returns the same instant on clocks that are ahead by `offsets`.
+    pub fn shifted_by(self, offsets: ClockOffsets) -> Now {
         Now {
             monotonic: self.monotonic.saturating_add_signed(offsets.monotonic),
             since_boot: self.since_boot.saturating_add_signed(offsets.since_boot),
@@ -48,22 +54,33 @@ impl Now {
         }
     }
 
-    /// Returns the seconds from 1970 to `at`, and the ms from then until now. `at` is a time of CLOCK_BOOTTIME in ns, as
-    /// programs with these offsets read it. A step of the clock of the day changes no age. The seconds are whole ones, which
-    /// are the same at each call.
-    pub fn moment(self, at: u64, clocks: Option<ClockOffsets>) -> (Option<f64>, Option<u64>) {
-        let age = clocks.map(|offsets| self.on(offsets).since_boot.saturating_sub(at));
-        (
-            age.map(|age| seconds(self.since_1970.saturating_sub(age)).round()),
-            age.map(ms),
-        )
+    /// Converts a reading of CLOCK_BOOTTIME by a process whose clocks are ahead by `offsets`.
+    pub fn look_back(self, since_boot_ns: u64, offsets: Option<ClockOffsets>) -> Moment {
+        let Some(offsets) = offsets else {
+            return Moment::default();
+        };
+
+        let age_ns = self
+            .shifted_by(offsets)
+            .since_boot
+            .saturating_sub(since_boot_ns);
+        let since_1970 = Duration::from_nanos(self.since_1970.saturating_sub(age_ns));
+        Moment {
+            unix_time: Some(since_1970.as_secs_f64().round()),
+            age_ms: Some(ns_to_ms(age_ns)),
+        }
     }
 }
 
-pub fn ms(ns: u64) -> u64 {
+fn read_ns(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock).map_or(Duration::ZERO, Duration::from);
+    time.as_nanos() as u64
+}
+
+pub fn ns_to_ms(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
-fn seconds(ns: u64) -> f64 {
-    ns as f64 / 1e9
+pub fn ms_to_ns(ms: u64) -> u64 {
+    ms.saturating_mul(1_000_000)
 }

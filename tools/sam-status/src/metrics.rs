@@ -1,153 +1,177 @@
-//! The metrics in the Prometheus text format, which the textfile collector of node_exporter reads.
+//! Formats the reports as metrics for Prometheus.
 //!
-//! The labels are the name of the program, its user and its systemd service, which stay the same when the program is
-//! restarted. Programs that have them in common are counted together in the gauges.
+//! The labels are the program's name, its user and its systemd service, none of which changes when
+//! the program is restarted. The gauges combine programs that have the same labels.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::ops::Add;
 
-use crate::report::{Report, State};
+use crate::report::Report;
+use crate::state::State;
 
-/// The programs that have their labels in common.
-type Group<'a> = Vec<&'a Report>;
-
-/// A gauge with one value for each group.
-struct Metric {
-    name: &'static str,
-    help: &'static str,
-    value: fn(&Group) -> Option<f64>,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// The Prometheus text format, which node_exporter's textfile collector reads.
+    Prometheus,
+    OpenMetrics,
 }
 
-const METRICS: [Metric; 8] = [
-    Metric {
+/// The reports, grouped by their labels.
+type Groups<'a> = BTreeMap<String, Vec<&'a Report>>;
+
+/// A gauge with one sample per group.
+struct Gauge {
+    name: &'static str,
+    help: &'static str,
+    value: fn(&Report) -> Option<f64>,
+    /// Combines the values of two programs in a group.
+    combine: fn(f64, f64) -> f64,
+}
+
+const GAUGES: [Gauge; 8] = [
+    Gauge {
         name: "sam_needs_attention",
-        help: "Supervised programs that need attention.",
-        value: |group| sum(group, |report| Some((!report.well).into())),
+        help: "Number of supervised programs that need attention.",
+        value: |report| Some(f64::from(!report.well)),
+        combine: f64::add,
     },
-    Metric {
+    Gauge {
         name: "sam_failing",
-        help: "Programs that were restarted at least three times within the last five minutes.",
-        value: |group| sum(group, |report| Some(report.failing.into())),
+        help: "Number of programs that failed at least three times in the last five minutes.",
+        value: |report| Some(f64::from(report.failing)),
+        combine: f64::add,
     },
-    Metric {
+    Gauge {
         name: "sam_recent_restarts",
-        help: "Restarts within the last five minutes.",
-        value: |group| sum(group, |report| report.recent_restarts),
+        help: "Number of restarts in the last five minutes.",
+        value: |report| Some(report.recent_restarts? as f64),
+        combine: f64::add,
     },
-    Metric {
+    Gauge {
         name: "sam_uptime_seconds",
-        help: "Time since the beginning of the youngest instance.",
-        value: |group| seconds(group.iter().filter_map(|report| report.uptime_ms).min()),
+        help: "Time since the newest instance was started.",
+        value: |report| report.uptime_ms.map(ms_to_seconds),
+        combine: f64::min,
     },
-    Metric {
+    Gauge {
         name: "sam_heartbeat_age_seconds",
-        help: "Time since the oldest of the last heartbeats.",
-        value: |group| {
-            seconds(
-                group
-                    .iter()
-                    .filter_map(|report| report.heartbeat_age_ms)
-                    .max(),
-            )
-        },
+        help: "Time since the last heartbeat of the program that has been silent the longest.",
+        value: |report| report.heartbeat_age_ms.map(ms_to_seconds),
+        combine: f64::max,
     },
-    Metric {
+    Gauge {
         name: "sam_interval_seconds",
-        help: "Longest silence that is allowed between two heartbeats.",
-        value: |group| seconds(group.iter().filter_map(|report| report.interval_ms).min()),
+        help: "Longest time allowed between two heartbeats.",
+        value: |report| report.interval_ms.map(ms_to_seconds),
+        combine: f64::min,
     },
-    Metric {
+    Gauge {
         name: "sam_last_end_timestamp_seconds",
-        help: "Time of the last end of an instance, since 1970.",
-        value: |group| {
-            let ends = group
-                .iter()
-                .filter_map(|report| report.last_end.as_ref()?.at);
-            ends.reduce(f64::max)
-        },
+        help: "Unix time at which an instance last terminated.",
+        value: |report| report.last_end.as_ref()?.at,
+        combine: f64::max,
     },
-    Metric {
+    Gauge {
         name: "sam_library_old",
-        help: "Programs that use an older library than the installed one.",
-        value: |group| sum(group, |report| Some(report.library_is_old.into())),
+        help: "Number of programs that use an older library than the installed one.",
+        value: |report| Some(f64::from(report.library_is_old)),
+        combine: f64::add,
     },
 ];
 
-fn sum(group: &Group, value: impl Fn(&Report) -> Option<u64>) -> Option<f64> {
-    let values = group.iter().filter_map(|report| value(report));
-    values
-        .map(|value| value as f64)
-        .reduce(|sum, value| sum + value)
+fn ms_to_seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
 }
 
-fn seconds(ms: Option<u64>) -> Option<f64> {
-    ms.map(|ms| ms as f64 / 1000.0)
-}
-
-pub fn text(reports: &[Report]) -> String {
-    let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+pub fn text(reports: &[Report], format: Format) -> String {
+    let mut groups = Groups::new();
     for report in reports {
-        let service = report.service.as_deref().unwrap_or_default();
-        let labels = [
-            ("program", &*report.program),
-            ("user", &report.user),
-            ("service", service),
-        ];
-        let labels = labels
-            .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
-            .join(",");
-        groups.entry(labels).or_default().push(report);
+        groups.entry(labels(report)).or_default().push(report);
     }
-    let mut text = String::new();
-    begin(
-        &mut text,
+
+    let mut text = programs_by_state(&groups);
+    text += &restart_counter(&groups, format);
+    for gauge in &GAUGES {
+        text += &gauge.text(&groups);
+    }
+    if format == Format::OpenMetrics {
+        text += "# EOF\n";
+    }
+    text
+}
+
+fn programs_by_state(groups: &Groups) -> String {
+    let mut text = header(
         "sam_programs",
         "gauge",
-        "Supervised programs in this state.",
+        "Number of supervised programs in this state.",
     );
-    for (labels, group) in &groups {
-        for (state, ..) in State::ALL {
-            let number = group.iter().filter(|report| report.state == state).count();
+    for (labels, group) in groups {
+        for state in State::ALL {
+            let count = group.iter().filter(|report| report.state == state).count();
             let state = state.name().replace(' ', "_");
-            let _ = writeln!(text, "sam_programs{{{labels},state=\"{state}\"}} {number}");
-        }
-    }
-    // A sum would fall when one of the supervisors ends, which Prometheus takes for a reset.
-    begin(
-        &mut text,
-        "sam_restarts_total",
-        "counter",
-        "Restarts since the supervisor began.",
-    );
-    for (labels, group) in &groups {
-        for (pid, restarts) in group
-            .iter()
-            .filter_map(|report| Some((report.supervisor, report.restarts?)))
-        {
-            let _ = writeln!(
-                text,
-                "sam_restarts_total{{{labels},supervisor=\"{pid}\"}} {restarts}"
-            );
-        }
-    }
-    for Metric { name, help, value } in METRICS {
-        begin(&mut text, name, "gauge", help);
-        for (labels, group) in &groups {
-            if let Some(value) = value(group) {
-                let _ = writeln!(text, "{name}{{{labels}}} {value}");
-            }
+            text += &format!("sam_programs{{{labels},state=\"{state}\"}} {count}\n");
         }
     }
     text
 }
 
-fn begin(text: &mut String, name: &str, kind: &str, help: &str) {
-    let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+fn restart_counter(groups: &Groups, format: Format) -> String {
+    // OpenMetrics names a counter's family without the suffix of its samples.
+    let family = match format {
+        Format::Prometheus => "sam_restarts_total",
+        Format::OpenMetrics => "sam_restarts",
+    };
+    let mut text = header(
+        family,
+        "counter",
+        "Number of restarts since the supervisor started.",
+    );
+
+    for (labels, group) in groups {
+        for report in group {
+            let Some(restarts) = report.restarts else {
+                continue;
+            };
+            // A sum would drop when one supervisor exits, which Prometheus would take for a reset.
+            let supervisor_label = match group.len() {
+                1 => String::new(),
+                _ => format!(",supervisor=\"{}\"", report.supervisor),
+            };
+            text += &format!("sam_restarts_total{{{labels}{supervisor_label}}} {restarts}\n");
+        }
+    }
+    text
 }
 
-/// Returns the value of a label as the format wants it.
-fn escaped(value: &str) -> String {
-    value
+impl Gauge {
+    fn text(&self, groups: &Groups) -> String {
+        let mut text = header(self.name, "gauge", self.help);
+        for (labels, group) in groups {
+            let values = group.iter().copied().filter_map(self.value);
+            if let Some(value) = values.reduce(self.combine) {
+                text += &format!("{}{{{labels}}} {value}\n", self.name);
+            }
+        }
+        text
+    }
+}
+
+fn header(family: &str, kind: &str, help: &str) -> String {
+    format!("# HELP {family} {help}\n# TYPE {family} {kind}\n")
+}
+
+fn labels(report: &Report) -> String {
+    format!(
+        "program=\"{}\",user=\"{}\",service=\"{}\"",
+        escape(&report.program),
+        escape(&report.user),
+        escape(report.service.as_deref().unwrap_or_default()),
+    )
+}
+
+fn escape(label_value: &str) -> String {
+    label_value
         .replace('\\', r"\\")
         .replace('"', "\\\"")
         .replace('\n', r"\n")
@@ -158,7 +182,10 @@ mod tests {
     use super::*;
 
     fn lines(reports: &[Report]) -> Vec<String> {
-        text(reports).lines().map(str::to_owned).collect()
+        text(reports, Format::Prometheus)
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     #[test]
@@ -199,6 +226,8 @@ mod tests {
             format!("sam_interval_seconds{{{labels}}} 2"),
             format!("sam_last_end_timestamp_seconds{{{labels}}} 1000"),
             format!("sam_library_old{{{labels}}} 0"),
+            "sam_restarts_total{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 3"
+                .to_owned(),
             "sam_needs_attention{program=\"a\\\"b\",user=\"web\",service=\"\"} 0".to_owned(),
         ] {
             assert_eq!(

@@ -1,14 +1,17 @@
-//! Text of other processes for a terminal.
+//! Makes text from other processes safe to print.
 
 use std::fmt::Display;
 
-/// Returns the text with `?` in place of each control character and each invisible one, so that it can neither act on a
-/// terminal nor look like another text.
+/// Replaces control characters and invisible characters with `?`, so that the text can neither
+/// control a terminal nor pass for a different text.
 pub fn printable(text: impl Display) -> String {
-    // std has the Unicode tables: it escapes such characters, and a combining mark only at the beginning of a text.
-    let is_printable =
-        |c: char| matches!(c, ' '..='~') || format!("a{c}").escape_debug().count() == 2;
     text.to_string().replace(|c| !is_printable(c), "?")
+}
+
+fn is_printable(c: char) -> bool {
+    // `escape_debug` knows the Unicode tables. It also escapes a combining mark at the start of a
+    // string, hence the leading letter.
+    matches!(c, ' '..='~') || format!("a{c}").escape_debug().count() == 2
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Facts about processes that /proc shows.
+//! Reads facts about processes from /proc.
 
 use std::collections::VecDeque;
 use std::ffi::CString;
@@ -14,264 +14,292 @@ use rustix::path::Arg;
 
 use crate::clocks::ClockOffsets;
 
-/// The largest part of a list of mappings that is read. An ordinary one has less than a tenth of it, and a hostile process
-/// may have 65,530 mappings, for which the kernel needs 0.1 s.
-const MAX_MAPPINGS: u64 = 256 * 1024;
+/// How much of /proc/PID/maps is read. An ordinary process needs less than a tenth of this. A
+/// hostile one can have 65,530 mappings, which take the kernel 0.1 s to list.
+const MAX_MAPS_BYTES: u64 = 256 * 1024;
 
-/// The number of processes below sam-run among which the main process is looked for.
+/// How many of sam-run's descendants are searched for the program's main process.
 const MAX_DESCENDANTS: usize = 200;
 
-/// The capacity for the text of a file in /proc. Longer texts take more reads.
-const TEXT: usize = 4096;
+/// The initial buffer size for a file in /proc. Most files then take a single read.
+const BUFFER_BYTES: usize = 4096;
 
-/// A process.
+/// A handle to a process.
 ///
-/// Its folder in /proc stays that of this process: once the process has ended, all reads fail, also if another process
-/// has the same pid by then. So facts of two processes are never mixed.
+/// It holds the process's directory in /proc open. Once the process has exited, every read fails
+/// even if the pid has been reused, so facts about two processes are never mixed.
 #[derive(Debug)]
 pub struct Process {
-    /// The pid in the PID namespace of this process.
+    /// The pid in the PID namespace of sam-status.
     pub pid: u32,
-    folder: OwnedFd,
+    dir: OwnedFd,
 }
 
 impl Process {
-    /// Returns the process with the given pid. `None` if there is none, or /proc hides it from this user.
-    pub fn of(pid: u32) -> Option<Process> {
-        Some(Process {
-            pid,
-            folder: folder(CWD, format!("/proc/{pid}")).ok()?,
-        })
+    /// Returns `None` if there is no such process, or /proc hides it from this user.
+    pub fn open(pid: u32) -> Option<Process> {
+        let dir = open_dir(CWD, format!("/proc/{pid}")).ok()?;
+        Some(Process { pid, dir })
     }
 
-    /// Returns the process that runs this code.
+    /// Returns the calling process.
     ///
     /// # Errors
-    /// /proc does not show this process.
-    pub fn own() -> io::Result<Process> {
+    ///
+    /// Fails if /proc does not show it.
+    pub fn current() -> io::Result<Process> {
         Ok(Process {
             pid: std::process::id(),
-            folder: folder(CWD, "/proc/self")?,
+            dir: open_dir(CWD, "/proc/self")?,
         })
     }
 
-    /// Opens the folder with the descriptors of the process.
-    pub fn descriptors(&self) -> Option<OwnedFd> {
-        open(&self.folder, "fd", OFlags::DIRECTORY).ok()
+    /// Opens /proc/PID/fd for listing.
+    pub fn fd_dir(&self) -> Option<OwnedFd> {
+        open(&self.dir, "fd", OFlags::DIRECTORY).ok()
     }
 
-    /// Returns the user who owns the files that the process makes.
+    /// Returns the filesystem user ID, which owns the files that the process creates.
     pub fn user(&self) -> Option<Uid> {
-        self.status(user)
+        filesystem_uid(&self.read("status")?)
     }
 
-    /// Compares the clocks of this process with those of `other`. `None` if /proc does not show the difference.
-    pub fn clocks_ahead_of(&self, other: &Process) -> Option<ClockOffsets> {
-        if self.link("ns/time") == other.link("ns/time") {
-            return Some(ClockOffsets::default());
-        }
-        let (own, others) = (self.clock_offsets()?, other.clock_offsets()?);
-        Some(ClockOffsets {
-            monotonic: own.monotonic.saturating_sub(others.monotonic),
-            since_boot: own.since_boot.saturating_sub(others.since_boot),
-        })
-    }
-
-    /// Compares the clocks of this process with those of the first time namespace.
-    fn clock_offsets(&self) -> Option<ClockOffsets> {
-        // The file is about the namespace of children that the process creates, which may be another one.
-        if self.link("ns/time")? != self.link("ns/time_for_children")? {
-            return None;
-        }
-        clock_offsets_in(&text(&self.folder, "timens_offsets")?)
-    }
-
-    /// Returns the pid of the program whose supervisor this process is: that of the instance, or below sam-run that of its
-    /// descendant `named`. The arguments are pids in the supervisor's namespace, the result is one in that of sam-status.
-    pub fn program(&self, instance: i32, named: Option<i32>) -> Option<u32> {
-        let (instance, status) = self.child(instance)?;
-        if values_of(&status, "Name").next()?.as_bytes() != GUARD_NAME.to_bytes() {
-            return Some(instance.pid);
-        }
-        let agent = Process::of(*instance.children().first()?)?;
-        let mut descendants = VecDeque::from(agent.children());
-        for _ in 0..MAX_DESCENDANTS {
-            let Some(process) = Process::of(descendants.pop_front()?) else {
-                continue;
-            };
-            // An older sam-run names none. Its agent starts the program before any other process.
-            if named.is_none() || process.status(own_pid) == named {
-                return Some(process.pid);
-            }
-            descendants.extend(process.children());
-        }
-        None
-    }
-
-    /// Returns the child that has the pid `own` in its own PID namespace, and its `status` file.
-    pub fn child(&self, own: i32) -> Option<(Process, String)> {
-        let if_it = |pid| {
-            let child = Process::of(pid)?;
-            let status = text(&child.folder, "status")?;
-            (own_pid(&status)? == own && parent(&status)? == self.pid).then_some((child, status))
-        };
-        // Without PID namespaces, both pids are the same.
-        if_it(own.try_into().ok()?).or_else(|| self.children().into_iter().find_map(if_it))
-    }
-
-    fn status<T>(&self, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
-        parse(&text(&self.folder, "status")?)
-    }
-
-    /// Returns the pids of the children. Empty if the kernel has no `children` files (CONFIG_PROC_CHILDREN, see
-    /// proc(5)).
-    fn children(&self) -> Vec<u32> {
-        let threads = open(&self.folder, "task", OFlags::DIRECTORY).and_then(Dir::new);
-        let threads = threads.into_iter().flatten().flatten();
-        let lists = threads.filter_map(|thread| {
-            text(
-                &self.folder,
-                format!("task/{}/children", thread.file_name().to_str().ok()?),
-            )
-        });
-        lists
-            .flat_map(|list| {
-                list.split(' ')
-                    .filter_map(|pid| pid.parse().ok())
-                    .collect::<Vec<_>>()
-            })
-            .collect()
-    }
-
-    /// Returns the name of the process that the kernel keeps.
-    pub fn kernel_name(&self) -> Option<String> {
-        let name = text(&self.folder, "comm")?;
+    /// Returns the name that the kernel keeps for the process (`comm`).
+    pub fn name(&self) -> Option<String> {
+        let name = self.read("comm")?;
         Some(name.strip_suffix('\n').unwrap_or(&name).to_owned())
     }
 
-    /// Returns the systemd unit that the process belongs to, if it is a service.
+    /// Returns the systemd service that the process belongs to.
     pub fn service(&self) -> Option<String> {
-        service_in(&text(&self.folder, "cgroup")?)
+        parse_service(&self.read("cgroup")?)
     }
 
-    /// Returns the text of the process's `maps` file (proc_pid_maps(5)), at most [`MAX_MAPPINGS`] bytes.
+    /// Returns the file name of the executable if it has been deleted or replaced.
+    pub fn deleted_executable(&self) -> Option<Vec<u8>> {
+        let path = self.read_link("exe")?;
+        deleted_file_name(path.as_bytes()).map(<[u8]>::to_vec)
+    }
+
+    /// Returns the first [`MAX_MAPS_BYTES`] of /proc/PID/maps.
     pub fn mappings(&self) -> Vec<u8> {
-        let mut mappings = Vec::with_capacity(TEXT);
-        // A list that ends early, because the process has ended, is as good as none.
-        let maps = open(&self.folder, "maps", OFlags::empty()).map(File::from);
-        let _ = maps.map(|maps| maps.take(MAX_MAPPINGS).read_to_end(&mut mappings));
+        let mut mappings = Vec::with_capacity(BUFFER_BYTES);
+        if let Ok(maps) = open(&self.dir, "maps", OFlags::empty()) {
+            // This fails if the process exits meanwhile, and then its mappings no longer matter.
+            let _ = File::from(maps)
+                .take(MAX_MAPS_BYTES)
+                .read_to_end(&mut mappings);
+        }
         mappings
     }
 
-    fn link(&self, name: &str) -> Option<CString> {
-        readlinkat(&self.folder, name, vec![]).ok()
+    /// Returns how far this process's clocks are ahead of those of `other`, if /proc shows that.
+    pub fn clocks_ahead_of(&self, other: &Process) -> Option<ClockOffsets> {
+        if self.read_link("ns/time") == other.read_link("ns/time") {
+            return Some(ClockOffsets::default());
+        }
+
+        let ours = self.clock_offsets()?;
+        let theirs = other.clock_offsets()?;
+        Some(ClockOffsets {
+            monotonic: ours.monotonic.saturating_sub(theirs.monotonic),
+            since_boot: ours.since_boot.saturating_sub(theirs.since_boot),
+        })
+    }
+
+    /// Returns the offsets of the process's clocks from the initial time namespace.
+    fn clock_offsets(&self) -> Option<ClockOffsets> {
+        // timens_offsets describes the namespace of future children, which may be a different one.
+        if self.read_link("ns/time")? != self.read_link("ns/time_for_children")? {
+            return None;
+        }
+        parse_clock_offsets(&self.read("timens_offsets")?)
+    }
+
+    /// Returns the child that has the pid `inner_pid` in its own PID namespace.
+    pub fn child(&self, inner_pid: i32) -> Option<Child> {
+        // Without PID namespaces the two pids are equal, which saves listing the children.
+        if let Some(child) = self.matching_child(inner_pid.try_into().ok()?, inner_pid) {
+            return Some(child);
+        }
+        self.children()
+            .into_iter()
+            .find_map(|pid| self.matching_child(pid, inner_pid))
+    }
+
+    fn matching_child(&self, pid: u32, inner_pid: i32) -> Option<Child> {
+        let process = Process::open(pid)?;
+        let status = process.read("status")?;
+        if innermost_pid(&status)? != inner_pid || parent_pid(&status)? != self.pid {
+            return None;
+        }
+        Some(Child { process, status })
+    }
+
+    /// Returns the pids of the children, or none if the kernel lacks CONFIG_PROC_CHILDREN.
+    fn children(&self) -> Vec<u32> {
+        let Ok(threads) = open(&self.dir, "task", OFlags::DIRECTORY).and_then(Dir::new) else {
+            return Vec::new();
+        };
+
+        let mut children = Vec::new();
+        for thread in threads.flatten() {
+            let tid = thread.file_name().to_string_lossy();
+            let Some(list) = self.read(&format!("task/{tid}/children")) else {
+                continue;
+            };
+            children.extend(list.split(' ').filter_map(|pid| pid.parse::<u32>().ok()));
+        }
+        children
+    }
+
+    /// Reads a file in the process's directory. Invalid UTF-8 is replaced, because a process name
+    /// can contain any bytes.
+    fn read(&self, path: &str) -> Option<String> {
+        let file = File::from(open(&self.dir, path, OFlags::empty()).ok()?);
+        let mut bytes = Vec::with_capacity(BUFFER_BYTES);
+        // `take` stops the standard library from asking for the size, which /proc does not know.
+        file.take(u64::MAX).read_to_end(&mut bytes).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    fn read_link(&self, path: &str) -> Option<CString> {
+        readlinkat(&self.dir, path, Vec::new()).ok()
     }
 }
 
-/// Opens a file for reading, with more flags. `folder` is the folder that the path begins at.
-pub fn open(folder: impl AsFd, path: impl Arg, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+/// A child of a supervisor: its instance or its spare.
+pub struct Child {
+    process: Process,
+    /// The contents of /proc/PID/status.
+    status: String,
+}
+
+impl Child {
+    pub fn pid(&self) -> u32 {
+        self.process.pid
+    }
+
+    /// Returns whether this is sam-run's guard, which is the instance in place of the program.
+    pub fn is_guard(&self) -> bool {
+        let name = values_of(&self.status, "Name").next();
+        name.is_some_and(|name| name.as_bytes() == GUARD_NAME.to_bytes())
+    }
+
+    /// Returns the pid of the program that this instance stands for.
+    ///
+    /// Under sam-run that is the descendant with the pid `main_pid` in its own PID namespace.
+    pub fn program_pid(&self, main_pid: Option<i32>) -> Option<u32> {
+        if !self.is_guard() {
+            return Some(self.pid());
+        }
+
+        let agent = Process::open(*self.process.children().first()?)?;
+        let mut queue = VecDeque::from(agent.children());
+        for _ in 0..MAX_DESCENDANTS {
+            let Some(process) = Process::open(queue.pop_front()?) else {
+                continue;
+            };
+            // Older versions of sam-run publish no pid. Their agent's first child is the program.
+            if main_pid.is_none() {
+                return Some(process.pid);
+            }
+            if process.read("status").as_deref().and_then(innermost_pid) == main_pid {
+                return Some(process.pid);
+            }
+            queue.extend(process.children());
+        }
+        None
+    }
+}
+
+/// Opens `path`, relative to `dir`, for reading.
+pub fn open(dir: impl AsFd, path: impl Arg, flags: OFlags) -> rustix::io::Result<OwnedFd> {
     openat(
-        folder,
+        dir,
         path,
         OFlags::RDONLY | OFlags::CLOEXEC | flags,
         Mode::empty(),
     )
 }
 
-/// Opens a folder, to open files in it.
-pub fn folder(folder: impl AsFd, path: impl Arg) -> rustix::io::Result<OwnedFd> {
-    open(folder, path, OFlags::PATH | OFlags::DIRECTORY)
+/// Opens a directory only as a starting point for relative paths.
+pub fn open_dir(dir: impl AsFd, path: impl Arg) -> rustix::io::Result<OwnedFd> {
+    open(dir, path, OFlags::PATH | OFlags::DIRECTORY)
 }
 
-/// Returns the text of a file in /proc. What is not UTF-8 is replaced, because the name of a process can be any bytes.
-pub fn text(folder: impl AsFd, path: impl Arg) -> Option<String> {
-    let mut text = Vec::with_capacity(TEXT);
-    let file = File::from(open(folder, path, OFlags::empty()).ok()?);
-    // `take` keeps the standard library from asking for the length, which /proc does not know.
-    file.take(u64::MAX).read_to_end(&mut text).ok()?;
-    Some(
-        String::from_utf8(text)
-            .unwrap_or_else(|text| String::from_utf8_lossy(text.as_bytes()).into_owned()),
-    )
-}
-
-fn parent(status: &str) -> Option<u32> {
+fn parent_pid(status: &str) -> Option<u32> {
     values_of(status, "PPid").next()?.parse().ok()
 }
 
-/// Returns the pid of a process in its own PID namespace, in the text of its `/proc/PID/status` file. The line has the
-/// pids from the outermost PID namespace to the innermost (proc(5)).
-fn own_pid(status: &str) -> Option<i32> {
-    // Linux has NSpid since 4.1, and only if it was built with PID namespaces.
-    values_of(status, "NSpid")
+/// Extracts a process's pid in its own PID namespace from /proc/PID/status.
+fn innermost_pid(status: &str) -> Option<i32> {
+    // NSpid lists the pids from the outermost namespace inwards. It needs Linux 4.1 and
+    // CONFIG_PID_NS (proc_pid_status(5)).
+    let pids = values_of(status, "NSpid")
         .chain(values_of(status, "Pid"))
-        .next()?
-        .split_whitespace()
-        .last()?
-        .parse()
-        .ok()
+        .next()?;
+    pids.split_whitespace().last()?.parse().ok()
 }
 
-/// Returns the user who owns the files that a process makes, in the text of its `/proc/PID/status` file. The line has the
-/// real, the effective, the saved and the filesystem user id (credentials(7)), which differ in few processes.
-fn user(status: &str) -> Option<Uid> {
-    values_of(status, "Uid")
-        .next()?
-        .split_whitespace()
-        .nth(3)?
-        .parse()
-        .ok()
-        .map(Uid::from_raw)
+fn filesystem_uid(status: &str) -> Option<Uid> {
+    // The line lists the real, effective, saved and filesystem user IDs.
+    let uids = values_of(status, "Uid").next()?;
+    let uid = uids.split_whitespace().nth(3)?.parse().ok()?;
+    Some(Uid::from_raw(uid))
 }
 
-/// Returns the offsets in the text of a `/proc/PID/timens_offsets` file: for each clock its name, seconds and ns.
-fn clock_offsets_in(text: &str) -> Option<ClockOffsets> {
-    let offset = |clock: &str| {
-        let mut numbers = text
-            .lines()
-            .find_map(|line| line.strip_prefix(clock))?
-            .split_whitespace();
-        let mut next = || numbers.next()?.parse::<i64>().ok();
-        next()?.checked_mul(1_000_000_000)?.checked_add(next()?)
-    };
+/// Parses /proc/PID/timens_offsets, whose lines have a clock's name, seconds and nanoseconds.
+fn parse_clock_offsets(text: &str) -> Option<ClockOffsets> {
     Some(ClockOffsets {
-        monotonic: offset("monotonic")?,
-        since_boot: offset("boottime")?,
+        monotonic: clock_offset_ns(text, "monotonic")?,
+        since_boot: clock_offset_ns(text, "boottime")?,
     })
 }
 
-/// Returns the service in the text of a `/proc/PID/cgroup` file (cgroups(7)).
-fn service_in(groups: &str) -> Option<String> {
-    let folders = groups
+fn clock_offset_ns(text: &str, clock: &str) -> Option<i64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(clock))?;
+    let mut fields = line.split_whitespace();
+    let seconds: i64 = fields.next()?.parse().ok()?;
+    let nanoseconds: i64 = fields.next()?.parse().ok()?;
+    seconds.checked_mul(1_000_000_000)?.checked_add(nanoseconds)
+}
+
+/// Extracts the innermost systemd service from /proc/PID/cgroup (cgroups(7)).
+fn parse_service(cgroups: &str) -> Option<String> {
+    cgroups
         .lines()
         .filter_map(|line| line.splitn(3, ':').nth(2))
-        .flat_map(|path| path.rsplit('/'));
-    let mut services =
-        folders.filter(|folder| folder.ends_with(".service") && !folder.starts_with("user@"));
-    services.next().map(str::to_owned)
+        .flat_map(|path| path.rsplit('/'))
+        .find(|unit| unit.ends_with(".service") && !unit.starts_with("user@"))
+        .map(str::to_owned)
 }
 
-/// Returns `false` if the process with these [`mappings`](Process::mappings) has mapped no file for which `is_wanted`
-/// returns `true`.
-pub fn may_have_mapped(mappings: &[u8], is_wanted: impl Fn(&[u8]) -> bool) -> bool {
-    mappings.len() as u64 == MAX_MAPPINGS || mapped_files(mappings).any(is_wanted)
+/// Returns whether a matching file is in [`Process::mappings`], or could be in the part that was
+/// not read.
+pub fn may_have_mapped(mappings: &[u8], matches: impl Fn(&[u8]) -> bool) -> bool {
+    let is_truncated = mappings.len() as u64 == MAX_MAPS_BYTES;
+    is_truncated || mapped_files(mappings).any(matches)
 }
 
-/// Returns the paths in the text of a `/proc/PID/maps` file (proc_pid_maps(5)).
+/// Returns the paths in /proc/PID/maps (proc_pid_maps(5)).
 pub fn mapped_files(mappings: &[u8]) -> impl Iterator<Item = &[u8]> {
-    // The columns before the path have no slash.
-    mappings
-        .split(|&byte| byte == b'\n')
-        .filter_map(|line| line.get(line.iter().position(|&byte| byte == b'/')?..))
+    mappings.split(|&byte| byte == b'\n').filter_map(|line| {
+        // No column before the path contains a slash.
+        let start = line.iter().position(|&byte| byte == b'/')?;
+        Some(&line[start..])
+    })
 }
 
-/// Returns `true` if a mapped file is a deleted libsam.so.4.
-pub fn is_deleted_library(file: &[u8]) -> bool {
-    let name = file
-        .rsplit(|&byte| byte == b'/')
-        .next()
-        .and_then(|name| name.strip_suffix(b" (deleted)"));
-    name.is_some_and(|name| name == b"libsam.so.4" || name.starts_with(b"libsam.so.4."))
+/// Returns whether a path from /proc is that of a deleted libsam.so.4.
+pub fn is_deleted_library(path: &[u8]) -> bool {
+    deleted_file_name(path)
+        .is_some_and(|name| name == b"libsam.so.4" || name.starts_with(b"libsam.so.4."))
+}
+
+fn deleted_file_name(path: &[u8]) -> Option<&[u8]> {
+    let file_name = path.rsplit(|&byte| byte == b'/').next()?;
+    file_name.strip_suffix(b" (deleted)")
 }
 
 #[cfg(test)]
@@ -280,23 +308,29 @@ mod tests {
 
     #[test]
     fn process_in_namespaces_has_one_pid_for_each() {
-        assert_eq!(own_pid("Name:\tx\nPid:\t7\nPPid:\t1\nNSpid:\t7\n"), Some(7));
-        assert_eq!(own_pid("NSpid:\t4711\t12\t1\nNSpgid:\t1\n"), Some(1));
-        assert_eq!(own_pid("Name:\tx\n"), None);
-        assert_eq!(parent("Name:\tx\nPid:\t7\nPPid:\t5\nNSpid:\t7\n"), Some(5));
+        assert_eq!(
+            innermost_pid("Name:\tx\nPid:\t7\nPPid:\t1\nNSpid:\t7\n"),
+            Some(7)
+        );
+        assert_eq!(innermost_pid("NSpid:\t4711\t12\t1\nNSpgid:\t1\n"), Some(1));
+        assert_eq!(innermost_pid("Name:\tx\n"), None);
+        assert_eq!(
+            parent_pid("Name:\tx\nPid:\t7\nPPid:\t5\nNSpid:\t7\n"),
+            Some(5)
+        );
     }
 
     #[test]
     fn user_is_the_owner_of_new_files() {
         assert_eq!(
-            user("Name:\tx\nUid:\t1000\t0\t0\t0\n"),
+            filesystem_uid("Name:\tx\nUid:\t1000\t0\t0\t0\n"),
             Some(Uid::from_raw(0))
         );
         assert_eq!(
-            user("Uid:\t0\t0\t0\t33\nGid:\t1\t1\t1\t1\n"),
+            filesystem_uid("Uid:\t0\t0\t0\t33\nGid:\t1\t1\t1\t1\n"),
             Some(Uid::from_raw(33))
         );
-        assert_eq!(user("Name:\tx\n"), None);
+        assert_eq!(filesystem_uid("Name:\tx\n"), None);
     }
 
     #[test]
@@ -306,12 +340,12 @@ mod tests {
             monotonic: 100_000_000_000_005,
             since_boot: -1,
         };
-        assert_eq!(clock_offsets_in(text), Some(offsets));
+        assert_eq!(parse_clock_offsets(text), Some(offsets));
         assert_eq!(
-            clock_offsets_in("monotonic 9223372036854775807 0\nboottime 0 0\n"),
+            parse_clock_offsets("monotonic 9223372036854775807 0\nboottime 0 0\n"),
             None
         );
-        assert_eq!(clock_offsets_in(""), None);
+        assert_eq!(parse_clock_offsets(""), None);
     }
 
     #[test]
@@ -337,7 +371,7 @@ mod tests {
             ("0::/\n", None),
             ("", None),
         ] {
-            assert_eq!(service_in(groups).as_deref(), service, "{groups}");
+            assert_eq!(parse_service(groups).as_deref(), service, "{groups}");
         }
     }
 
@@ -355,7 +389,7 @@ mod tests {
 
     #[test]
     fn mapped_file_is_found() {
-        let mappings = Process::own().unwrap().mappings();
+        let mappings = Process::current().unwrap().mappings();
         let program = std::env::current_exe().unwrap();
         assert!(may_have_mapped(&mappings, |file| file
             == program.as_os_str().as_encoded_bytes()));

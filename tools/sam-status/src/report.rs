@@ -1,22 +1,23 @@
-//! The report about one supervised program. As JSON it is a stable interface, see sam-status(8).
+//! What sam-status reports about one program. The JSON form is a stable interface.
 
-use libsam::engine::control_page::{Phase, View};
+use libsam::engine::control_page::Phase;
 use libsam::engine::status_page::Activity;
 use libsam::engine::time::MonotonicTime;
 use nix::unistd::Uid;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
-use crate::clocks::{Now, ms};
+use crate::clocks::{Now, ms_to_ns, ns_to_ms};
 use crate::found::Found;
 use crate::printable::printable;
+use crate::state::{State, Urgency};
 
-/// The number of recent restarts from which on a program counts as failing.
-const FAILING: u64 = 3;
+/// A program is failing once it has failed this often within five minutes.
+const FAILING_THRESHOLD: u64 = 3;
 
-/// The longest time by which a running supervisor acts late on silence, beside the interval by which it may put that off.
-const LATENESS_MS: u64 = 1000;
+/// How late a working supervisor may act, on top of the one interval by which it may postpone.
+const TOLERATED_DELAY_MS: u64 = 1000;
 
-/// The report about a supervisor and its program, an object of the JSON array. sam-status(8) explains the members.
+/// One element of the JSON array. sam-status(8) describes the members.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
     pub program: String,
@@ -40,156 +41,46 @@ pub struct Report {
     pub library: Option<String>,
     pub library_is_old: bool,
     pub service: Option<String>,
+    /// A second name by which the program can be selected: that of its wrapper, such as `env`.
+    #[serde(skip)]
+    pub alias: Option<String>,
     #[serde(skip)]
     pub uid: Uid,
-    /// `true` if the times are not known, because the clocks of the program cannot be compared with those of sam-status.
+    /// Whether times are unknown because the program's clocks cannot be compared with ours.
     #[serde(skip)]
     pub has_other_clocks: bool,
 }
 
-/// The last event that the supervisor logged.
+/// The last notable event that the supervisor logged.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct LastEvent {
     /// The text of the log line.
     pub what: String,
-    /// The time of the event, in seconds since 1970.
+    /// Unix time in seconds.
     pub at: Option<f64>,
     pub age_ms: Option<u64>,
 }
 
+/// How the previous instance terminated.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct LastEnd {
     pub instance: u32,
-    /// The pid of the instance in its own PID namespace. `None` if sam-run could not start the program.
+    /// The pid in the instance's own PID namespace. `None` if sam-run could not start the program.
     pub pid: Option<i32>,
-    /// The reason of the end, as the field SAM_REASON of the log has it.
+    /// The same value as the log field SAM_REASON.
     pub reason: String,
     pub exit_code: Option<i32>,
     pub signal: Option<String>,
-    /// `true` if the kernel was to write a core file.
+    /// Whether the kernel set out to write a core dump.
     pub core: bool,
-    /// The time of the end, in seconds since 1970.
+    /// Unix time in seconds.
     pub at: Option<f64>,
     pub age_ms: Option<u64>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
-    /// The supervisor has killed the instance, which has not ended yet.
-    BeingKilled,
-    Warned,
-    /// The supervisor does not act though it is time, such as on a late heartbeat: it is stopped or frozen.
-    Unwatched,
-    /// The status page does not say it in a way that this version can read.
-    Unknown,
-    /// The supervisor creates the next instance after a delay.
-    Delayed,
-    /// The supervisor is creating the next instance, or the program below sam-run has not shown yet that it works.
-    Starting,
-    WaitingForQuorum,
-    /// The instance has crashed or exited, and the kernel has not ended it yet.
-    Dying,
-    /// The instance was told to end, and no restart follows its end.
-    ToldToEnd,
-    /// A debugger traces the instance.
-    Held,
-    /// The supervisor has ended.
-    Ended,
-    /// The instance is registered, and has not started health checking yet.
-    Registered,
-    /// The instance has started health checking.
-    Running,
-    /// The instance has stopped health checking.
-    Stopped,
-    /// The instance has called `sam_finalize`.
-    Finalized,
-}
-
-/// The urgency of a state, the most urgent first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Urgency {
-    /// The program fails, or cannot be judged.
-    Trouble,
-    /// The state needs attention if it lasts.
-    Attention,
-    None,
-}
-
-impl State {
-    /// All states in the order of their definition, with their name in the table and in JSON.
-    pub const ALL: [(State, &str, Urgency); 15] = [
-        (State::BeingKilled, "being killed", Urgency::Trouble),
-        (State::Warned, "warned", Urgency::Trouble),
-        (State::Unwatched, "not watched", Urgency::Trouble),
-        (State::Unknown, "unknown", Urgency::Trouble),
-        (State::Delayed, "delayed", Urgency::Attention),
-        (State::Starting, "starting", Urgency::Attention),
-        (
-            State::WaitingForQuorum,
-            "waiting for quorum",
-            Urgency::Attention,
-        ),
-        (State::Dying, "dying", Urgency::Attention),
-        (State::ToldToEnd, "told to end", Urgency::Attention),
-        (State::Held, "held by a debugger", Urgency::Attention),
-        (State::Ended, "ended", Urgency::Attention),
-        (State::Registered, "registered", Urgency::None),
-        (State::Running, "running", Urgency::None),
-        (State::Stopped, "stopped", Urgency::None),
-        (State::Finalized, "finalized", Urgency::None),
-    ];
-
-    pub fn name(self) -> &'static str {
-        State::ALL[self as usize].1
-    }
-
-    pub fn urgency(self) -> Urgency {
-        State::ALL[self as usize].2
-    }
-
-    /// Returns the state in the view of the supervisor and of the instance.
-    fn of(activity: Option<Activity>, view: Option<View>) -> State {
-        let Some(activity) = activity else {
-            return State::Unknown;
-        };
-        match (activity, view.map(|view| view.phase)) {
-            (Activity::Launching, _) | (Activity::Watched, None) => State::Starting,
-            (Activity::Pausing, _) => State::Delayed,
-            (Activity::Over, _) => State::Ended,
-            (Activity::Held, _) => State::Held,
-            (Activity::Warned, _) => State::Warned,
-            (Activity::Ending, _) => State::BeingKilled,
-            (Activity::Dying, _) => State::Dying,
-            (Activity::Watched, Some(Phase::Registered | Phase::Started))
-                if view.is_some_and(|view| view.starting) =>
-            {
-                State::Starting
-            }
-            (Activity::Watched, Some(Phase::Registered)) => State::Registered,
-            (Activity::Watched, Some(Phase::Started)) => State::Running,
-            (Activity::Watched, Some(Phase::Stopped)) => State::Stopped,
-            (Activity::Watched, Some(Phase::Finalized)) => State::Finalized,
-            (Activity::Watched, Some(Phase::Waiting)) => State::WaitingForQuorum,
-        }
-    }
-}
-
-impl Serialize for State {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
-    }
 }
 
 impl Report {
     pub fn of(found: &Found) -> Report {
-        let Found {
-            status,
-            view,
-            seen_at: now,
-            ..
-        } = found;
-        let text = |text: &Option<String>| text.as_ref().map(printable);
-        let last = status.last_at_ns.zip(text(&status.last));
+        let status = &found.status;
         let mut report = Report {
             program: printable(&found.program),
             supervisor: found.pid,
@@ -197,80 +88,84 @@ impl Report {
             instance: status.instance,
             pid: found.instance,
             spare: found.spare,
-            state: match State::of(status.activity, *view) {
-                // The program lives, but its next end is final. That needs attention.
-                State::Registered | State::Running | State::Stopped | State::Finalized
-                    if status.end_is_final == Some(true) =>
-                {
-                    State::ToldToEnd
-                }
-                state => state,
-            },
+            state: State::of(status, found.view),
             failing: false,
             well: false,
-            policy: text(&status.policy),
+            policy: status.policy.as_ref().map(printable),
             interval_ms: status.interval_ms,
             heartbeat_age_ms: None,
             time_left_ms: None,
             restarts: status.restarts,
             recent_restarts: None,
             uptime_ms: None,
-            last: last.map(|(at, what)| {
-                let (at, age_ms) = now.moment(at, found.clocks);
-                LastEvent { what, at, age_ms }
-            }),
+            last: LastEvent::of(found),
             last_end: LastEnd::of(found),
+            library: status.library.as_ref().map(printable),
             library_is_old: found.library_was_replaced || is_old(status.library.as_deref()),
-            library: text(&status.library),
-            service: text(&found.service),
+            service: found.service.as_ref().map(printable),
+            alias: status.alias.as_ref().map(printable),
             uid: found.user,
             has_other_clocks: found.clocks.is_none(),
         };
+
         if let Some(offsets) = found.clocks {
-            report.add_times(found, now.on(offsets));
+            let now = found.seen_at.shifted_by(offsets);
+            report.add_deadline(found, now);
+            report.add_history(found, now);
         }
-        report.failing =
-            report.recent_restarts >= Some(FAILING) && report.state != State::Finalized;
         report.well = report.urgency() == Urgency::None;
         report
     }
 
-    /// Adds what the clocks since boot tell. `now` is the time that they show to the supervisor.
-    fn add_times(&mut self, found: &Found, now: Now) {
-        let Found { status, view, .. } = found;
-        // A later time is forged by the instance.
-        let heartbeat = view
+    /// Adds the heartbeat's age and the time left. `now` is on the supervisor's clocks.
+    fn add_deadline(&mut self, found: &Found, now: Now) {
+        // Only a forged heartbeat can be in the future.
+        let heartbeat_ns = found
+            .view
             .and_then(|view| view.heartbeat)
-            .map(MonotonicTime::as_ns);
-        let heartbeat = heartbeat.filter(|&heartbeat| heartbeat <= now.monotonic);
-        let is_started = view.is_some_and(|view| view.phase == Phase::Started);
-        let deadline = match status.activity {
-            Some(Activity::Watched) if is_started => status.interval_ms.map(|interval| {
-                heartbeat
-                    .unwrap_or(0)
-                    .saturating_add(interval.saturating_mul(1_000_000))
-            }),
-            Some(Activity::Warned | Activity::Ending | Activity::Pausing) => status.until_ns,
-            _ => None,
+            .map(MonotonicTime::as_ns)
+            .filter(|&heartbeat_ns| heartbeat_ns <= now.monotonic);
+
+        // While a program starts or stops, sam-run sends the heartbeats on its behalf.
+        let is_stopping = found.view.is_some_and(|view| view.stopping);
+        if self.state != State::Starting && !is_stopping {
+            self.heartbeat_age_ms = heartbeat_ns.map(|sent| ns_to_ms(now.monotonic - sent));
+        }
+
+        let Some(deadline_ns) = deadline_ns(found, heartbeat_ns) else {
+            return;
         };
-        // While the program starts, the heartbeats are those of sam-run.
-        self.heartbeat_age_ms = heartbeat
-            .filter(|_| self.state != State::Starting)
-            .map(|heartbeat| ms(now.monotonic - heartbeat));
-        let patience = status
+        let tolerance_ms = self
             .interval_ms
             .unwrap_or(0)
-            .saturating_add(LATENESS_MS)
-            .saturating_mul(1_000_000);
-        if deadline.is_some_and(|deadline| now.monotonic > deadline.saturating_add(patience)) {
+            .saturating_add(TOLERATED_DELAY_MS);
+        if now.monotonic > deadline_ns.saturating_add(ms_to_ns(tolerance_ms)) {
             self.state = State::Unwatched;
         }
-        self.time_left_ms = deadline.map(|deadline| ms(deadline.saturating_sub(now.monotonic)));
-        let restarts = status.recent_restarts.as_ref();
-        self.recent_restarts =
-            restarts.map(|restarts| restarts.number_at(MonotonicTime::from_ns(now.monotonic)));
-        let born = status.born_ns.filter(|_| found.instance.is_some());
-        self.uptime_ms = born.map(|born| ms(now.since_boot.saturating_sub(born)));
+        // The supervisor's deadline says nothing about how long sam-run lets a program stop.
+        if self.state != State::Stopping {
+            self.time_left_ms = Some(ns_to_ms(deadline_ns.saturating_sub(now.monotonic)));
+        }
+    }
+
+    /// Adds the uptime and the recent restarts. `now` is on the supervisor's clocks.
+    fn add_history(&mut self, found: &Found, now: Now) {
+        let status = &found.status;
+        if found.instance.is_some() {
+            self.uptime_ms = status
+                .born_ns
+                .map(|born| ns_to_ms(now.since_boot.saturating_sub(born)));
+        }
+
+        let now = MonotonicTime::from_ns(now.monotonic);
+        self.recent_restarts = status
+            .recent_restarts
+            .map(|restarts| restarts.number_at(now));
+
+        // Older libraries do not distinguish failures from other restarts.
+        let failures = status.recent_failures.or(status.recent_restarts);
+        let failures = failures.map_or(0, |failures| failures.number_at(now));
+        self.failing = failures >= FAILING_THRESHOLD && self.state != State::Finalized;
     }
 
     pub fn urgency(&self) -> Urgency {
@@ -282,11 +177,35 @@ impl Report {
     }
 }
 
+/// Returns when the supervisor will next warn, kill or restart, on CLOCK_MONOTONIC.
+fn deadline_ns(found: &Found, heartbeat_ns: Option<u64>) -> Option<u64> {
+    match found.status.activity? {
+        Activity::Watched if found.view?.phase == Phase::Started => {
+            let interval_ns = ms_to_ns(found.status.interval_ms?);
+            Some(heartbeat_ns.unwrap_or(0).saturating_add(interval_ns))
+        }
+        Activity::Warned | Activity::Ending | Activity::Pausing => found.status.until_ns,
+        _ => None,
+    }
+}
+
+impl LastEvent {
+    fn of(found: &Found) -> Option<LastEvent> {
+        let moment = found
+            .seen_at
+            .look_back(found.status.last_at_ns?, found.clocks);
+        Some(LastEvent {
+            what: printable(found.status.last.as_ref()?),
+            at: moment.unix_time,
+            age_ms: moment.age_ms,
+        })
+    }
+}
+
 impl LastEnd {
-    /// Returns the last end of an instance, if there was one and the status page has all facts about it.
     fn of(found: &Found) -> Option<LastEnd> {
         let status = &found.status;
-        let (at, age_ms) = found.seen_at.moment(status.end_at_ns?, found.clocks);
+        let moment = found.seen_at.look_back(status.end_at_ns?, found.clocks);
         Some(LastEnd {
             instance: status.end_instance?,
             pid: status.end_pid,
@@ -294,26 +213,28 @@ impl LastEnd {
             exit_code: status.end_exit_code,
             signal: status.end_signal.as_ref().map(printable),
             core: status.end_core == Some(true),
-            at,
-            age_ms,
+            at: moment.unix_time,
+            age_ms: moment.age_ms,
         })
     }
 }
 
-/// Returns `true` if a library of this version is older than sam-status. Version 0.2.0 and older ones do not tell theirs.
-fn is_old(library: Option<&str>) -> bool {
-    let numbers = |version: &str| -> Vec<u64> {
-        version
-            .split(['.', '-', '+'])
-            .map_while(|number| number.parse().ok())
-            .collect()
-    };
-    library.is_none_or(|version| numbers(version) < numbers(env!("CARGO_PKG_VERSION")))
+/// Returns whether a library is older than sam-status. Up to 0.2.0, libraries publish no version.
+fn is_old(version: Option<&str>) -> bool {
+    version
+        .is_none_or(|version| version_numbers(version) < version_numbers(env!("CARGO_PKG_VERSION")))
+}
+
+fn version_numbers(version: &str) -> Vec<u64> {
+    version
+        .split(['.', '-', '+'])
+        .map_while(|number| number.parse().ok())
+        .collect()
 }
 
 #[cfg(test)]
 impl Report {
-    /// Returns a report for tests, about a program that runs.
+    /// Returns a report about a healthy program, for tests.
     pub fn example() -> Report {
         Report {
             program: "daemon".to_owned(),
@@ -350,6 +271,7 @@ impl Report {
             library: Some("9.9.9".to_owned()),
             library_is_old: false,
             service: Some("daemon.service".to_owned()),
+            alias: None,
             uid: Uid::from_raw(33),
             has_other_clocks: false,
         }
@@ -358,7 +280,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use libsam::engine::status_page::Status;
+    use libsam::engine::control_page::View;
+    use libsam::engine::status_page::{RecentRestarts, Status};
 
     use super::*;
     use crate::clocks::ClockOffsets;
@@ -696,13 +619,39 @@ mod tests {
     }
 
     #[test]
-    fn states_are_ordered_by_their_urgency() {
-        assert!(
-            State::ALL
-                .iter()
-                .map(|row| row.0 as usize)
-                .eq(0..=State::Finalized as usize)
+    fn restarts_that_are_not_failures_do_not_make_a_program_failing() {
+        let mut found = restarted(5, Activity::Watched);
+        let mut failures = RecentRestarts::default();
+        for expected in [false, false, false, true] {
+            found.status.recent_failures = Some(failures);
+            let report = Report::of(&found);
+            assert_eq!((report.failing, report.well), (expected, !expected));
+            assert_eq!(report.recent_restarts, Some(5));
+
+            failures.count(MonotonicTime::from_ns(NOW.monotonic));
+        }
+    }
+
+    #[test]
+    fn stopping_program_needs_attention_and_has_no_heartbeat() {
+        let stopping = view(Phase::Started, 9_700 * MS).map(|view| View {
+            stopping: true,
+            ..view
+        });
+        let mut found = found(Activity::Watched, stopping);
+
+        let report = Report::of(&found);
+        assert_eq!((report.state, report.well), (State::Stopping, false));
+        assert_eq!((report.heartbeat_age_ms, report.time_left_ms), (None, None));
+
+        found.status.end_is_final = Some(true);
+        let report = Report::of(&found);
+        assert_eq!(
+            (report.state, report.heartbeat_age_ms),
+            (State::ToldToEnd, None)
         );
-        assert!(State::ALL.map(|row| row.2).is_sorted());
+
+        found.status.activity = Some(Activity::Warned);
+        assert_eq!(Report::of(&found).state, State::Warned);
     }
 }

@@ -1,81 +1,108 @@
-//! The terminal that the list is printed to, if it is one.
+//! Adapts the output to the terminal, if there is one.
 
+use std::env;
 use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
 use terminal_size::{Height, Width, terminal_size_of};
 
-use crate::table::Look;
+use crate::table::Style;
 
-/// A terminal, or another output.
+// Escape sequences from console_codes(4).
+const CURSOR_HOME: &str = "\x1b[H";
+const CLEAR_REST_OF_LINE: &str = "\x1b[K";
+const CLEAR_REST_OF_SCREEN: &str = "\x1b[J";
+
+/// The properties of an output stream.
 #[derive(Debug)]
 pub struct Screen {
-    /// The columns and lines of the terminal. `None` for an output that is no terminal.
-    size: Option<(u16, u16)>,
+    /// `None` unless the output is a terminal of a known size.
+    size: Option<Size>,
     color: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Size {
+    columns: u16,
+    rows: u16,
 }
 
 impl Screen {
     pub fn of(output: &(impl AsFd + IsTerminal)) -> Screen {
-        let size = terminal_size_of(output).filter(|_| output.is_terminal());
-        let is_set = |variable| std::env::var_os(variable).is_some_and(|value| !value.is_empty());
-        // <https://no-color.org>
-        let wants_color =
-            !is_set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-        // A serial line has the size 0.
-        let size = size.map(|(Width(columns), Height(lines))| (columns, lines));
-        let size = size.filter(|&(columns, lines)| columns > 0 && lines > 0);
+        if !output.is_terminal() {
+            return Screen {
+                size: None,
+                color: false,
+            };
+        }
+
+        let size = match terminal_size_of(output) {
+            // A serial console reports a size of zero.
+            Some((Width(columns @ 1..), Height(rows @ 1..))) => Some(Size { columns, rows }),
+            _ => None,
+        };
         Screen {
             size,
-            color: output.is_terminal() && wants_color,
+            color: user_wants_color(),
         }
     }
 
-    /// Returns `true` if the output is a terminal of a known size.
+    /// Returns whether the output is a terminal of a known size.
     pub fn is_terminal(&self) -> bool {
         self.size.is_some()
     }
 
-    /// Returns the look of a table on this screen. `wide`: all columns, also if they do not fit.
-    pub fn look(&self, wide: bool) -> Look {
-        Look {
-            width: self.size.filter(|_| !wide).map(|(columns, _)| columns),
+    /// Returns the style for a table. With `wide`, it has all columns even if they do not fit.
+    pub fn table_style(&self, wide: bool) -> Style {
+        let width = match self.size {
+            Some(size) if !wide => Some(size.columns),
+            _ => None,
+        };
+        Style {
+            width,
             color: self.color,
         }
     }
 
-    /// Returns the text that shows a new table in the place of the last one: the summary, the notes and as many lines
-    /// of the table as the screen has, so that its heading does not scroll away. The last line of the screen stays free
-    /// for the cursor, and for the prompt of the shell later.
-    pub fn frame(&self, summary: &str, notes: &[String], table: &str) -> String {
-        let height = usize::from(self.size.map_or(u16::MAX, |(_, lines)| lines)).saturating_sub(1);
-        let all: Vec<&str> = [summary]
-            .into_iter()
-            .chain(notes.iter().map(String::as_str))
-            .chain(table.lines())
-            .collect();
-        let shown = if all.len() <= height {
-            all.len()
-        } else {
-            height.saturating_sub(1)
-        };
-        let more = all.len() - shown;
-        let more = (more > 0).then(|| format!("({more} more)"));
-        let lines = all[..shown].iter().copied().chain(more.as_deref());
-        // Cursor home, then each line with the rest of the line cleared, then the rest of the screen cleared
-        // (console_codes(4)). To clear the screen first would make it flicker.
-        let lines: String = lines.map(|line| format!("{line}\x1b[K\n")).collect();
-        format!("\x1b[H{lines}\x1b[J")
+    /// Returns the text that redraws the screen for `--watch`.
+    ///
+    /// The table is truncated so that its heading does not scroll away.
+    pub fn frame(&self, title: &str, notes: &[String], table: &str) -> String {
+        let mut lines = vec![title.to_owned()];
+        lines.extend_from_slice(notes);
+        lines.extend(table.lines().map(str::to_owned));
+
+        // The last row stays free for the cursor, and later for the shell's prompt.
+        let rows = self.size.map_or(u16::MAX, |size| size.rows);
+        let height = usize::from(rows.saturating_sub(1));
+        if lines.len() > height {
+            let hidden = lines.split_off(height.saturating_sub(1));
+            lines.push(format!("({} more)", hidden.len()));
+        }
+
+        // Overwrite the previous frame. Clearing the screen first would make it flicker.
+        let mut frame = CURSOR_HOME.to_owned();
+        for line in lines {
+            frame += &format!("{line}{CLEAR_REST_OF_LINE}\n");
+        }
+        frame + CLEAR_REST_OF_SCREEN
     }
+}
+
+/// See <https://no-color.org>.
+fn user_wants_color() -> bool {
+    let no_color = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    let is_dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
+    !no_color && !is_dumb
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn screen(lines: u16) -> Screen {
+    fn screen(rows: u16) -> Screen {
         Screen {
-            size: Some((80, lines)),
+            size: Some(Size { columns: 80, rows }),
             color: false,
         }
     }
@@ -107,14 +134,14 @@ mod tests {
 
     #[test]
     fn wide_table_has_no_limit() {
-        assert_eq!(screen(9).look(false).width, Some(80));
-        assert_eq!(screen(9).look(true).width, None);
+        assert_eq!(screen(9).table_style(false).width, Some(80));
+        assert_eq!(screen(9).table_style(true).width, None);
         assert_eq!(
             Screen {
                 size: None,
                 color: false
             }
-            .look(false)
+            .table_style(false)
             .width,
             None
         );

@@ -1,44 +1,45 @@
-//! The table for people: the most urgent program first, in the width of the terminal.
+//! Formats the reports as a table that fits the terminal, with the most urgent program first.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width};
 
-use crate::report::{Report, State, Urgency};
+use crate::report::{LastEvent, Report};
+use crate::state::{State, Urgency};
 
 struct Column {
     heading: &'static str,
-    is_number: bool,
-    /// The place of the column in the order in which columns get a place on a narrow terminal. The lowest comes first.
+    alignment: CellAlignment,
+    /// On a narrow terminal, columns with a lower rank get their space first.
     rank: u8,
-    /// The least width of texts that are longer, if the terminal is narrow.
-    least: u16,
-    /// The width from which on further columns are more important than the rest of a text.
-    enough: u16,
+    /// Longer text may be truncated to this width. If even that does not fit, the column is hidden.
+    min_width: u16,
+    /// The column grows beyond this width only after all other columns have got their space.
+    preferred_width: u16,
 }
 
-const fn text(heading: &'static str, rank: u8, enough: u16) -> Column {
+const NEVER_TRUNCATED: u16 = u16::MAX;
+
+const fn text(heading: &'static str, rank: u8, width: u16) -> Column {
     Column {
         heading,
-        is_number: false,
+        alignment: CellAlignment::Left,
         rank,
-        least: enough,
-        enough,
+        min_width: width,
+        preferred_width: width,
     }
 }
 
 const fn number(heading: &'static str, rank: u8) -> Column {
     Column {
-        heading,
-        is_number: true,
-        rank,
-        least: u16::MAX,
-        enough: u16::MAX,
+        alignment: CellAlignment::Right,
+        ..text(heading, rank, NEVER_TRUNCATED)
     }
 }
 
-/// The columns from left to right. No name of a state is cut off.
+/// The columns from left to right.
 const COLUMNS: [Column; 16] = [
     text("PROGRAM", 0, 12),
+    // Wide enough for the name of every state.
     text("STATE", 1, 18),
     number("SUPERVISOR", 2),
     number("PID", 3),
@@ -50,40 +51,43 @@ const COLUMNS: [Column; 16] = [
     number("HEARTBEAT", 10),
     number("LEFT", 9),
     number("INTERVAL", 12),
-    text("POLICY", 13, u16::MAX),
-    text("LIBRARY", 11, u16::MAX),
+    text("POLICY", 13, NEVER_TRUNCATED),
+    text("LIBRARY", 11, NEVER_TRUNCATED),
     number("SPARE", 15),
-    // Enough for a crash.
+    // The preferred width fits the description of a crash.
     Column {
-        least: 16,
+        min_width: 16,
         ..text("LAST", 5, 44)
     },
 ];
 
-/// The index of the last column, which has no gap after it.
-const LAST: usize = COLUMNS.len() - 1;
-
-/// The text for a program that was restarted several times within the last minutes.
-const FAILING: &str = "failing";
-
-/// The text in place of a time that is not known, because the program is in another time namespace.
-const OTHER_CLOCKS: &str = "other clock";
-
-/// The ends of log lines that say what followed. The state says the same.
-const CONSEQUENCES: [&str; 2] = [" and is restarted", ", the supervisor ends"];
-
-/// The spaces between two columns.
+/// The number of spaces between two columns.
 const GAP: u16 = 2;
 
+const FAILING: &str = "failing";
+
+/// Stands for a time that is unknown because the program is in another time namespace.
+const OTHER_CLOCKS: &str = "other clock";
+
+/// Endings of log lines that only repeat what the STATE column says.
+const REDUNDANT_SUFFIXES: [&str; 2] = [" and is restarted", ", the supervisor ends"];
+
+// Escape sequences from console_codes(4).
+const BOLD: &str = "\x1b[1m";
+const RED: &str = "\x1b[31m";
+const GREEN: &str = "\x1b[32m";
+const YELLOW: &str = "\x1b[33m";
+const RESET: &str = "\x1b[0m";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Look {
-    /// The width of the terminal. `None` for all columns in full.
+pub struct Style {
+    /// The width of the terminal, or `None` to print all columns in full.
     pub width: Option<u16>,
     pub color: bool,
 }
 
-/// Returns the lines of the table: the heading, and one for each report, the most urgent first.
-pub fn lines(reports: &[Report], look: Look) -> Vec<String> {
+/// Returns the heading, followed by one line per report.
+pub fn lines(reports: &[Report], style: Style) -> Vec<String> {
     let mut reports: Vec<&Report> = reports.iter().collect();
     reports.sort_by_key(|report| {
         (
@@ -93,6 +97,7 @@ pub fn lines(reports: &[Report], look: Look) -> Vec<String> {
             report.supervisor,
         )
     });
+
     let mut table = Table::new();
     table
         .load_preset(NOTHING)
@@ -103,113 +108,105 @@ pub fn lines(reports: &[Report], look: Look) -> Vec<String> {
         row.max_height(1);
         table.add_row(row);
     }
-    let widths = look
-        .width
-        .map(|width| fitting(&table.column_max_content_widths(), width));
-    for (index, column) in COLUMNS.iter().enumerate() {
-        let shown = table.column_mut(index).expect("a column for each cell");
-        shown.set_padding((0, if index == LAST { 0 } else { GAP }));
-        if column.is_number {
-            shown.set_cell_alignment(CellAlignment::Right);
+    lay_out(&mut table, style.width);
+
+    let mut lines: Vec<String> = table
+        .lines()
+        .map(|line| line.trim_end().to_owned())
+        .collect();
+    if style.color {
+        lines[0] = format!("{BOLD}{}{RESET}", lines[0]);
+        for (line, report) in lines[1..].iter_mut().zip(reports) {
+            *line = with_colored_state(line, report);
         }
-        match widths.map(|widths| widths[index]) {
-            None => shown.set_constraint(ColumnConstraint::ContentWidth),
-            Some(None) => shown.set_constraint(ColumnConstraint::Hidden),
-            Some(Some(width)) => {
-                let gap = if index == LAST { 0 } else { GAP };
-                shown.set_constraint(ColumnConstraint::Absolute(Width::Fixed(width + gap)))
-            }
-        };
     }
-    let lines = table.lines().map(|line| line.trim_end().to_owned());
-    let of_lines = [None].into_iter().chain(reports.iter().map(Some));
-    let painted = lines.zip(of_lines).map(|(line, report)| match report {
-        _ if !look.color => line,
-        None => bold(&line),
-        Some(report) => with_colored_state(&line, report),
-    });
-    painted.collect()
+    lines
 }
 
-/// Returns the width of each column on a terminal of this width. `None` for a column that has no place. `natural` has
-/// the widths of the contents.
-fn fitting(natural: &[u16], width: u16) -> [Option<u16>; COLUMNS.len()] {
-    let mut widths = [None; COLUMNS.len()];
+fn lay_out(table: &mut Table, terminal_width: Option<u16>) {
+    let widths = terminal_width.map(|width| fit_columns(&table.column_max_content_widths(), width));
+
+    for (index, column) in table.column_iter_mut().enumerate() {
+        let gap = gap_after(index);
+        column.set_padding((0, gap));
+        column.set_cell_alignment(COLUMNS[index].alignment);
+        column.set_constraint(match widths.map(|widths| widths[index]) {
+            None => ColumnConstraint::ContentWidth,
+            Some(None) => ColumnConstraint::Hidden,
+            Some(Some(width)) => ColumnConstraint::Absolute(Width::Fixed(width + gap)),
+        });
+    }
+}
+
+fn gap_after(index: usize) -> u16 {
+    if index == COLUMNS.len() - 1 { 0 } else { GAP }
+}
+
+/// Returns the width of each column, or `None` for a column that does not fit.
+fn fit_columns(content_widths: &[u16], terminal_width: u16) -> [Option<u16>; COLUMNS.len()] {
     let mut by_rank: Vec<usize> = (0..COLUMNS.len()).collect();
     by_rank.sort_by_key(|&index| COLUMNS[index].rank);
-    let mut left = width;
+
+    let mut widths = [None; COLUMNS.len()];
+    let mut space_left = terminal_width;
     for index in by_rank {
-        let gap = if index == LAST { 0 } else { GAP };
-        let room = left.saturating_sub(gap);
-        if natural[index].min(COLUMNS[index].least) <= room {
-            let width = natural[index].min(COLUMNS[index].enough).min(room);
-            widths[index] = Some(width);
-            left = left.saturating_sub(width + GAP);
-        } else {
-            // No column of a lower rank takes the place.
+        let column = &COLUMNS[index];
+        let room = space_left.saturating_sub(gap_after(index));
+        if content_widths[index].min(column.min_width) > room {
+            // Do not let a less important column take its place.
             break;
         }
+
+        let width = content_widths[index].min(column.preferred_width).min(room);
+        widths[index] = Some(width);
+        space_left = space_left.saturating_sub(width + GAP);
     }
-    for (width, natural) in widths.iter_mut().zip(natural) {
+
+    // Give the remaining space to truncated columns, from left to right.
+    for (width, content_width) in widths.iter_mut().zip(content_widths) {
         if let Some(width) = width {
-            let more = left.min(natural - *width);
-            *width += more;
-            left -= more;
+            let extra = space_left.min(content_width - *width);
+            *width += extra;
+            space_left -= extra;
         }
     }
     widths
 }
 
 fn cells(report: &Report) -> [String; COLUMNS.len()] {
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let number = |number: Option<u64>| or_dash(number.map(|number| number.to_string()));
-    let in_ms = |ms| {
-        if ms < 10_000 {
-            format!("{ms} ms")
-        } else {
-            age(ms)
-        }
-    };
-    let time = |time: Option<String>| {
-        if report.has_other_clocks {
-            OTHER_CLOCKS.to_owned()
-        } else {
-            or_dash(time)
-        }
-    };
-    let library = match (&report.library, report.library_is_old) {
-        (Some(version), false) => version.clone(),
-        (Some(version), true) => format!("{version} (old)"),
-        (None, true) => "(old)".to_owned(),
-        (None, false) => "-".to_owned(),
-    };
-    let last = report.last.as_ref();
     [
         report.program.clone(),
         state(report),
         report.supervisor.to_string(),
-        number(report.pid.map(u64::from)),
+        or_dash(report.pid),
         report.user.clone(),
-        number(report.instance.map(u64::from)),
-        time(report.uptime_ms.map(age)),
-        number(report.restarts),
-        time(report.recent_restarts.map(|number| number.to_string())),
-        time(report.heartbeat_age_ms.map(in_ms)),
-        time(report.time_left_ms.map(in_ms)),
-        or_dash(report.interval_ms.map(in_ms)),
-        or_dash(report.policy.clone()),
-        library,
-        number(report.spare.map(u64::from)),
-        or_dash(last.map(|last| {
-            let ago = last
-                .age_ms
-                .map_or(OTHER_CLOCKS.to_owned(), |ms| format!("{} ago", age(ms)));
-            format!("{ago}: {}", without_subject(&last.what))
-        })),
+        or_dash(report.instance),
+        clock_dependent(report, report.uptime_ms.map(age)),
+        or_dash(report.restarts),
+        clock_dependent(report, report.recent_restarts),
+        clock_dependent(report, report.heartbeat_age_ms.map(precise_age)),
+        clock_dependent(report, report.time_left_ms.map(precise_age)),
+        or_dash(report.interval_ms.map(precise_age)),
+        or_dash(report.policy.as_ref()),
+        library(report),
+        or_dash(report.spare),
+        or_dash(report.last.as_ref().map(last_event)),
     ]
 }
 
-/// Returns the state of a program. Before it is "failing", which alone stands for a program that runs.
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats a value that is known only if the program's clocks can be compared with ours.
+fn clock_dependent(report: &Report, value: Option<impl ToString>) -> String {
+    if report.has_other_clocks {
+        OTHER_CLOCKS.to_owned()
+    } else {
+        or_dash(value)
+    }
+}
+
 fn state(report: &Report) -> String {
     match (report.failing, report.state) {
         (true, State::Running) => FAILING.to_owned(),
@@ -218,23 +215,42 @@ fn state(report: &Report) -> String {
     }
 }
 
-/// Returns a log line without `instance 3 (pid 455) ` at its beginning, and without what followed, because the columns
-/// say it.
-fn without_subject(line: &str) -> &str {
-    let line = CONSEQUENCES
-        .iter()
-        .find_map(|end| line.strip_suffix(end))
-        .unwrap_or(line);
-    let subject = line
-        .strip_prefix("instance ")
-        .and_then(|rest| rest.split_once(" (pid "));
-    match subject.and_then(|(_, rest)| rest.split_once(") ")) {
-        Some((pid, rest)) if pid.bytes().all(|byte| byte.is_ascii_digit()) => rest,
-        _ => line,
+fn library(report: &Report) -> String {
+    match (&report.library, report.library_is_old) {
+        (Some(version), false) => version.clone(),
+        (Some(version), true) => format!("{version} (old)"),
+        (None, true) => "(old)".to_owned(),
+        (None, false) => "-".to_owned(),
     }
 }
 
-/// Formats a duration with the largest suitable unit, from ms to days.
+fn last_event(event: &LastEvent) -> String {
+    let what = without_subject(&event.what);
+    match event.age_ms {
+        Some(ms) => format!("{} ago: {what}", age(ms)),
+        None => format!("{OTHER_CLOCKS}: {what}"),
+    }
+}
+
+/// Removes what other columns already say from a log line: a leading `instance 3 (pid 455) `, and
+/// whether a restart followed.
+fn without_subject(line: &str) -> &str {
+    let line = REDUNDANT_SUFFIXES
+        .iter()
+        .find_map(|suffix| line.strip_suffix(suffix))
+        .unwrap_or(line);
+    strip_instance_prefix(line).unwrap_or(line)
+}
+
+fn strip_instance_prefix(line: &str) -> Option<&str> {
+    let (_instance, rest) = line.strip_prefix("instance ")?.split_once(" (pid ")?;
+    let (pid, rest) = rest.split_once(") ")?;
+    pid.bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then_some(rest)
+}
+
+/// Formats a duration in the largest suitable unit, from milliseconds to days.
 fn age(ms: u64) -> String {
     match ms / 1000 {
         0 => format!("{ms} ms"),
@@ -245,41 +261,45 @@ fn age(ms: u64) -> String {
     }
 }
 
-/// Returns the line in bold (console_codes(4)).
-fn bold(line: &str) -> String {
-    format!("\x1b[1m{line}\x1b[0m")
+/// Like [`age`], but keeps milliseconds up to ten seconds.
+fn precise_age(ms: u64) -> String {
+    if ms < 10_000 {
+        format!("{ms} ms")
+    } else {
+        age(ms)
+    }
 }
 
-/// Returns a line of the table with a colour for the state: red for trouble, yellow for what needs attention if it
-/// lasts, green for what is well.
+/// Colours the state in a finished line of the table according to its urgency.
 fn with_colored_state(line: &str, report: &Report) -> String {
     let color = match report.urgency() {
-        Urgency::Trouble => 31,
-        Urgency::Attention => 33,
-        Urgency::None => 32,
+        Urgency::Trouble => RED,
+        Urgency::Attention => YELLOW,
+        Urgency::None => GREEN,
     };
     let state = if report.failing {
         FAILING
     } else {
         report.state.name()
     };
-    // The name of the program is before the state, in full or cut off, and may contain the name of the state.
+
+    // Skip the program's name, which may be truncated and may itself contain the name of a state.
+    let (program, rest) = line.split_at(common_prefix_len(line, &report.program));
     let gap = " ".repeat(GAP.into());
-    let shared = line
-        .char_indices()
-        .zip(report.program.chars())
-        .find(|((_, in_line), c)| in_line != c);
-    let after_program = shared
-        .map_or(report.program.len(), |((index, _), _)| index)
-        .min(line.len());
-    match line[after_program..].find(&format!("{gap}{state}")) {
-        Some(at) => {
-            let (before, rest) = line.split_at(after_program + at + gap.len());
-            let (state, after) = rest.split_at(state.len());
-            format!("{before}\x1b[{color}m{state}\x1b[0m{after}")
-        }
-        None => line.to_owned(),
-    }
+    let colored = rest.replacen(
+        &format!("{gap}{state}"),
+        &format!("{gap}{color}{state}{RESET}"),
+        1,
+    );
+    format!("{program}{colored}")
+}
+
+fn common_prefix_len(a: &str, b: &str) -> usize {
+    a.chars()
+        .zip(b.chars())
+        .take_while(|(a, b)| a == b)
+        .map(|(c, _)| c.len_utf8())
+        .sum()
 }
 
 #[cfg(test)]
@@ -289,7 +309,7 @@ mod tests {
     fn plain(reports: &[Report], width: Option<u16>) -> String {
         lines(
             reports,
-            Look {
+            Style {
                 width,
                 color: false,
             },
@@ -377,7 +397,7 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
         };
         let lines = lines(
             &[registered],
-            Look {
+            Style {
                 width: None,
                 color: true,
             },
@@ -415,7 +435,7 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
         for width in 30..300 {
             for line in lines(
                 &reports,
-                Look {
+                Style {
                     width: Some(width),
                     color: false,
                 },
@@ -431,11 +451,11 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
             program: "running  running".to_owned(),
             ..Report::example()
         };
-        let look = Look {
+        let style = Style {
             width: Some(110),
             color: true,
         };
-        let lines = lines(&[report], look);
+        let lines = lines(&[report], style);
         assert!(lines[0].starts_with("\x1b[1mPROGRAM"), "{lines:?}");
         assert!(
             lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "),

@@ -1,36 +1,34 @@
-//! The names of users.
+//! Converts between user names and UIDs.
 
 use nix::unistd::{Uid, User};
 
-/// A static program has none: the C library would load modules for them, which may be made for another version of it.
-const HAVE_NAMES: bool = !cfg!(target_feature = "crt-static");
+/// A static executable cannot look up users safely: glibc would load NSS modules that may have been
+/// built for a different version of it.
+const CAN_LOOK_UP_USERS: bool = !cfg!(target_feature = "crt-static");
 
-/// Returns the name of a user, or the uid if it has no name.
+/// Returns the user's name, or the UID if it has none.
 pub fn name(uid: Uid) -> String {
-    let user = if HAVE_NAMES {
-        User::from_uid(uid).ok().flatten()
-    } else {
-        None
-    };
-    user.map_or_else(|| uid.to_string(), |user| user.name)
+    if CAN_LOOK_UP_USERS {
+        if let Ok(Some(user)) = User::from_uid(uid) {
+            return user.name;
+        }
+    }
+    uid.to_string()
 }
 
-/// Returns the uid of a user who is given by name or by number.
+/// Parses a user name or a UID.
 pub fn uid(text: &str) -> Result<Uid, String> {
-    let by_name = if HAVE_NAMES {
-        User::from_name(text)
-    } else {
-        Ok(None)
-    };
-    let by_name = by_name.map_err(|errno| format!("cannot look up the user: {errno}"))?;
-    let by_number = || text.parse().ok().map(Uid::from_raw);
-    let unknown = if HAVE_NAMES {
-        "no such user"
-    } else {
-        "a static sam-status knows users by number alone"
-    };
-    by_name
-        .map(|user| user.uid)
-        .or_else(by_number)
-        .ok_or_else(|| unknown.to_owned())
+    if CAN_LOOK_UP_USERS {
+        match User::from_name(text) {
+            Ok(Some(user)) => return Ok(user.uid),
+            Ok(None) => {}
+            Err(errno) => return Err(format!("cannot look up the user: {errno}")),
+        }
+    }
+
+    match text.parse() {
+        Ok(uid) => Ok(Uid::from_raw(uid)),
+        Err(_) if CAN_LOOK_UP_USERS => Err("no such user".to_owned()),
+        Err(_) => Err("the static sam-status accepts only numeric user IDs".to_owned()),
+    }
 }

@@ -1,0 +1,478 @@
+//! Selects the programs that the user has asked for, and explains what is missing.
+
+use std::collections::{BTreeSet, HashMap};
+use std::io;
+
+use libsam::engine::settings::values;
+use nix::unistd::Uid;
+
+use crate::cli::Wanted;
+use crate::report::Report;
+use crate::search::{self, Unfinished};
+use crate::state::State;
+use crate::user;
+
+/// How similar a name must be to a misspelt one to be suggested, from 0 to 1.
+const MIN_SIMILARITY: f64 = 0.8;
+
+/// How many pids the warning about an incomplete search lists.
+const MAX_PIDS_IN_WARNING: usize = 5;
+
+/// The result of a run, and its exit status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    Healthy = 0,
+    /// At least one listed program needs attention.
+    NeedsAttention = 1,
+    Error = 2,
+    /// No program is listed, or a named one was not found.
+    Missing = 3,
+}
+
+#[derive(Debug)]
+pub struct Listing {
+    pub reports: Vec<Report>,
+    /// Messages about programs that are missing or unreadable.
+    pub notes: Vec<String>,
+    /// A message that the search was cut short, if that may have hidden a wanted program.
+    pub incomplete: Option<String>,
+    pub verdict: Verdict,
+}
+
+impl Listing {
+    /// Searches /proc for the wanted programs.
+    ///
+    /// # Errors
+    ///
+    /// Fails if /proc cannot be searched.
+    pub fn search(wanted: &Wanted) -> io::Result<Listing> {
+        let search = search::supervisors(&wanted.pids())?;
+
+        let mut user_names = HashMap::new();
+        let mut reports = Vec::new();
+        for found in &search.supervisors {
+            let name = user_names
+                .entry(found.user)
+                .or_insert_with(|| user::name(found.user));
+            reports.push(Report {
+                user: name.clone(),
+                ..Report::of(found)
+            });
+        }
+
+        let caller = Uid::effective();
+        Ok(Listing {
+            incomplete: incomplete_search_warning(&search.unfinished, wanted, caller),
+            ..Listing::select(reports, wanted, caller)
+        })
+    }
+
+    /// Returns all messages for standard error.
+    pub fn messages(&self) -> Vec<String> {
+        self.notes.iter().chain(&self.incomplete).cloned().collect()
+    }
+
+    fn select(mut reports: Vec<Report>, wanted: &Wanted, caller: Uid) -> Listing {
+        let mut notes = Vec::new();
+        if wanted.programs.is_empty() {
+            reports.retain(|report| wanted.includes_user(report.uid));
+            if reports.is_empty() {
+                notes.push(nothing_found(None, wanted.user, &BTreeSet::new()));
+            }
+        } else {
+            let mut supervisors = BTreeSet::new();
+            for word in &wanted.programs {
+                let matches = resolve(word, &reports, wanted, caller);
+                if matches.is_empty() {
+                    notes.push(explain_missing(word, &reports, wanted.user));
+                }
+                supervisors.extend(matches);
+            }
+            reports.retain(|report| supervisors.contains(&report.supervisor));
+        }
+
+        let verdict = if !notes.is_empty() {
+            Verdict::Missing
+        } else if reports.iter().all(|report| report.well) {
+            Verdict::Healthy
+        } else {
+            Verdict::NeedsAttention
+        };
+
+        for report in &reports {
+            if report.state == State::Unknown {
+                notes.push(format!(
+                    "{} (supervisor {}) uses a libsam whose status this version cannot read",
+                    report.program, report.supervisor
+                ));
+            }
+        }
+        Listing {
+            reports,
+            notes,
+            incomplete: None,
+            verdict,
+        }
+    }
+}
+
+/// Returns the pids of the supervisors that a word on the command line refers to.
+///
+/// Each kind of match counts only if the better kinds have none, so that an alias never makes a
+/// real name ambiguous.
+fn resolve(word: &str, reports: &[Report], wanted: &Wanted, caller: Uid) -> Vec<u32> {
+    // Any user can give a program the name of a daemon, so a name refers to one user's programs.
+    let owner = wanted.user.unwrap_or(caller);
+    // A script may pass the very value of SAM_NAME, with the quotes that the library has removed.
+    let unquoted = values::name(word.as_bytes());
+
+    let by_name_or_pid = supervisors_where(reports, |report| {
+        let has_name = report.uid == owner && report.program == word;
+        let has_pid = wanted.includes_user(report.uid) && report.supervisor.to_string() == word;
+        has_name || has_pid
+    });
+    let by_unquoted_name = supervisors_where(reports, |report| {
+        report.uid == owner && report.program.as_bytes() == unquoted
+    });
+    let by_alias = supervisors_where(reports, |report| {
+        report.uid == owner && report.alias.as_deref() == Some(word)
+    });
+
+    [by_name_or_pid, by_unquoted_name, by_alias]
+        .into_iter()
+        .find(|matches| !matches.is_empty())
+        .unwrap_or_default()
+}
+
+fn supervisors_where(reports: &[Report], matches: impl Fn(&Report) -> bool) -> Vec<u32> {
+    reports
+        .iter()
+        .filter(|report| matches(report))
+        .map(|report| report.supervisor)
+        .collect()
+}
+
+/// Returns a warning if one of the `unfinished` processes could be a wanted supervisor.
+fn incomplete_search_warning(
+    unfinished: &[Unfinished],
+    wanted: &Wanted,
+    caller: Uid,
+) -> Option<String> {
+    let wants_all = wanted.programs.is_empty();
+    // Processes that were named by pid are always searched completely.
+    let wants_names = wanted.pids().len() < wanted.programs.len();
+    let owner = wanted.user.unwrap_or(caller);
+
+    let mut pids = Vec::new();
+    for process in unfinished {
+        if (wants_all && wanted.includes_user(process.user))
+            || (wants_names && process.user == owner)
+        {
+            pids.push(process.pid.to_string());
+        }
+    }
+
+    let processes = match pids.len() {
+        0 => return None,
+        1 => "1 process has".to_owned(),
+        count => format!("{count} processes have"),
+    };
+    if pids.len() > MAX_PIDS_IN_WARNING {
+        pids.truncate(MAX_PIDS_IN_WARNING);
+        pids.push("...".to_owned());
+    }
+    Some(format!(
+        "the search was cut short, so programs may be missing: {processes} too many open files \
+         (pid {}). Name a supervisor by its pid to search it completely",
+        pids.join(", ")
+    ))
+}
+
+/// Returns the message for a name or pid that matches no wanted program.
+fn explain_missing(word: &str, reports: &[Report], user: Option<Uid>) -> String {
+    let other_users: BTreeSet<&str> = reports
+        .iter()
+        .filter(|report| report.program == word || report.alias.as_deref() == Some(word))
+        .map(|report| report.user.as_str())
+        .collect();
+
+    let message = nothing_found(Some(word), user, &other_users);
+    if other_users.is_empty() {
+        format!("{message}. {}", tip(word, reports))
+    } else {
+        message
+    }
+}
+
+/// Says that `program`, or any program at all, was not found. `user` is the value of `--user`, and
+/// `other_users` do run a program of that name.
+fn nothing_found(program: Option<&str>, user: Option<Uid>, other_users: &BTreeSet<&str>) -> String {
+    let caller = Uid::effective();
+
+    let mut message = "no supervised program".to_owned();
+    if let Some(program) = program {
+        message += &format!(" {program:?}");
+    }
+    if user.is_some() || !other_users.is_empty() {
+        message += &format!(" of user {}", user::name(user.unwrap_or(caller)));
+    }
+    message += " found";
+
+    if !other_users.is_empty() {
+        let names: Vec<&str> = other_users.iter().copied().collect();
+        message += &format!(", only of {}: choose with --user", names.join(", "));
+    } else if !caller.is_root() {
+        message += &format!(
+            " (user {} sees only their own; root sees all)",
+            user::name(caller)
+        );
+    }
+    message
+}
+
+/// Suggests what to do about a name or pid that matches no program.
+fn tip(word: &str, reports: &[Report]) -> String {
+    let journal_filter = match word.parse() {
+        Ok(pid) => match describe_child(pid, reports) {
+            Some(description) => return description,
+            None => format!("_PID={word}"),
+        },
+        Err(_) => format!("-t {word:?}"),
+    };
+
+    let advice = format!(
+        "If it has exited, its log says why: journalctl {journal_filter}, syslog or its standard error"
+    );
+    match similar_name(word, reports) {
+        Some(name) => format!("Did you mean {name:?}? {advice}"),
+        None => advice,
+    }
+}
+
+/// Says whose instance or spare `pid` is, if it is one.
+fn describe_child(pid: u32, reports: &[Report]) -> Option<String> {
+    let report = reports
+        .iter()
+        .find(|report| report.pid == Some(pid) || report.spare == Some(pid))?;
+    let role = if report.spare == Some(pid) {
+        "spare (the next instance, forked in advance)"
+    } else {
+        "instance"
+    };
+    Some(format!(
+        "That process is the {role} of {}, whose supervisor is {}",
+        report.program, report.supervisor
+    ))
+}
+
+fn similar_name<'a>(word: &str, reports: &'a [Report]) -> Option<&'a str> {
+    let (similarity, name) = reports
+        .iter()
+        .map(|report| {
+            (
+                strsim::jaro_winkler(word, &report.program),
+                report.program.as_str(),
+            )
+        })
+        .max_by(|a, b| a.0.total_cmp(&b.0))?;
+    (similarity > MIN_SIMILARITY).then_some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The user of [`Report::example`].
+    const WEB: Uid = Uid::from_raw(33);
+    const ROOT: Uid = Uid::from_raw(0);
+
+    fn wanted(user: Option<Uid>, programs: &[&str]) -> Wanted {
+        Wanted {
+            user,
+            programs: programs.iter().map(|&word| word.to_owned()).collect(),
+        }
+    }
+
+    #[test]
+    fn verdict_is_that_of_the_wanted_programs() {
+        let sick = Report {
+            program: "sick".to_owned(),
+            supervisor: 124,
+            well: false,
+            ..Report::example()
+        };
+        let reports = || vec![Report::example(), sick.clone()];
+        let verdict = |reports, programs: &[&str]| {
+            let Listing {
+                reports,
+                notes,
+                verdict,
+                ..
+            } = Listing::select(reports, &wanted(None, programs), WEB);
+            (reports.len(), notes.len(), verdict)
+        };
+        assert_eq!(verdict(reports(), &[]), (2, 0, Verdict::NeedsAttention));
+        assert_eq!(verdict(reports(), &["daemon"]), (1, 0, Verdict::Healthy));
+        assert_eq!(
+            verdict(reports(), &["sick"]),
+            (1, 0, Verdict::NeedsAttention)
+        );
+        assert_eq!(
+            verdict(reports(), &["daemon", "absent"]),
+            (1, 1, Verdict::Missing)
+        );
+        assert_eq!(verdict(vec![], &[]), (0, 1, Verdict::Missing));
+    }
+
+    #[test]
+    fn name_means_programs_of_the_user_who_asks_or_is_chosen() {
+        let of = |uid: Uid, supervisor| Report {
+            uid,
+            user: uid.to_string(),
+            supervisor,
+            ..Report::example()
+        };
+        let reports = || vec![of(WEB, 1), of(ROOT, 2), of(WEB, 3)];
+        let selected = |asking, user, programs: &[&str]| {
+            let listing = Listing::select(reports(), &wanted(user, programs), asking);
+            listing
+                .reports
+                .iter()
+                .map(|report| report.supervisor)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(selected(ROOT, None, &["daemon"]), [2]);
+        assert_eq!(selected(WEB, None, &["daemon"]), [1, 3]);
+        assert_eq!(selected(ROOT, Some(WEB), &["daemon"]), [1, 3]);
+        assert_eq!(selected(ROOT, Some(WEB), &[]), [1, 3]);
+        assert_eq!(selected(ROOT, None, &[]), [1, 2, 3]);
+        // A pid means one process, also if another user runs it, unless a user is chosen.
+        assert_eq!(selected(ROOT, None, &["3"]), [3]);
+        assert!(selected(WEB, Some(ROOT), &["3"]).is_empty());
+
+        let listing = Listing::select(vec![of(WEB, 1)], &wanted(None, &["daemon"]), ROOT);
+        assert_eq!(
+            (listing.reports.len(), listing.verdict),
+            (0, Verdict::Missing)
+        );
+        assert!(
+            listing.notes[0].ends_with(" found, only of 33: choose with --user"),
+            "{:?}",
+            listing.notes
+        );
+    }
+
+    #[test]
+    fn supervisor_with_unknown_layout_is_noted() {
+        let unknown = Report {
+            state: State::Unknown,
+            well: false,
+            ..Report::example()
+        };
+        let listing = Listing::select(vec![unknown], &wanted(None, &[]), WEB);
+        assert_eq!(listing.verdict, Verdict::NeedsAttention);
+        assert!(
+            listing.notes[0].contains("daemon (supervisor 123)"),
+            "{:?}",
+            listing.notes
+        );
+    }
+
+    #[test]
+    fn word_that_means_no_program_gets_a_tip() {
+        for (word, beginning) in [
+            ("deamon", "Did you mean \"daemon\"? If it"),
+            (
+                "nginx",
+                "If it has exited, its log says why: journalctl -t \"nginx\",",
+            ),
+            (
+                "9",
+                "If it has exited, its log says why: journalctl _PID=9,",
+            ),
+            (
+                "456",
+                "That process is the instance of daemon, whose supervisor is 123",
+            ),
+            ("457", "That process is the spare"),
+        ] {
+            let tip = tip(
+                word,
+                &[Report {
+                    spare: Some(457),
+                    ..Report::example()
+                }],
+            );
+            assert!(tip.starts_with(beginning), "{tip}");
+        }
+    }
+
+    fn selected(reports: &[Report], word: &str) -> Vec<u32> {
+        resolve(word, reports, &wanted(None, &[word]), WEB)
+    }
+
+    #[test]
+    fn alias_counts_only_if_no_program_has_that_name() {
+        let wrapped = Report {
+            alias: Some("env".to_owned()),
+            supervisor: 1,
+            ..Report::example()
+        };
+        let real = Report {
+            program: "env".to_owned(),
+            supervisor: 2,
+            ..Report::example()
+        };
+        let foreign = Report {
+            uid: ROOT,
+            ..real.clone()
+        };
+
+        assert_eq!(selected(&[wrapped.clone(), foreign], "env"), [1]);
+        assert_eq!(selected(&[wrapped.clone(), real], "env"), [2]);
+        assert!(
+            selected(
+                &[Report {
+                    uid: ROOT,
+                    ..wrapped
+                }],
+                "env"
+            )
+            .is_empty()
+        );
+    }
+
+    #[test]
+    fn name_may_have_the_quotes_of_sam_name() {
+        let quoted = Report {
+            program: "'daemon'".to_owned(),
+            supervisor: 1,
+            ..Report::example()
+        };
+
+        assert_eq!(selected(&[Report::example()], "'daemon'"), [123]);
+        assert_eq!(selected(&[Report::example(), quoted], "'daemon'"), [1]);
+    }
+
+    #[test]
+    fn incomplete_search_is_reported_if_it_could_hide_a_wanted_program() {
+        let unfinished = [Unfinished {
+            pid: 7,
+            user: WEB,
+            candidates_left: 0,
+        }];
+        let warning = |user, programs: &[&str]| {
+            incomplete_search_warning(&unfinished, &wanted(user, programs), ROOT)
+        };
+
+        assert!(
+            warning(None, &[])
+                .unwrap()
+                .contains("1 process has too many open files (pid 7)")
+        );
+        assert!(warning(Some(WEB), &["daemon"]).is_some());
+        assert_eq!(warning(None, &["daemon"]), None);
+        assert_eq!(warning(Some(ROOT), &[]), None);
+        assert_eq!(warning(Some(WEB), &["123"]), None);
+    }
+}
