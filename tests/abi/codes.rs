@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, iter::zip};
 use crate::common::runner::{Module, Test};
 use crate::common::{Ended::Exit, Library, PATIENCE, Program, has_original};
 
-/// The statements of `c-tests/steps.c` that lead to each state: not initialized, initialized, registered, started, stopped,
+/// The statements of `c-tests/steps` that lead to each state: not initialized, initialized, registered, started, stopped,
 /// finalized.
 const STATES: [&str; 6] = [
     "",
@@ -76,7 +76,7 @@ const ANY_INTERVAL: &[Row] = &[
     row("stop", "9 9 9 1 9 9"),
     row("heartbeat", "9 9 9 1 9 9"),
     row("callback none", "9 9 7 9 7 9"),
-    row("callback none; try callback none", "9 9 7 9 7 9"),
+    row("try callback none; try callback none", "9 9 7 9 7 9"),
     row("mark_failed", "9 9 7 7 7 9"),
     row("finalize", "9 1 1 1 1 9"),
     row("getsize", "9 1 1 1 1 9"),
@@ -86,7 +86,7 @@ const ANY_INTERVAL: &[Row] = &[
     row("restore 3", "9 7 7 7 7 9"),
     row("restore 0", "9 7 7 7 7 9"),
     row("restore null 64", "7 7 7 7 7 7"),
-    row("store; try restore 0", "9 1 1 1 1 9"),
+    row("try store; try restore 0", "9 1 1 1 1 9"),
     row("store_size 64", "9 1 1 1 1 9"),
     row("store_size 0", "9 1 1 1 1 9"),
     row("store_size null 0", "9 1 1 1 1 9"),
@@ -112,7 +112,7 @@ const WITH_INTERVAL: &[Row] = &[
     row("after a callback: callback", "9 9 1 9 1 9"),
     row("after a callback: callback none", "9 9 1 9 1 9"),
     row(
-        "after a callback: callback none; try callback none",
+        "after a callback: try callback none; try callback none",
         "9 9 1 9 1 9",
     ),
     row("after a callback: heartbeat", "9 9 9 1 9 9"),
@@ -146,13 +146,19 @@ fn codes(row: &Row, library: Library, initialize: &str) -> Vec<String> {
         Some(call) => ("; callback", call),
         None => ("", row.call),
     };
+    // A row with several statements says itself which of them print their codes.
+    let call = if call.contains(';') {
+        call.to_owned()
+    } else {
+        format!("try {call}")
+    };
     let initialize = format!("{initialize}; store keep");
     let register = format!("{initialize}; register quietly{callback}");
     let in_state = |state: &str| {
         let state = state
             .replace("INITIALIZE", &initialize)
             .replace("REGISTER", &register);
-        format!("fork {{ {state}; try {call}; any finalize }}; wait; say next")
+        format!("fork {{ {state}; {call}; any finalize }}; wait; say next")
     };
     let outcome = Program::steps(&[&STATES.map(in_state).join("; ")])
         .start_with(library)

@@ -61,7 +61,7 @@ impl Node {
         self.wait_for_status(&[QUORATE]);
     }
 
-    /// Starts `c-tests/steps.c` on this node, and lets it register.
+    /// Starts `c-tests/steps` on this node, and lets it register.
     pub fn register(&self, interval_ms: u64, policy: u32) -> Program {
         Program::steps(&self.namespace, &[]).register(interval_ms, policy)
     }

@@ -47,7 +47,7 @@ impl Program {
         }
     }
 
-    /// Starts `c-tests/steps.c` in the same way.
+    /// Starts `c-tests/steps` in the same way.
     pub fn steps(namespace: &Namespace, before: &[&str]) -> Program {
         Program::start(namespace, before, build(Built::WithOurs, "steps"))
     }

@@ -92,7 +92,7 @@ impl Program {
         }
     }
 
-    /// `c-tests/steps.c` with these scripts: for the program, for its first instance, and so on.
+    /// `c-tests/steps` with these scripts: for the program, for its first instance, and so on.
     pub fn steps(scripts: &[&str]) -> Program {
         let mut program = Program::named("steps");
         program
@@ -274,7 +274,6 @@ fn compile(built: Built, name: &str) -> PathBuf {
         return Path::new(&folder).join(name);
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("c-tests/{built:?}"));
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("c-tests/{name}.c"));
     // Another test program may build the same program at this moment, so build under a name of our own and rename.
     let unfinished = folder.join(unique_name(name));
     let program = folder.join(name);
@@ -283,7 +282,7 @@ fn compile(built: Built, name: &str) -> PathBuf {
     compiler
         .args(["-std=c99", "-D_GNU_SOURCE", "-O1", "-pthread"])
         .args(WARNINGS)
-        .arg(source);
+        .args(sources_of(name));
     match built {
         Built::WithOurs => compiler.args(tools::flags()),
         Built::Sanitized => compiler.args(SANITIZERS).args(tools::flags()),
@@ -296,6 +295,19 @@ fn compile(built: Built, name: &str) -> PathBuf {
     );
     fs::rename(&unfinished, &program).expect("put the test program in its place");
     program
+}
+
+/// Returns the source of a program: `c-tests/NAME.c`, or all C files in `c-tests/NAME/`.
+fn sources_of(name: &str) -> Vec<PathBuf> {
+    let directory = shell::sources().join("c-tests").join(name);
+    let Ok(entries) = fs::read_dir(&directory) else {
+        return vec![directory.with_extension("c")];
+    };
+
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "c"));
+    files.sort();
+    files
 }
 
 /// Makes `command` run with `library`.

@@ -56,7 +56,7 @@ pub fn compares_all() -> bool {
 }
 
 impl Row {
-    /// The program is `c-tests/steps.c` with these scripts. Call this or `program` first.
+    /// The program is `c-tests/steps` with these scripts. Call this or `program` first.
     pub fn steps(self, scripts: &[&str]) -> Row {
         Row {
             program: Program::steps(scripts),

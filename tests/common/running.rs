@@ -272,7 +272,7 @@ impl Running {
         line[start.len()..].to_owned()
     }
 
-    /// Waits until an instance of `c-tests/steps.c` has executed `pid`, and returns its pid.
+    /// Waits until an instance of `c-tests/steps` has executed `pid`, and returns its pid.
     pub fn instance(&self, id: usize) -> String {
         self.wait_for(&format!("# pid of {id} "))
     }
@@ -345,7 +345,7 @@ impl Running {
         self.finish_or_stick(patience, false)
     }
 
-    /// Waits as `finish` does. `c-tests/steps.c` must exit with 0 after so many instances, which print nothing else.
+    /// Waits as `finish` does. `c-tests/steps` must exit with 0 after so many instances, which print nothing else.
     pub fn expect_instances(self, count: usize) -> Outcome {
         let outcome = self.finish(PATIENCE);
         let says: Vec<String> = (1..=count).map(|id| format!("instance {id}")).collect();

@@ -9,7 +9,7 @@ use crate::common::shell::{assert_contains, cmd, files, output, read};
 use crate::common::tools::{Scratch, command, flags, run};
 use crate::common::{Program, prefix, wait_for};
 
-/// The functions, each with its command in `c-tests/steps.c`, and with the codes that `codes.rs` does not provoke: they need a
+/// The functions, each with its command in `c-tests/steps`, and with the codes that `codes.rs` does not provoke: they need a
 /// supervisor that was killed, a process without memory, or a corosync that is absent, busy or not accessible to this user.
 const FUNCTIONS: [(&str, &str, &str); 12] = [
     (

@@ -15,7 +15,7 @@ use crate::common::machine::{Ability, chroot, require};
 use crate::common::tools::{Scratch, copy_program};
 use crate::common::{Built, Program, daemon::Daemon};
 
-/// Returns a program that survives its warnings. Each instance executes its own statements of `c-tests/steps.c` after
+/// Returns a program that survives its warnings. Each instance executes its own statements of `c-tests/steps` after
 /// `sam_start`, and the last ones are repeated.
 fn program(interval_ms: u32, instances: &[&str]) -> Program {
     let begin = format!("on TERM set R; initialize {interval_ms}; register; start; pid");

@@ -2,9 +2,10 @@
 
 mod driver;
 mod repetition;
+mod steps;
 
 use crate::common::runner::Module;
 
 pub fn modules() -> Vec<Module> {
-    vec![driver::tests(), repetition::tests()]
+    vec![driver::tests(), repetition::tests(), steps::tests()]
 }

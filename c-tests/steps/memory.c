@@ -1,0 +1,94 @@
+/* Commands that use, exhaust and damage memory. */
+#include "steps.h"
+
+#include <sys/stat.h>
+
+/* Uses the heap for ever. */
+COMMAND(allocate, "")
+{
+	for (;;) {
+		void *volatile block = malloc(70000);
+
+		free(block);
+	}
+}
+
+COMMAND(fill_heap, "")
+{
+	void *volatile block;
+
+	for (size_t size = 1 << 16; size > 0; size /= 2) {
+		while ((block = malloc(size)) != NULL) {
+		}
+	}
+}
+
+/* Uses this number of MiB of memory in small pages, so that a fork takes 4 ms or more. */
+COMMAND(memory, "<mib>")
+{
+	size_t size = (size_t)number(&at) << 20;
+	char *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	long long began_ms;
+
+	NEED(memory != MAP_FAILED, "have much memory");
+	madvise(memory, size, MADV_NOHUGEPAGE);
+	memset(memory, 1, size);
+	began_ms = now_ms();
+	execute("fork set F", CS_OK);
+	NEED(now_ms() - began_ms >= 4, "make a fork slow");
+}
+
+/* Maps 1 TiB of address space, which a core dump visits page by page, with almost no memory behind it. */
+COMMAND(space, "")
+{
+	size_t size = (size_t)1 << (sizeof(size_t) > 4 ? 40 : 31);
+	char *space = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+	NEED(space != MAP_FAILED, "map the address space");
+	space[0] = space[size - 1] = 1;
+}
+
+/* Uses 1 MiB of the stack. */
+COMMAND(stack, "")
+{
+	volatile char stack[1 << 20];
+
+	for (size_t i = 0; i < sizeof(stack); i += 1024) {
+		stack[i] = 1;
+	}
+}
+
+/* scribble zeros|ones|random|now|future FLAGS: writes to every word that is shared with the supervisor. A time may have flags
+ * in its lowest two bits. */
+COMMAND(scribble, "zeros|ones|random|now|future [<flags>]")
+{
+	uint64_t random = (uint64_t)now_ms() | 1, time = (uint64_t)now_ms() * 1000000, word;
+	struct mapping pages[16];
+	int count = find_shared(pages, 16, shared);
+
+	word = is(&at, "zeros") ? 0 : is(&at, "ones") ? UINT64_MAX : 1;
+	if (is(&at, "now")) {
+		word = time;
+	} else if (is(&at, "future")) {
+		word = (time + UINT64_C(3600000000000)) << 2 | (uint64_t)number(&at);
+	}
+	for (int i = 0; i < count; i++) {
+		for (size_t at_word = 0; at_word < pages[i].length / sizeof(uint64_t); at_word++) {
+			pages[i].start[at_word] = word == 1 ? any_number(&random) : word;
+		}
+	}
+}
+
+/* Prints whether the memory files of this process use more than 1 MiB. */
+COMMAND(used, "")
+{
+	long bytes = 0;
+	struct stat status;
+
+	for (int fd = 3; fd < 64; fd++) {
+		if (is_memory_file(fd) && fstat(fd, &status) == 0) {
+			bytes += (long)status.st_blocks * 512;
+		}
+	}
+	observe(bytes > 1 << 20 ? "much memory" : "little memory");
+}

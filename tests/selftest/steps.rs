@@ -1,0 +1,82 @@
+//! The script interpreter (`c-tests/steps`) rejects mistakes, and its reference is complete.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use crate::common::shell::read;
+use crate::common::{Ended::Exit, Library, PATIENCE, Program, Running};
+
+const BAD_SCRIPT: i32 = 97;
+
+fn mistake_is_rejected_before_any_script_runs() {
+    let mistakes = [
+        ("kill supervsor KILL", "kill expects <process>"),
+        ("kill supervisor KIL", "kill expects <signal>"),
+        ("kill supervisor", "kill expects <signal>"),
+        ("block HUP USR3", "unexpected word"),
+        ("sleep 10O", "unexpected word"),
+        ("exit", "exit expects <status>"),
+        ("exit 3x", "exit expects <status>"),
+        ("exit 99999999999999999999", "exit expects <status>"),
+        ("initialize 0 quiet", "unexpected word"),
+        ("start stop", "unexpected word"),
+        ("set Always", "set expects <event>"),
+        ("limit self NOFILES 3", "limit expects NPROC|NOFILE|AS"),
+        ("unshare net", "unshare expects pid|time"),
+        ("try sleep 1", "try expects <call>"),
+        ("on TERM", "on expects <statement>"),
+        ("on TERM { sya warned }", "unknown command"),
+        ("fork { say child", "unclosed brace"),
+        ("fork { say child } wait", "unexpected word"),
+        ("say parent }; exit 1", "unmatched brace"),
+    ];
+    for (script, problem) in mistakes {
+        let outcome = Program::steps(&["say ran", "", script]).run();
+        let message = format!("bad script: {problem} at ");
+
+        assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{script}: {outcome}");
+        assert!(
+            matches!(outcome.says()[..], [line] if line.starts_with(&message)),
+            "{script}: {outcome}"
+        );
+    }
+}
+
+fn mistake_on_standard_input_is_rejected() {
+    for line in ["kill supervsor KILL", "say one; say two", &"x".repeat(200)] {
+        let mut command = Program::steps(&[]).command(Library::Ours);
+        command.stdin(Stdio::piped());
+        let mut program = Running::start(command);
+        program.tell(line);
+
+        let outcome = program.finish(PATIENCE);
+        assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{line}: {outcome}");
+    }
+}
+
+fn absent_process_does_not_stand_for_the_caller() {
+    let outcome = Program::steps(&["limit spare NOFILE 0"]).run();
+    outcome.expect(Exit(99), &["no such process: spare NOFILE 0"]);
+}
+
+fn reference_lists_every_command_with_its_syntax() {
+    let reference = read("c-tests/steps/README.md");
+    let listed: BTreeSet<&str> = reference
+        .lines()
+        .filter_map(|line| Some(line.strip_prefix("- `")?.split_once('`')?.0))
+        .collect();
+
+    let outcome = Program::named("steps --commands").run();
+    let defined: BTreeSet<&str> = outcome.says().into_iter().collect();
+
+    assert!(defined.contains("start"), "{outcome}");
+    let differences: Vec<_> = listed.symmetric_difference(&defined).collect();
+    assert!(differences.is_empty(), "{differences:#?}");
+}
+
+crate::common::runner::tests![
+    mistake_is_rejected_before_any_script_runs,
+    mistake_on_standard_input_is_rejected,
+    absent_process_does_not_stand_for_the_caller,
+    reference_lists_every_command_with_its_syntax,
+];
