@@ -269,8 +269,8 @@ check-architectures: dist
 check-builds:
 	scripts/ci/check-builds $(abspath $(target))
 
-# The last release, and one with another status page.
-OLD = dfe09fb
+# The commits that count as releases. Version 0.2.0 has a different status page.
+OLD = dfe09fb 8951aa7
 version_0_2 = ccf7286
 check-upgrade: stage
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
