@@ -1,4 +1,4 @@
-/* A supervised member of a process group (cpg) of the cluster. SIGUSR1 makes it hang. Prints lines in the form of steps.c. */
+/* A supervised member of a process group (cpg) of the cluster. SIGUSR1 makes it hang. Prints lines in the form of c-tests/steps. */
 #include "observe.h"
 
 #include <corosync/cpg.h>

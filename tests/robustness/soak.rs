@@ -311,6 +311,7 @@ impl Supervised {
     /// Tells the instance to end.
     fn ends(&mut self, ended: Ended) -> &'static str {
         self.running.tell(&match ended {
+            By(SIGKILL) => "raise KILL".to_owned(),
             By(signal) => format!("{{ reset {0}; raise {0} }}", signal as i32),
             Exit(code) => format!("exit {code}"),
             _ => unreachable!("no step ends an instance like that"),
