@@ -102,7 +102,7 @@ library:
 
 static-library:
 	$(with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
-	    --package libsam-c --lib --crate-type staticlib --no-default-features
+	    --package libsam-c --lib --crate-type staticlib
 	CC='$(CC)' OBJCOPY='$(OBJCOPY)' scripts/build/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # sam-run and sam-status as single files, which run on every machine of their architecture and in every container. They need
