@@ -1,13 +1,14 @@
 # Beside corosync's own library, not over it: corosynclib, as Fedora has it, holds libsam.so.4 together with libraries
 # that we do not replace. The loader looks into the folders of /etc/ld.so.conf.d before its default ones.
 %bcond_without check
+# sam-run-static needs the static C library, which Enterprise Linux has only in its CodeReady Builder repository.
+%bcond_without static_tools
 %global folder %{_libdir}/libsam
 # In that folder it serves this machine, but is not the libsam.so.4 by which other packages mean corosynclib.
 %global __provides_exclude_from ^%{folder}/.*$
 %global __requires_exclude ^libsam\\.so\\.4
-# Every crate is in vendor/. No build path is kept.
-%global remap --remap-path-prefix=$PWD=/usr/src/libsam
-%global cargo_environment export CARGO_NET_OFFLINE=true RUSTFLAGS="%{?build_rustflags} %{remap}"
+# Every crate is in vendor/. The build path stays in the debug information, where find-debuginfo looks for the sources.
+%global cargo_environment export CARGO_NET_OFFLINE=true RUSTFLAGS="%{?build_rustflags}"
 # How rpm names a library of this architecture.
 %if 0%{?__isa_bits} == 64
 %global elf ()(64bit)
@@ -30,9 +31,15 @@ Provides:       bundled(crate(strsim)) = 0.11.1
 Source0:        libsam-%{version}.tar.xz
 BuildRequires:  cargo >= 1.85
 BuildRequires:  gcc
-BuildRequires:  glibc-static
 BuildRequires:  make
 BuildRequires:  rust >= 1.85
+%if %{with static_tools}
+%if 0%{?suse_version}
+BuildRequires:  glibc-devel-static
+%else
+BuildRequires:  glibc-static
+%endif
+%endif
 # Opened at run time, by programs that ask for quorum or cmap.
 Recommends:     libcmap.so.4%{?elf}
 Recommends:     libquorum.so.5%{?elf}
@@ -55,6 +62,17 @@ a folder of its own:
 
 %package        devel
 Summary:        Development files of %{name}
+License:        BSD-3-Clause
+Requires:       %{name}%{?_isa} = %{version}-%{release}
+
+%description    devel
+The headers, the files for the linker and pkg-config, and the manual pages. As
+corosynclib-devel has files of the same names, these are in their own directories:
+
+    export PKG_CONFIG_PATH=%{folder}/pkgconfig MANPATH=%{_datadir}/libsam/man:
+
+%package        static
+Summary:        Static library of %{name}
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
 Provides:       bundled(crate(bitflags)) = 2.13.2
 Provides:       bundled(crate(cfg-if)) = 1.0.5
@@ -64,15 +82,10 @@ Provides:       bundled(crate(memoffset)) = 0.9.1
 Provides:       bundled(crate(nix)) = 0.31.3
 Provides:       bundled(crate(once_cell)) = 1.21.4
 Provides:       bundled(crate(strsim)) = 0.11.1
-Requires:       %{name}%{?_isa} = %{version}-%{release}
-Provides:       %{name}-static = %{version}-%{release}
+Requires:       %{name}-devel%{?_isa} = %{version}-%{release}
 
-%description    devel
-The header, what the linker and pkg-config look for, the library for static
-programs, the manual pages, and the source files that debuggers show. As
-corosynclib-devel has files of the same names, these are in folders of their own:
-
-    export PKG_CONFIG_PATH=%{folder}/pkgconfig MANPATH=%{_datadir}/libsam/man:
+%description    static
+libsam.a, for programs that are linked statically.
 
 %package        -n sam-tools
 Summary:        Programs for the Simple Availability Manager
@@ -111,6 +124,7 @@ sam-run, which supervises programs that do not use libsam; sam-status, which
 lists what libsam supervises on this machine; their completions; and the page
 about the environment variables of programs that use libsam.
 
+%if %{with static_tools}
 %package        -n sam-run-static
 Summary:        Programs for supervision in containers
 License:        BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND (MIT OR Apache-2.0) AND (MIT OR Apache-2.0 WITH LLVM-exception OR Apache-2.0) AND (Unlicense OR MIT)
@@ -143,23 +157,22 @@ Provides:       bundled(crate(zmij)) = 1.0.23
 %description    -n sam-run-static
 sam-run and sam-status as single files, which run in every container and on every
 machine of the same architecture. They need neither a C library nor a shell there.
+%endif
 
 %prep
 %autosetup -n libsam-%{version}
 
 %build
 %cargo_environment
-%make_build all static LDFLAGS="%{?build_ldflags}"
+%make_build all %{?with_static_tools:static} LDFLAGS="%{?build_ldflags}"
 scripts/release/licences > LICENSE.dependencies
 
 %install
 %cargo_environment
 # rpm takes the symbols out.
-%make_install install-static prefix=%{_prefix} libdir=%{folder} includedir=%{_includedir}/libsam mandir=%{_datadir}/libsam/man \
-    STRIP=no LDFLAGS="%{?build_ldflags}"
-mkdir -p %{buildroot}%{_sysconfdir}/ld.so.conf.d %{buildroot}%{_usrsrc}/libsam/libsam
-cp -R src %{buildroot}%{_usrsrc}/libsam
-cp -R libsam/src %{buildroot}%{_usrsrc}/libsam/libsam
+%make_install %{?with_static_tools:install-static} prefix=%{_prefix} libdir=%{folder} includedir=%{_includedir}/libsam \
+    mandir=%{_datadir}/libsam/man STRIP=no LDFLAGS="%{?build_ldflags}"
+mkdir -p %{buildroot}%{_sysconfdir}/ld.so.conf.d
 echo %{folder} > %{buildroot}%{_sysconfdir}/ld.so.conf.d/%{name}-%{_arch}.conf
 # Pages that corosynclib-devel does not have are where man looks.
 for page in %{buildroot}%{_datadir}/libsam/man/man*/sam-* %{buildroot}%{_datadir}/libsam/man/man7/*; do
@@ -174,6 +187,11 @@ rmdir --ignore-fail-on-non-empty %{buildroot}%{_datadir}/libsam/man/*
 # What needs no corosync and no root; upstream runs the rest.
 %cargo_environment
 SAM_TESTS=elf CARGO_PROFILE_DEV_DEBUG=0 %{__make} test TESTS="--lib --test system" LDFLAGS="%{?build_ldflags}"
+# A program that crashes is restarted by the library that goes into the package.
+gcc -D_GNU_SOURCE examples/daemon.c -o target/daemon -I%{buildroot}%{_includedir}/libsam -L%{buildroot}%{folder} -lsam
+LD_LIBRARY_PATH=%{buildroot}%{folder} SAM_LOG=stderr timeout 60 target/daemon 3 > target/daemon.log 2>&1
+grep 'restarted as instance 2' target/daemon.log
+grep -x 'instance 2 is done' target/daemon.log
 %endif
 
 %post -p /sbin/ldconfig
@@ -194,16 +212,19 @@ SAM_TESTS=elf CARGO_PROFILE_DEV_DEBUG=0 %{__make} test TESTS="--lib --test syste
 %files devel
 %doc examples
 %{_includedir}/libsam
-%{folder}/libsam.a
 %{folder}/libsam.so
 %{folder}/pkgconfig
 %{_datadir}/libsam/man/man3/sam_[!o]*
-%{_usrsrc}/libsam
 
+%files static
+%{folder}/libsam.a
+
+%if %{with static_tools}
 %files -n sam-run-static
 %license LICENSE LICENSE.dependencies
 %{_bindir}/sam-*-static
 %{_mandir}/man*/sam-*-static.*
+%endif
 
 %files -n sam-tools
 %license LICENSE LICENSE.dependencies
