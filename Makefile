@@ -51,10 +51,11 @@ static  = $(built)/static
 programs = sam-run sam-status
 # A C compiler links the library, because rustc has no symbol versions. --gc-sections leaves out half of Rust's library. The
 # library has a name of its own until it is complete, because two builds may run at the same time. If it is as before, the
-# old file stays.
+# old file stays. libpthread and libdl are needed before glibc 2.34.
 exports = src/capi/exports.map
-link    = $(CC) -shared -o $(library).$$PPID $(LDFLAGS) -static-libgcc -Wl,-soname,$(soname),--version-script=$(exports) \
-    -Wl,-z,defs,-z,now,-z,relro,-z,nodelete,--gc-sections $(shell sed -n 's/^ *\(sam_.*\);/-Wl,-u,\1/p' $(exports)) $(archive)
+link    = $(CC) -shared $(LDFLAGS) -static-libgcc -Wl,-soname,$(soname),--version-script=$(exports) \
+    -Wl,-z,defs,-z,now,-z,relro,-z,nodelete,--gc-sections $(shell sed -n 's/^ *\(sam_.*\);/-Wl,-u,\1/p' $(exports)) $(archive) \
+    -Wl,--as-needed -lpthread -ldl
 # Newer than what the library and the programs were made from.
 stamp   = $(built)/libsam.stamp
 sources = Cargo.toml Cargo.lock build.rs $(exports) libsam/Cargo.toml \
@@ -63,10 +64,10 @@ demo    = $(target)/demo
 stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 
 building = all library static-library static demo test-packages explore models miri lint dist \
-    check-fresh check-builds check-release
-.PHONY: $(building) writable install install-static install-strip uninstall header stage check test try faults soak \
-    fuzz bench bench-chart compare-run deb rpm need-deb need-rpm check-packages check-upgrade check-systemd check-programs \
-    check-architectures clean
+    check-fresh check-builds check-old-glibc check-release
+.PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
+    try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
+    check-packages check-upgrade check-systemd check-programs check-architectures clean
 
 # cargo has a variable for the compiler driver that links for a platform. Whoever sets that has chosen.
 ifneq ($(TARGET),)
@@ -96,9 +97,12 @@ writable:
 library:
 	scripts/build/cargo-build $(dir $(archive)) $(CARGO) rustc --profile $(PROFILE) $(TARGET:%=--target %) --package libsam-c --lib \
 	    --crate-type staticlib
+	@$(MAKE) --no-print-directory link-library
+
+link-library:
 	@mkdir -p $(dir $(library))
-	$(link) && scripts/build/check-library $(library).$$PPID
-	@cmp -s $(library).$$PPID $(library) && rm $(library).$$PPID || mv $(library).$$PPID $(library)
+	$(link) -o $(library).$$$$ && scripts/build/check-library $(library).$$$$ && \
+	    if cmp -s $(library).$$$$ $(library); then rm $(library).$$$$; else mv $(library).$$$$ $(library); fi
 
 static-library:
 	$(with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
@@ -120,12 +124,18 @@ $(stamp): $(sources)
 install-strip: install
 install: $(stamp)
 install install-static uninstall:
-	@$(foreach name,prefix exec_prefix bindir libdir includedir mandir bash_dir zsh_dir fish_dir DESTDIR INSTALL COROTYPES \
+	@$(foreach name,prefix exec_prefix bindir libdir includedir datadir mandir bash_dir zsh_dir fish_dir DESTDIR INSTALL COROTYPES \
 	    STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') scripts/build/install $@
 
 # Writes what cbindgen makes of src/capi.rs to include/corosync.
 header:
 	$(CARGO) run --quiet --package headers
+
+# The completions in tools/*/completions are written by hand. They complete the command that sam-run starts and the names of
+# running programs, which the static scripts of clap_complete cannot do, and its dynamic completion is still unstable. This
+# goal checks that they offer every option.
+completions:
+	$(CARGO) test --quiet --package sam-status completions
 
 # Where the tests find what a user would have installed. No package owns a file there.
 stage: all
@@ -156,7 +166,7 @@ faults: test-packages stage
 SECONDS = 60
 soak: export SOAK_SECONDS = $(SECONDS)
 soak: export SOAK_SLOTS = 300
-soak: test-packages stage
+soak: stage
 	SAM_TESTS=soak SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
 # Tests the page and the store in every order that the memory model allows, see libsam/src/sys/tests.
@@ -167,8 +177,9 @@ models:
 # All tests, also after one that failed; what each has printed is in target/check.log. A property test gets 10,000 inputs,
 # because 256 have missed a mistake.
 check: export PROPTEST_CASES ?= 10000
-check: test-packages
-	@echo 'After the build, which needs 2 GB of disk, the tests take about 4 minutes on 2 processors.'
+check: try-test-packages
+	@command -v python3 >/dev/null || { echo 'make check needs python3. make test runs the Rust tests without it.' >&2; exit 1; }
+	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
 	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/drop_in))
@@ -195,6 +206,9 @@ miri:
 test-packages:
 	scripts/ci/install-packages
 
+try-test-packages: writable
+	@scripts/ci/install-packages || echo 'Continuing without those packages. The tests that need them are skipped and listed.'
+
 # Looks for bytes with which an instance could harm its supervisor or the next instance: make fuzz SECONDS=600. Needs a
 # nightly toolchain and cargo-fuzz.
 fuzz:
@@ -206,7 +220,11 @@ fuzz:
 bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked
 	$(CARGO) run --quiet --profile untuned --package libsam-bench -- $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
 
-# Compares sam-run with other supervisors. Needs the programs of Debian's runit and s6.
+# Installs the other supervisors. These two packages start no daemon; runit-run and runit-init would.
+bench-packages:
+	scripts/ci/install-packages runit s6
+
+# Compares sam-run with other supervisors, which `make bench-packages` installs.
 compare-run: stage
 	benches/compare_run.py '$(stage)'
 
@@ -236,7 +254,7 @@ need-deb:
 	@scripts/release/need-deb $(DEB_FLAGS)
 
 need-rpm:
-	@scripts/build/need rpm git=git xz=xz-utils rpmbuild=rpm
+	@scripts/build/need rpm xz=xz-utils rpmbuild=rpm
 
 # Debian packages, for a Debian of 13 or later, in target/deb. DEB_FLAGS are for dpkg-buildpackage: -Pnocheck leaves out the
 # tests and their packages, -d accepts a cargo and a rustc that came in no package.
@@ -252,7 +270,7 @@ rpm: need-rpm dist
 check-release:
 	scripts/ci/run-commands 'make faults' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
-	    'make explore &' 'make check-builds' 'make check-packages' 'make check-architectures'
+	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-packages' 'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
@@ -269,6 +287,10 @@ check-architectures: dist
 check-builds:
 	scripts/ci/check-builds $(abspath $(target))
 
+# QUICK=1 links the library of the ordinary build again, and runs fewer tests.
+check-old-glibc: $(if $(QUICK),library)
+	CARGO='$(CARGO)' scripts/ci/check-old-glibc $(abspath $(target)) $(if $(QUICK),$(archive))
+
 # The commits that count as releases. Version 0.2.0 has a different status page.
 OLD = dfe09fb 8951aa7
 version_0_2 = ccf7286
@@ -278,7 +300,7 @@ check-upgrade: stage
 check-systemd: stage
 	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'
 
-check-programs: test-packages stage static
+check-programs: try-test-packages stage static
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-programs.log \
 	    'pytest tests/servers$(if $(TEST), -k "$(TEST)")'
 

@@ -4,6 +4,13 @@
 
 #include <sys/param.h>
 
+/* glibc 2.34 added the size that the CPU really needs. */
+#ifdef _SC_MINSIGSTKSZ
+#define LEAST_STACK sysconf(_SC_MINSIGSTKSZ)
+#else
+#define LEAST_STACK MINSIGSTKSZ
+#endif
+
 #define PAINT 0x5a
 
 static char large[3 << 20];
@@ -45,7 +52,7 @@ static void *nothing(void *argument)
 int main(void)
 {
 	/* The kernel's signal frame may be large. The rest is the stack that a program would give its own handler. */
-	size_t page = (size_t)getpagesize(), room = roundup(MAX(8192, sysconf(_SC_MINSIGSTKSZ) + 4096), page), size;
+	size_t page = (size_t)getpagesize(), room = roundup(MAX(8192, LEAST_STACK + 4096), page), size;
 	unsigned int instance;
 	pthread_t thread;
 

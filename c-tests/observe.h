@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,9 +17,18 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+
+/* Constants that are newer than glibc 2.28 and the kernel headers of its time. */
+#ifndef CLONE_NEWTIME
+#define CLONE_NEWTIME 0x80
+#endif
+#ifndef SYS_pidfd_open
+#define SYS_pidfd_open 434
+#endif
 
 /* Prints a line with one write(2), so that lines of several processes do not mix. A line that begins with '#' is a note
  * with a value that differs from run to run, such as a pid or a time. */
@@ -89,6 +99,21 @@ static inline void expect_code(cs_error_t code, cs_error_t other, const char *ca
 }
 
 #define MUST(call) expect_code(call, CS_OK, #call)
+
+/* Returns the name of a standard signal without "SIG". sigabbrev_np(3) needs glibc 2.32. */
+static inline const char *signal_name(int signal)
+{
+#define NAME(name) [SIG##name] = #name
+	static const char *const names[32] = {
+		NAME(HUP),  NAME(INT),	  NAME(QUIT), NAME(ILL),  NAME(TRAP), NAME(ABRT), NAME(BUS),  NAME(FPE),
+		NAME(KILL), NAME(USR1),	  NAME(SEGV), NAME(USR2), NAME(PIPE), NAME(ALRM), NAME(TERM), NAME(STKFLT),
+		NAME(CHLD), NAME(CONT),	  NAME(STOP), NAME(TSTP), NAME(TTIN), NAME(TTOU), NAME(URG),  NAME(XCPU),
+		NAME(XFSZ), NAME(VTALRM), NAME(PROF), NAME(WINCH), NAME(POLL), NAME(PWR), NAME(SYS),
+	};
+#undef NAME
+
+	return names[signal];
+}
 
 static inline void on_signal(int number, void (*handler)(int))
 {

@@ -6,7 +6,7 @@ static volatile sig_atomic_t terms, hangs;
 
 static void note(int number)
 {
-	observe("got SIG%s", sigabbrev_np(number));
+	observe("got SIG%s", signal_name(number));
 	if (number == SIGTERM) {
 		terms++;
 	} else if (number == SIGUSR2) {

@@ -11,18 +11,25 @@ mod operations;
 mod robustness;
 mod selftest;
 
-use std::process::ExitCode;
+use std::{env, process::ExitCode};
 
 fn main() -> ExitCode {
-    if !common::prefix().join("lib/libsam.so.4").exists() {
-        eprintln!("these tests need an installed library: run `make check`");
-        return ExitCode::FAILURE;
-    }
-
     let mut modules = vec![behaviour::tests(), cluster::tests(), operations::tests()];
     modules.extend(abi::modules());
     modules.extend(docs::modules());
     modules.extend(robustness::modules());
     modules.extend(selftest::modules());
-    common::runner::run_modules(modules)
+
+    if common::prefix().join("lib/libsam.so.4").exists() {
+        return common::runner::run_modules(modules);
+    }
+    // `make check` sets the variable, so it can never pass without these tests.
+    if let Some(prefix) = env::var_os("SAM_PREFIX") {
+        eprintln!("SAM_PREFIX is {prefix:?}, but no library is installed there");
+        return ExitCode::FAILURE;
+    }
+    common::runner::ignore_modules(
+        modules,
+        "the system tests need a staged installation: run `make check`",
+    )
 }

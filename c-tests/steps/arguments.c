@@ -36,20 +36,6 @@ size_t size(const char **at)
 				     : (size_t)number(at);
 }
 
-const char *signal_name(int signal)
-{
-#define NAME(name) [SIG##name] = #name
-	static const char *const names[32] = {
-		NAME(HUP),  NAME(INT),	  NAME(QUIT), NAME(ILL),  NAME(TRAP), NAME(ABRT), NAME(BUS),  NAME(FPE),
-		NAME(KILL), NAME(USR1),	  NAME(SEGV), NAME(USR2), NAME(PIPE), NAME(ALRM), NAME(TERM), NAME(STKFLT),
-		NAME(CHLD), NAME(CONT),	  NAME(STOP), NAME(TSTP), NAME(TTIN), NAME(TTOU), NAME(URG),  NAME(XCPU),
-		NAME(XFSZ), NAME(VTALRM), NAME(PROF), NAME(WINCH), NAME(POLL), NAME(PWR), NAME(SYS),
-	};
-#undef NAME
-
-	return names[signal];
-}
-
 int signal_number(const char **at)
 {
 	for (int i = 1; i < 32; i++) {

@@ -72,7 +72,6 @@ int is(const char **at, const char *word);
 long number(const char **at);
 size_t size(const char **at);
 int signal_number(const char **at);
-const char *signal_name(int signal);
 size_t length_of(const char *at);
 int variable(const char *name, int otherwise);
 pid_t process(const char **at);

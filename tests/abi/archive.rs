@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use crate::common::machine::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, exits, output, sources};
 use crate::common::tools::{Scratch, command, example, static_flags};
@@ -17,6 +18,7 @@ fn compile(scratch: &Scratch, source: &Path, options: &[impl AsRef<OsStr>]) -> P
 }
 
 fn static_program_is_supervised_as_others_are() {
+    require(&[Ability::StaticLinking]);
     let scratch = Scratch::new("archive");
     let options = [vec!["-static".into()], static_flags()].concat();
     let program = compile(&scratch, &example("daemon.c"), &options);
@@ -43,16 +45,13 @@ fn static_program_is_supervised_as_others_are() {
 
 fn archive_defines_the_functions_of_the_interface_and_no_other_name() {
     let names = |file, option| -> Vec<String> {
-        let options = [
-            option,
-            "--extern-only",
-            "--format=posix",
-            "--without-symbol-versions",
-        ];
+        let options = [option, "--extern-only", "--format=posix"];
         let symbols = output(cmd!("nm", prefix().join(file); options));
         symbols
             .lines()
-            .filter_map(|line| Some(line.split_once(" T ")?.0.to_owned()))
+            .filter_map(|line| line.split_once(" T "))
+            // Since binutils 2.35, a dynamic symbol is printed with its version.
+            .map(|(name, _)| name.split('@').next().unwrap().to_owned())
             .collect()
     };
     let archive = names("lib/libsam.a", "--defined-only");

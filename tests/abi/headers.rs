@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::common::machine::{Ability, require, require_programs};
 use crate::common::shell::{cmd, output};
 use crate::common::tools::{Scratch, command};
 
@@ -24,6 +25,8 @@ fn include_directory() -> PathBuf {
 
 /// Compiles `source` with these options, every warning being an error. Panics with the compiler's output if that fails.
 fn compile(compiler: &str, standard: &str, include: &Path, options: &[&str], source: &str) {
+    require_programs(&[compiler]);
+
     let language = if standard.contains("++") { "c++" } else { "c" };
     let script = r#"printf %s "$0" | "$@" -Wall -Wextra -Wpedantic -Werror -pedantic-errors -"#;
     let standard = format!("-std={standard}");
@@ -95,6 +98,7 @@ fn each_header_compiles_alone_in_every_standard() {
 }
 
 fn our_corotypes_compiles_with_corosyncs_headers() {
+    require(&[Ability::CorosyncClients]);
     let sam = "#include <corosync/sam.h>\n";
     let in_both_orders = |standards: &[&str], others: &str| {
         compiles(
@@ -116,6 +120,7 @@ fn our_corotypes_compiles_with_corosyncs_headers() {
 }
 
 fn sam_h_compiles_with_corosyncs_corotypes() {
+    require(&[Ability::CorosyncLibsam]);
     let scratch = Scratch::new("headers");
     fs::create_dir(scratch.path("corosync")).unwrap();
     fs::copy(
@@ -173,6 +178,7 @@ fn values(include: &Path) -> String {
 }
 
 fn values_and_sizes_equal_corosyncs() {
+    require(&[Ability::CorosyncLibsam]);
     let ours = values(&include_directory());
     let theirs = values(Path::new("/usr/include"));
     assert_eq!(ours, theirs);
@@ -246,6 +252,7 @@ int main(void)
 }
 
 fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
+    require(&[Ability::CorosyncLibsam]);
     let macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
     let is_public =
         |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::common::machine::{Ability, require, require_programs};
 use crate::common::shell::{assert_contains, cmd, exits, files, output, read, sources};
 use crate::common::tools::{Scratch, write_script};
 
@@ -245,6 +246,22 @@ fn default_prefix_has_completions_where_zsh_and_fish_look() {
     assert_eq!(files(&root), ["etc/fish/completions/sam-status.fish"]);
 }
 
+fn make_uninstall_removes_zsh_completions_from_their_earlier_directory() {
+    let scratch = Scratch::new("zsh");
+    let root = install(&scratch, "");
+    let earlier = root.join("usr/local/share/zsh/vendor-completions");
+    fs::create_dir(&earlier).unwrap();
+    for name in ["_sam-run", "_sam-status", "_other"] {
+        fs::write(earlier.join(name), "").unwrap();
+    }
+
+    output(make(&scratch, "uninstall"));
+    assert_eq!(
+        files(&root),
+        ["usr/local/share/zsh/vendor-completions/_other"]
+    );
+}
+
 fn files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced() {
     for (manager, package, suffix, file) in [
         ("dpkg", "libsam4:amd64", ": $file", "lib/libsam.so.4"),
@@ -287,6 +304,9 @@ fn files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced() {
 }
 
 fn dpkg_names_the_owner_of_an_installed_file() {
+    require_programs(&["dpkg"]);
+    require(&[Ability::CorosyncLibsam]);
+
     // Run the script alone. If `make uninstall` were run and the script were wrong, it would delete this file.
     let owned = "/usr/include/corosync/sam.h";
     let guard = cmd!(
@@ -307,6 +327,7 @@ crate::common::runner::tests![
     make_install_says_how_programs_find_library_unless_loader_does,
     make_uninstall_removes_its_empty_folders_but_no_other_file,
     default_prefix_has_completions_where_zsh_and_fish_look,
+    make_uninstall_removes_zsh_completions_from_their_earlier_directory,
     files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced,
     dpkg_names_the_owner_of_an_installed_file,
 ];

@@ -20,9 +20,10 @@ fn health_checks() -> Vec<Row> {
             .both(Exit(0), "instance 1, called, warned, instance 2")
     };
     vec![
+        // Stops halfway between two calls. A call that has just begun may still be counted after sam_stop.
         row("healthy_callback_is_called_while_started_and_keeps_the_instance")
             .steps(&[
-                "note; initialize 2500; register; callback; sleep 2500; called 0 0; start; sleep 10000; \
+                "note; initialize 2500; register; callback; sleep 2500; called 0 0; start; sleep 11250; \
                  stop; called 2 5; sleep 5000; called 0 0",
             ])
             .both(Exit(0), "instance 1"),

@@ -217,6 +217,7 @@ pub fn policies_that_need_corosync_are_refused_without_it() {
 }
 
 pub fn failed_fork_of_first_instance_leaves_no_key_and_no_process() {
+    crate::common::machine::require_programs(&["strace"]);
     let node = Node::alone();
     // The first fork makes the cluster helper, so the second one fails.
     let inject = "--inject=clone,clone3:error=EAGAIN:when=2";

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap, env, os::unix::process::CommandExt, process::Command, sync::Mutex,
 };
 
-use nix::unistd::Uid;
+use nix::{fcntl::OFlag, pty::posix_openpt, unistd::Uid};
 
 use super::tools::{Scratch, command_of};
 use super::{SANITIZERS, lock, runner::skip};
@@ -43,28 +43,77 @@ pub enum Ability {
     Valgrind,
     /// Compiling a C program with sanitizers and running it.
     Sanitizers,
+    /// Linking a static C program.
+    StaticLinking,
     /// Running Python 3.
     Python,
     /// Protecting a process from the kernel when memory runs out.
     OomScore,
     /// Connecting to 127.0.0.1, which is down in a network namespace of its own, as package builds have.
     Loopback,
+    /// Opening a pseudoterminal, which needs /dev/pts.
+    Terminal,
+    /// Building and running a program with corosync's libsam.
+    CorosyncLibsam,
+    /// Compiling with the headers of corosync's other libraries, and linking with libcpg.
+    CorosyncClients,
+}
+
+/// The programs that only some tests need, each with its Debian package.
+const OPTIONAL_PROGRAMS: [(&str, &str); 18] = [
+    ("addr2line", "binutils"),
+    ("clang", "clang"),
+    ("clang++", "clang"),
+    ("dpkg", "dpkg"),
+    ("g++", "g++"),
+    ("gcc", "gcc"),
+    ("groff", "groff-base"),
+    ("man", "man-db"),
+    ("mandoc", "mandoc"),
+    ("nm", "binutils"),
+    ("pkg-config", "pkgconf"),
+    ("python3", "python3"),
+    ("/usr/bin/python3", "python3"),
+    ("script", "bsdutils"),
+    ("strace", "strace"),
+    ("systemd-analyze", "systemd"),
+    ("unshare", "util-linux"),
+    ("valgrind", "valgrind"),
+];
+
+/// Skips the calling test if one of `programs` is in `OPTIONAL_PROGRAMS` and is not installed.
+///
+/// [`command`](super::tools::command) calls this for its program. A test has to call it only for
+/// the programs that a shell script starts.
+pub fn require_programs(programs: &[&str]) {
+    let path = env::var_os("PATH").unwrap_or_default();
+    for (program, package) in OPTIONAL_PROGRAMS {
+        if programs.contains(&program)
+            && !env::split_paths(&path).any(|directory| directory.join(program).exists())
+        {
+            skip(format!("{program} is missing: install {package}"));
+        }
+    }
 }
 
 /// Ends the calling test as skipped unless this machine has all of `abilities`.
 pub fn require(abilities: &[Ability]) {
-    static ANSWERS: Mutex<BTreeMap<Ability, Answer>> = Mutex::new(BTreeMap::new());
-    for ability in abilities {
-        let answer = lock(&ANSWERS)
-            .entry(*ability)
-            .or_insert_with(|| ability.attempt())
-            .clone();
-        answer.unwrap_or_else(|reason| skip(reason));
+    for &ability in abilities {
+        probe(ability).unwrap_or_else(|reason| skip(reason));
     }
 }
 
+/// Returns whether this machine has the ability. Each ability is attempted only once.
+pub fn probe(ability: Ability) -> Answer {
+    static ANSWERS: Mutex<BTreeMap<Ability, Answer>> = Mutex::new(BTreeMap::new());
+    lock(&ANSWERS)
+        .entry(ability)
+        .or_insert_with(|| ability.attempt())
+        .clone()
+}
+
 /// The result of a probe. `Err` holds the skip reason: which operation failed, and why.
-type Answer = Result<(), String>;
+pub type Answer = Result<(), String>;
 
 const CLUSTER: &str = "unshare --mount --net --pid --fork sh -ec '
     mount -t tmpfs tmpfs /run; ip link set lo up; ip link add type veth' && corosync -v";
@@ -74,8 +123,15 @@ const TRACING: &str = "sleep 1000 & target=$!
     kill $target; wait $target; wait $!";
 const CORE_FILE: &str = "echo core_pattern is $(cat /proc/sys/kernel/core_pattern) >&2
     ulimit -c unlimited && sh -c 'kill -SEGV $$'; ls core*";
-const SANITIZED: &str =
+const EMPTY_PROGRAM: &str =
     r#"echo 'int main(void) { return 0; }' | "${CC:-cc}" "$@" -x c - && ./a.out"#;
+/// An installed libsam-rs does not count. Unlike corosync's libsam, it is not linked with libcmap.
+const COROSYNC_LIBSAM: &str = r#"unset LD_LIBRARY_PATH
+    printf '#include <corosync/sam.h>\nint main(void) { return sam_stop(); }' |
+        "${CC:-cc}" -x c - -lsam && LD_TRACE_LOADED_OBJECTS=1 ./a.out | grep -q libcmap"#;
+const COROSYNC_CLIENTS: &str = r#"
+    { printf '#include <corosync/%s.h>\n' cpg cmap quorum votequorum cfg; echo 'int main(void) { }'; } |
+        "${CC:-cc}" -x c - -lcpg"#;
 
 impl Ability {
     /// Tries the operation.
@@ -107,18 +163,38 @@ impl Ability {
                 "run corosync in namespaces",
                 with_corosync(&mut shell(CLUSTER)),
             ),
-            Ability::Tracing => attempt("trace a process", &mut shell(TRACING)),
+            Ability::Tracing => {
+                require_programs(&["strace"]);
+                attempt("trace a process", &mut shell(TRACING))
+            }
             Ability::CoreFiles => attempt(
                 "get a core file into the working folder",
                 &mut shell(CORE_FILE),
             ),
-            Ability::Valgrind => attempt("run valgrind", &mut shell("valgrind --quiet true")),
-            Ability::Sanitizers => attempt("use sanitizers", shell(SANITIZED).args(SANITIZERS)),
-            Ability::Python => attempt("run python3", &mut shell("python3 -c ''")),
+            Ability::Valgrind => attempt(
+                "run valgrind",
+                &mut command_of(&["valgrind", "--quiet", "true"]),
+            ),
+            Ability::Sanitizers => attempt("use sanitizers", shell(EMPTY_PROGRAM).args(SANITIZERS)),
+            Ability::StaticLinking => attempt("link", shell(EMPTY_PROGRAM).arg("-static")).or(Err(
+                "the static C library is missing: install libc6-dev".into(),
+            )),
+            Ability::Python => attempt("run python3", &mut command_of(&["python3", "-c", ""])),
             Ability::OomScore => attempt(
                 "lower an OOM score",
                 &mut shell("echo -999 >/proc/self/oom_score_adj"),
             ),
+            Ability::Terminal => posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
+                .map(drop)
+                .map_err(|error| format!("cannot open a pseudoterminal: {error}")),
+            Ability::CorosyncLibsam => attempt("link", &mut shell(COROSYNC_LIBSAM)).or(Err(
+                "corosync's libsam is missing: install libsam-dev".into(),
+            )),
+            Ability::CorosyncClients => attempt("link", &mut shell(COROSYNC_CLIENTS)).or(Err(
+                "corosync's client libraries are missing: install libcpg-dev, libcmap-dev, \
+                 libquorum-dev, libvotequorum-dev and libcfg-dev"
+                    .into(),
+            )),
             Ability::Loopback => TcpListener::bind("127.0.0.1:0")
                 .and_then(|listener| TcpStream::connect(listener.local_addr()?))
                 .map(drop)

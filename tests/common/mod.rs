@@ -24,6 +24,7 @@ use std::{env, fs, thread};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use machine::{Ability, require};
 pub use process::Process;
 pub use running::{Ended, Outcome, PATIENCE, Running, reset_process_state};
 
@@ -38,9 +39,10 @@ pub enum Library {
     OursPreloaded,
 }
 
-/// Returns `true` unless SAM_WITHOUT_ORIGINAL is in the environment, as on a machine that has no packages.
+/// Returns `true` if programs can be built and run with corosync's libsam. The prebuilt programs of
+/// SAM_PROGRAMS run only with this library.
 pub fn has_original() -> bool {
-    env::var_os("SAM_WITHOUT_ORIGINAL").is_none()
+    env::var_os("SAM_PROGRAMS").is_none() && machine::probe(Ability::CorosyncLibsam).is_ok()
 }
 
 /// The headers and the library that a program was built with.
@@ -284,17 +286,24 @@ fn compile(built: Built, name: &str) -> PathBuf {
         .args(WARNINGS)
         .args(sources_of(name));
     match built {
-        Built::WithOurs => compiler.args(tools::flags()),
-        Built::Sanitized => compiler.args(SANITIZERS).args(tools::flags()),
-        Built::WithOriginal => compiler.arg("-lsam"),
-    };
-    tools::output_of(
-        compiler
-            .args(["-Wl,--as-needed", "-lcpg", "-o"])
-            .arg(&unfinished),
-    );
+        Built::WithOurs => use_our_library(&mut compiler),
+        Built::Sanitized => use_our_library(compiler.args(SANITIZERS)),
+        Built::WithOriginal => require(&[Ability::CorosyncLibsam]),
+    }
+    if name == "group_member" {
+        require(&[Ability::CorosyncClients]);
+        compiler.arg("-lcpg");
+    }
+    // glibc has had these two libraries built in since 2.34.
+    compiler.args(["-lsam", "-Wl,--as-needed", "-ldl", "-lrt"]);
+    tools::output_of(compiler.arg("-o").arg(&unfinished));
     fs::rename(&unfinished, &program).expect("put the test program in its place");
     program
+}
+
+fn use_our_library(compiler: &mut Command) {
+    compiler.arg("-I").arg(prefix().join("include"));
+    compiler.arg("-L").arg(prefix().join("lib"));
 }
 
 /// Returns the source of a program: `c-tests/NAME.c`, or all C files in `c-tests/NAME/`.

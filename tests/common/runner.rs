@@ -146,6 +146,24 @@ pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
     code
 }
 
+/// Reports every test as ignored. A test that is run anyway, with `--ignored`, fails with `reason`.
+pub fn ignore_modules(modules: Vec<Module>, reason: &'static str) -> ExitCode {
+    let mut trials = Vec::new();
+    for module in modules {
+        for (test, _) in module.tests {
+            let name = format!("{}::{test}", module.name);
+            trials.push(Trial::test(name, move || Err(reason.into())).with_ignored_flag(true));
+        }
+    }
+
+    let arguments = Arguments::from_args();
+    let conclusion = libtest_mimic::run(&arguments, trials);
+    if conclusion.num_ignored > 0 {
+        eprintln!("note: {reason}\n");
+    }
+    conclusion.exit_code()
+}
+
 /// Keeps the panic message of a test for the report at the end. Other panics are printed at once.
 fn keep_messages() {
     let print = panic::take_hook();

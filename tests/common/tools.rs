@@ -5,13 +5,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::{env, fs, os::unix::fs::PermissionsExt, time::Duration};
 
+use super::machine::require_programs;
 use super::{Running, WARNINGS, forget_settings, prefix, unique_name};
 
 /// The time limit for a command, far longer than any takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// Returns a command that uses the library under test, whatever the caller's environment sets.
+/// Skips the test if the program is an optional one that is not installed.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
+    require_programs(&[&program.as_ref().to_string_lossy()]);
+
     let mut command = Command::new(program);
     forget_settings(&mut command);
     command
@@ -65,6 +69,8 @@ pub fn static_flags() -> Vec<OsString> {
 
 fn pkg_config(options: &[&str]) -> Vec<OsString> {
     const SPLIT: &str = r#"flags=$(pkg-config --cflags --libs libsam "$@"); eval "set -- $flags"; printf '%s\0' "$@""#;
+    require_programs(&["pkg-config"]);
+
     let mut shell = command("sh");
     shell
         .args(["-ec", SPLIT, "sh"])

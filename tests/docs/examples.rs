@@ -13,15 +13,27 @@ use crate::common::shell::{assert_contains, cmd, exits, files, output, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
 use crate::common::{Ended, PATIENCE, Running, signal};
 
-/// Compiles an example with clang and gcc. Returns the program of gcc.
-fn compile(scratch: &Scratch, file: &str) -> PathBuf {
-    let [clang, gcc, standard] = if file.ends_with(".c") {
-        ["clang", "gcc", "-std=c11"]
+/// Compiles an example with the first compiler if it is in C, and otherwise with the second.
+fn compile_with([c, cxx]: [&str; 2], scratch: &Scratch, file: &str) -> PathBuf {
+    let (compiler, standard) = if file.ends_with(".c") {
+        (c, "-std=c11")
     } else {
-        ["clang++", "g++", "-std=c++11"]
+        (cxx, "-std=c++11")
     };
-    build_example(scratch, &[clang, standard, "-D_GNU_SOURCE"], file);
-    build_example(scratch, &[gcc, standard, "-D_GNU_SOURCE"], file)
+    build_example(scratch, &[compiler, standard, "-D_GNU_SOURCE"], file)
+}
+
+fn compile(scratch: &Scratch, file: &str) -> PathBuf {
+    compile_with(["gcc", "g++"], scratch, file)
+}
+
+fn every_example_compiles_with_clang() {
+    let scratch = Scratch::new("clang");
+    for file in files(&example("")) {
+        if file.ends_with(".c") || file.ends_with(".cpp") {
+            compile_with(["clang", "clang++"], &scratch, &file);
+        }
+    }
 }
 
 /// Runs an example and compares its exit code and its output.
@@ -140,11 +152,6 @@ fn ask(server: SocketAddr, line: &str) -> (TcpStream, String) {
 fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     require(&[Ability::Loopback]);
     let scratch = Scratch::new("server");
-    build_example(
-        &scratch,
-        &["clang", "-std=c11", "-D_GNU_SOURCE"],
-        "server.c",
-    );
     // The command of docs/writing.md selects no standard and no feature macro.
     let mut server = command(build_example(&scratch, &["cc", "-pthread"], "server.c"));
     // Clients come during the delay.
@@ -213,6 +220,7 @@ fn systemd_accepts_the_unit() {
 
 crate::common::runner::tests![
     every_example_is_tested,
+    every_example_compiles_with_clang,
     server_of_the_quick_start_compiles_without_a_warning,
     daemon_that_crashes_is_restarted,
     poll_loop_that_hangs_is_restarted,

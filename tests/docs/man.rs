@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::common::machine::require_programs;
 use crate::common::shell::{assert_contains, cmd, files, output, read};
 use crate::common::tools::{Scratch, command, flags, run};
 use crate::common::{Program, prefix, wait_for};
@@ -54,6 +55,7 @@ fn every_function_has_an_installed_page_and_there_are_no_others() {
 }
 
 fn pages_cause_no_warning_of_mandoc_or_groff() {
+    require_programs(&["mandoc", "man", "groff"]);
     let scratch = Scratch::new("lint");
     let broken = scratch.path("broken.3");
     fs::write(

@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use crate::common::machine::{Ability, require};
+use crate::common::machine::{Ability, require, require_programs};
 use crate::common::shell::{assert_contains, cmd, files, output, read, sources};
 use crate::common::tools::Scratch;
 
@@ -88,6 +88,7 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
 
 fn commands_of_quick_start_and_guides_work() {
     require(&[Ability::Loopback, Ability::Python]);
+    require_programs(&["pkg-config", "man"]);
     let scratch = Scratch::new("readme");
     let readme = read("README.md");
     let clone = blocks(&readme)[0].replace("make ", "true ");
@@ -226,7 +227,16 @@ fn relative_links_lead_to_existing_files_and_headings() {
 /// A file may be named by the end of its path, such as `machine/health.rs`.
 fn files_that_the_documents_name_exist() {
     let folders = [
-        "src", "libsam", "tools", "tests", "c-tests", "docs", "fuzz", "scripts", "examples",
+        "src",
+        "libsam",
+        "tools",
+        "tests",
+        "c-tests",
+        "docs",
+        "fuzz",
+        "scripts",
+        "packaging",
+        "examples",
         "benches",
     ];
     let paths = |folder| {

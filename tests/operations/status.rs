@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::program;
 use crate::common::machine::{Ability, PID_NAMESPACE, as_nobody, require, unshare};
 use crate::common::tools::{Scratch, command, command_of, copy_program, example};
-use crate::common::{Built, Ended::Exit, PATIENCE, Process, Program, Running, build, runner::skip};
+use crate::common::{Built, Ended::Exit, PATIENCE, Process, Program, Running, build};
 use crate::common::{eventually, lock, prefix, signal, unique_name, wait_until};
 
 fn sam_status() -> PathBuf {
@@ -263,7 +263,7 @@ pub fn name_given_by_root_does_not_mean_the_program_of_another_user() {
     require(&[Ability::OtherUser]);
     let (folder, name) = (Scratch::new("stranger"), unique_name("httpd"));
     let (copy, library) = (folder.path("steps"), folder.path("libsam.so.4"));
-    copy_program(&build(Built::WithOriginal, "steps"), &copy);
+    copy_program(&build(Built::WithOurs, "steps"), &copy);
     copy_program(&prefix().join("lib/libsam.so.4"), &library);
     let mut command = command(copy);
     command
@@ -327,6 +327,7 @@ pub fn times_of_a_program_in_a_time_namespace_are_converted() {
 }
 
 pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
+    require(&[Ability::Terminal]);
     let program = start_running(&[("SAM_NAME", "a-daemon-with-quite-a-long-name")]);
     // Runs sam-status in a terminal with this number of columns.
     let on_terminal = |columns: usize, no_color: &str| {
@@ -336,16 +337,8 @@ pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
             program.pid()
         );
         let mut script = command_of(&["script", "-qec", &inner, "/dev/null"]);
-        match script
-            .env("TERM", "xterm")
-            .env("NO_COLOR", no_color)
-            .output()
-        {
-            Ok(output) => String::from_utf8(output.stdout).unwrap(),
-            Err(error) => skip(format!(
-                "script(1), which makes a terminal, cannot be started: {error}"
-            )),
-        }
+        script.env("TERM", "xterm").env("NO_COLOR", no_color);
+        String::from_utf8(script.output().unwrap().stdout).unwrap()
     };
     for columns in [60, 200] {
         let text = on_terminal(columns, "1");
@@ -366,7 +359,7 @@ pub fn program_has_the_name_of_its_file_or_script() {
     let folder = Scratch::new("names");
     // The kernel keeps 15 bytes of the name of a process, and cuts this one inside a character.
     let copy = folder.path("fourteen-bytesä");
-    copy_program(&build(Built::WithOriginal, "steps"), &copy);
+    copy_program(&build(Built::WithOurs, "steps"), &copy);
     let binary = command_of(&[
         copy.to_str().unwrap(),
         "initialize 0; register; start; hang",
