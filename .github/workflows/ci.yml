@@ -1,4 +1,4 @@
-# Runs .ci/run, which is what a maintainer runs before a change lands, in a Debian 13.
+# The checks of .ci/run, as separate jobs in Debian 13 containers.
 name: CI
 on:
   push:
@@ -10,33 +10,70 @@ concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: true
 jobs:
-  debian-13:
+  check:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-latest
     timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: Lint
+            packages: rustfmt rust-clippy codespell shellcheck python3-pip
+            command: make lint
+          - name: Demo
+            command: make demo
+          - name: Tests
+            command: make check
+          - name: Real servers under sam-run
+            command: make check-programs
+          - name: systemd
+            command: make check-systemd
+          - name: Upgrade
+            command: make check-upgrade
+          - name: i386
+            packages: python3
+            command: scripts/ci/check-i386
     container:
       image: debian:trixie
-      # The cluster tests make network namespaces, and the checks mount file systems.
-      options: --privileged
+      # The cluster tests create network namespaces, and some checks mount file systems. --init reaps orphans.
+      options: --privileged --init
+    env:
+      PACKAGES: ${{ matrix.packages }}
+      COMMAND: ${{ matrix.command }}
     steps:
-      - name: Install what the checkout needs
+      - name: Install packages
         run: |
           apt-get -q update
-          apt-get -q install -y --no-install-recommends ca-certificates git
+          echo "git make gcc libc6-dev cargo rustc ca-certificates pkgconf man-db $PACKAGES" |
+            xargs apt-get -q install -y --no-install-recommends
       - uses: actions/checkout@v4
         with:
-          # make check-upgrade builds the last release.
+          # make check-upgrade builds earlier releases.
           fetch-depth: 0
-      # The files belong to the user of the runner, and git refuses them to root otherwise.
+      # The files belong to the runner's user, so git would otherwise refuse to let root use them.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - name: Run ${{ matrix.command }}
+        run: scripts/ci/run-commands --expected-skips=.ci/expected-skips "$COMMAND"
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: logs
-          path: target/fresh-trixie-root-logs
+          name: logs-${{ strategy.job-index }}
+          path: |
+            target/steps
+            target/check*.log
+  old-glibc:
+    name: glibc 2.28
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make check-old-glibc
   dependencies:
+    name: Licences and advisories
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
-      # Licences, known vulnerabilities and banned crates: deny.toml.
+      # Configured in deny.toml.
       - uses: EmbarkStudios/cargo-deny-action@v2
