@@ -84,6 +84,15 @@ pub enum Condition {
     Held = 3,
 }
 
+impl Condition {
+    pub const ALL: [Condition; 4] = [
+        Condition::Running,
+        Condition::Starting,
+        Condition::Stopping,
+        Condition::Held,
+    ];
+}
+
 /// What the supervisor cannot tell from the exit status of a wrapper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ExitReport {
@@ -99,21 +108,21 @@ pub struct ExitReport {
 
 impl ExitReport {
     /// The report of a wrapper that has nothing to add.
-    pub const NONE: ExitReport = ExitReport::from_word(0);
+    pub const NONE: ExitReport = ExitReport::from_bits(0);
 
-    pub(crate) const fn from_word(word: u64) -> ExitReport {
+    pub const fn from_bits(bits: u8) -> ExitReport {
         ExitReport {
-            dumped_core: word & 1 != 0,
-            was_silent: word & 2 != 0,
-            was_unhealthy: word & 4 != 0,
-            has_judged_quit: word & 8 != 0,
+            dumped_core: bits & 1 != 0,
+            was_silent: bits & 2 != 0,
+            was_unhealthy: bits & 4 != 0,
+            has_judged_quit: bits & 8 != 0,
         }
     }
 
-    pub(crate) fn to_word(self) -> u64 {
-        u64::from(self.dumped_core)
-            | (u64::from(self.was_silent) << 1)
-            | (u64::from(self.was_unhealthy) << 2)
-            | (u64::from(self.has_judged_quit) << 3)
+    pub fn to_bits(self) -> u8 {
+        u8::from(self.dumped_core)
+            | (u8::from(self.was_silent) << 1)
+            | (u8::from(self.was_unhealthy) << 2)
+            | (u8::from(self.has_judged_quit) << 3)
     }
 }

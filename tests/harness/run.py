@@ -102,6 +102,10 @@ class Run:
             return result.returncode < 2 and members.items() <= json.loads(result.stdout)[0].items() and result
         return wait_for(f"{members} in sam-status", matching).returncode
 
+    def status(self) -> dict[str, Any]:
+        """Returns what `sam-status --json` shows at the moment."""
+        return json.loads(capture(SAM_STATUS, "--json", str(self.pid)).stdout)[0]
+
     def ends(self, code: int, *logged: str) -> None:
         assert self.process.wait(PATIENCE) == code, self.process.returncode
         self.logged(*logged)
@@ -177,3 +181,12 @@ def sam_run_in_pid_namespace(*options: str) -> list[str]:
 def sam_status_prints(pid: int, *arguments: str) -> None:
     wait_for(f"{pid} from sam-status", lambda: capture(SAM_STATUS, *arguments).stdout == f"{pid}\n")
     assert capture(SAM_STATUS, *arguments).returncode == 0
+
+
+def acting(options: str, env: dict[str, str] | None = None, **handlers: str) -> Run:
+    """Runs actor.py with these signal handlers, and waits until sam-status reports it as healthy."""
+    arguments = [f"{name}={statement}" for name, statement in handlers.items()]
+    run = Run(f"--ready {options}", [PYTHON, f"{HERE}/actor.py", *arguments], env)
+    run.says("up")
+    run.shown(state="running")
+    return run

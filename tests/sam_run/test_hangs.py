@@ -119,5 +119,6 @@ def test_program_that_a_debugger_has_stopped_is_not_killed_on_request() -> None:
     # Four intervals.
     time.sleep(2)
     assert is_alive(main) and "restarted" not in run.log()
+    assert run.shown(well=False) == 1
     ptrace(detach, main, None, None)
     run.logged("restarted as instance 2")

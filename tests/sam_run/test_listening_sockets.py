@@ -13,7 +13,7 @@ from harness.basics import read, require, sh, wait_for
 from harness.network import clients, free_port, pid_at, unix_socket
 from harness.paths import PYTHON, SAM_RUN, STATIC_SERVER
 from harness.processes import wait_for_end
-from harness.run import PROGRAM, SUPERVISOR, Run, Served, python_server
+from harness.run import PROGRAM, SUPERVISOR, Run, Served, python_server, trapping
 
 
 def listen_on(name: str) -> str:
@@ -156,3 +156,58 @@ def test_listening_socket_survives_100_crashes() -> None:
             last = pid_at(run.port, other_than=last)
             os.kill(last, SIGKILL)
     run.logged("restarted as instance 101")
+
+
+@pytest.mark.parametrize("address", ["{}", ":{}", "localhost:{}", "tcp://127.0.0.1:{}"])
+def test_address_in_a_common_spelling_takes_clients_on_loopback(address: str) -> None:
+    port = free_port()
+    Run(f"--listen {address.format(port)}").program()
+    socket.create_connection(("127.0.0.1", port)).close()
+
+
+def ask_unix(question: bytes) -> bytes:
+    client = unix_socket()
+    client.connect("socket")
+    client.sendall(question)
+    return client.recv(10)
+
+
+# Runs what its first client sends, and exits.
+OBEDIENT = ("import os, socket\nlistener = socket.socket(fileno=3)\nprint('up', flush=True)\n"
+            "client = listener.accept()[0]\nexec(client.recv(100))\nclient.sendall(b'ok')")
+
+
+@pytest.mark.parametrize("damage", [b"listener.shutdown(socket.SHUT_RDWR)", b"os.unlink('socket')"])
+def test_unix_socket_that_an_instance_has_made_unusable_is_replaced(damage: bytes) -> None:
+    run = Run(f"{listen_on('socket')} --socket-mode 0640 --restart-delay 200ms", [PYTHON, "-c", OBEDIENT])
+    for _ in range(2):
+        run.says("up")
+        assert ask_unix(damage) == b"ok"
+
+    # The replacement outlives its instance, so the second client waits during the restart.
+    run.says("up")
+    assert ask_unix(b"pass") == ask_unix(b"pass") == b"ok"
+    assert os.stat("socket").st_mode & 0o777 == 0o640
+    run.end_by(SIGTERM)
+    assert not os.path.lexists("socket")
+
+
+def test_unix_socket_that_was_moved_keeps_serving() -> None:
+    run = Run(listen_on("first"), [PYTHON, "-c", OBEDIENT])
+    run.says("up")
+    os.rename("first", "socket")
+    assert ask_unix(b"pass") == ask_unix(b"pass") == b"ok"
+
+
+def test_socket_of_the_next_sam_run_survives_the_exit_of_the_previous_one() -> None:
+    # The file system may give the new file the inode number of the old one.
+    old = trapping("trap 'exec 3<&-; echo closed' TERM", listen_on("socket"))
+    program = old.program()
+    os.kill(old.pid, SIGTERM)
+    old.says("closed")
+    wait_for("a stale socket", lambda: unix_socket(socket.SOCK_DGRAM).connect_ex("socket") == errno.ECONNREFUSED)
+
+    Run(listen_on("socket"), [PYTHON, "-c", OBEDIENT]).says("up")
+    os.kill(program, SIGKILL)
+    old.ends(-SIGKILL)
+    assert ask_unix(b"pass") == b"ok"

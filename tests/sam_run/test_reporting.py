@@ -2,14 +2,17 @@
 
 import os
 import re
+import resource
 import shutil
+import socket
 from signal import SIGKILL
 
 import pytest
-from harness.basics import require, sh
+from harness.basics import PATIENCE, capture, read, require, sh
+from harness.network import unix_socket
 from harness.paths import PYTHON, SAM_RUN
 from harness.run import NOTIFY, Run, sam_status_prints
-from harness.servers import write
+from harness.servers import IS_ROOT, write
 from harness.terminal import Terminal
 
 
@@ -56,3 +59,39 @@ def test_log_has_times_on_a_terminal_and_on_request() -> None:
     for variable, before in [("", time_of_day), ("SAM_LOG_TIME=0", "")]:
         shown = Terminal().type(f"{variable} {SAM_RUN} --restart=never false\n", "exited 1")
         assert re.search(rf"\n{before}sam\[.*$", shown)
+
+
+@pytest.mark.parametrize(("options", "variable", "name"), [
+    ("", "", "sleep"),
+    ("", '"web"', "web"),
+    (os.fsdecode(b"--name caf\xe9"), "web", "caf\ufffd"),
+])
+def test_name_is_taken_as_people_type_it(options: str, variable: str, name: str) -> None:
+    Run(options, env={"SAM_NAME": variable}).shown(program=name)
+
+
+def test_core_dump_of_the_program_is_reported() -> None:
+    require(not read("/proc/sys/kernel/core_pattern").startswith(("|", "/", "@")), "core files go elsewhere")
+    require(resource.getrlimit(resource.RLIMIT_CORE)[1] == resource.RLIM_INFINITY, "core files are limited")
+    run = Run("--restart-delay 1h", sh("ulimit -c unlimited; kill -SEGV $$"))
+    run.shown(state="delayed")
+    assert run.status()["last_end"]["core"]
+    run.logged("died of SIGSEGV (core requested) and is restarted")
+
+
+def test_journal_has_the_pid_of_the_program_in_every_event() -> None:
+    private = ["unshare", *([] if IS_ROOT else ["--map-root-user"]), "--mount"]
+    require(capture(*private, "mount", "-t", "tmpfs", "none", "/run").returncode == 0, "cannot mount file systems")
+    journal = unix_socket(socket.SOCK_DGRAM)
+    journal.bind("journal")
+    journal.settimeout(PATIENCE)
+    script = 'mount -t tmpfs none /run; mkdir -p /run/systemd/journal; ln -s "$PWD/journal" /run/systemd/journal/socket; exec "$@"'
+    run = Run("--restart-limit 1/1h", sh("echo $$; exit 1"), {"SAM_LOG": "journal"}, [*private, *sh(script, SAM_RUN)])
+    first, second = run.line(), run.line()
+
+    events = []
+    while ("gave-up", None) not in events:
+        fields = dict(re.findall(r"(?m)^(SAM_\w+)=(.*)", journal.recv(4096).decode()))
+        events.append((fields["SAM_STEP"], fields.get("SAM_PID")))
+    assert [event for event in events if event[0] != "program"] == [
+        ("started", first), ("lost", first), ("restarted", second), ("lost", second), ("gave-up", None)]

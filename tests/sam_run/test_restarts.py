@@ -12,7 +12,7 @@ from signal import SIGKILL, SIGUSR1, SIGUSR2
 import pytest
 from harness.basics import require, sh, wait_for
 from harness.network import free_port
-from harness.paths import PYTHON
+from harness.paths import PYTHON, SAM_RUN
 from harness.processes import wait_for_end
 from harness.run import GUARD, IDLE, PROGRAM, SLEEP, Run, Served, public_copy, run_as
 from harness.servers import NOBODY, write
@@ -180,3 +180,35 @@ def test_next_instance_starts_in_the_folder_that_has_the_name_now() -> None:
 @pytest.mark.parametrize("options", ["--restart=never", "--restart=on-failure"])
 def test_setuid_program_works(options: str) -> None:
     assert run_as(NOBODY, options, [public_copy("id", 0o4755), "-u"]).output() == "0\n"
+
+
+@pytest.mark.parametrize("options", ["", "--restart on-failure", "--check true"])
+def test_listed_exit_code_is_final_and_others_are_not(options: str) -> None:
+    run = Run(f"{options} --no-restart-on 2,78", sh("echo x >>count; [ $(wc -l <count) = 3 ] && exit 78; exit 1"))
+    run.ends(78, "restarted as instance 3")
+
+
+def test_worker_that_exits_with_0_after_each_job_is_neither_delayed_nor_failing() -> None:
+    run = Run("", sh("echo x >>count; [ $(wc -l <count) = 5 ] && exec sleep 1000; sleep 1.5"))
+    assert run.shown(instance=5, state="running", failing=False) == 0
+    assert "restart delay)" not in run.log()
+
+
+def test_program_that_exits_with_0_at_once_is_slowed_down_and_failing() -> None:
+    run = Run("", ["true"])
+    run.logged("instance 9 is started in")
+    assert run.shown(failing=True) == 1
+
+
+def test_first_restart_has_no_delay_unless_one_was_chosen() -> None:
+    for options, is_delayed in [("", False), ("--restart-delay 1ms..10s", True)]:
+        run = Run(options, ["false"])
+        run.logged("instance 3 is started in")
+        assert ("instance 2 is started in" in run.log()) == is_delayed
+
+
+def test_value_after_a_switch_is_refused_and_an_unquoted_check_gets_a_warning() -> None:
+    Run("--watchdog true").ends(125, "--watchdog takes no value")
+    Run("--restart no --check test true").ends(0, "in quotes")
+    run = Run(None, [SAM_RUN, "--restart=no", "echo", "log", "--", "file"], {"SAM_LOG": "off"})
+    assert run.output() == "log -- file\n" and not run.log()

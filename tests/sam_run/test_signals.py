@@ -75,3 +75,14 @@ def test_signals_are_passed_on_and_stop_signal_replaces_sigterm(options: str) ->
         os.kill(run.pid, sign)
         run.says(answer)
     assert run.end_by(SIGTERM) == 5
+
+
+@pytest.mark.parametrize("sign", [signal.SIGWINCH, signal.SIGRTMIN + 3])
+def test_end_signal_is_a_stop_request_like_sigterm(sign: int) -> None:
+    delayed = Run(f"--end-signal {int(sign)} --restart-delay 1h", ["false"])
+    delayed.shown(state="delayed")
+    assert delayed.end_by(sign) in [-sign, 128 + sign]
+
+    run = trapping(f"trap '' {int(sign)}", f"--end-signal {int(sign)}")
+    os.kill(run.pid, sign)
+    assert run.shown(state="told to end") == 1

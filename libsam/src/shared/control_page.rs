@@ -123,7 +123,7 @@ impl InstanceSide {
 
     /// Stores the facts about the exit of a wrapped program, before the wrapper exits.
     pub fn report_exit(&self, report: ExitReport) {
-        store(&self.0, Word::ExitReport, report.to_word());
+        store(&self.0, Word::ExitReport, report.to_bits().into());
     }
 
     /// Returns the signal of [`SupervisorSide::note_delivered`], once.

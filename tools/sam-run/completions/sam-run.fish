@@ -7,7 +7,7 @@ function __sam_run_command
             string escape -- $words
             return 0
         end
-        string match -qr -- '=|^-[in].|^-+(watchdog|ready|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
+        string match -qr -- '=|^-[in].|^-+(watchdog|ready|non-blocking|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
         set -e words[1]
     end
     return 1
@@ -28,22 +28,25 @@ complete -c sam-run -n __sam_run_takes_options -s n -l name -x -d 'Name in sam-s
 complete -c sam-run -n __sam_run_takes_options -s i -l interval -x -d 'Longest silence between two heartbeats'
 complete -c sam-run -n __sam_run_takes_options -l watchdog -d 'Take WATCHDOG=1 as a heartbeat'
 complete -c sam-run -n __sam_run_takes_options -l check -x -d 'Take the success of a command as a heartbeat'
+complete -c sam-run -n __sam_run_takes_options -l check-http -x -d 'Take a successful HTTP request as a heartbeat'
 complete -c sam-run -n __sam_run_takes_options -l check-every -x -d 'Time between two checks'
 complete -c sam-run -n __sam_run_takes_options -l check-timeout -x -d 'Time after which a check is killed'
 complete -c sam-run -n __sam_run_takes_options -l check-start -x -d 'Time after a start in which the check may fail'
 complete -c sam-run -n __sam_run_takes_options -l notify-access -x -a 'main all' -d 'Processes whose messages count'
 complete -c sam-run -n __sam_run_takes_options -l ready -d 'Begin supervision with READY=1'
 complete -c sam-run -n __sam_run_takes_options -l start-timeout -x -d 'Longest time until READY=1'
+complete -c sam-run -n __sam_run_takes_options -l stop-timeout -x -d 'Longest time that a stop may take'
 complete -c sam-run -n __sam_run_takes_options -l listen -x -d 'Pass a socket to every instance'
 complete -c sam-run -n __sam_run_takes_options -l socket-mode -x -d 'Mode of Unix sockets'
 complete -c sam-run -n __sam_run_takes_options -l non-blocking -d 'Pass the sockets with O_NONBLOCK'
 complete -c sam-run -n __sam_run_takes_options -l quorum -d 'Run only with quorum'
 complete -c sam-run -n __sam_run_takes_options -l cmap -d 'Show the state to the watchdog of corosync'
-complete -c sam-run -n __sam_run_takes_options -l restart -x -a 'always on-failure never' -d 'Ends that a restart follows'
+complete -c sam-run -n __sam_run_takes_options -l restart -x -a 'always on-failure never' -d 'When to restart the program'
+complete -c sam-run -n __sam_run_takes_options -l no-restart-on -x -d 'Exit codes after which not to restart'
 complete -c sam-run -n __sam_run_takes_options -l restart-limit -x -d 'Give up after N restarts in TIME'
 complete -c sam-run -n __sam_run_takes_options -l restart-delay -x -d 'Wait before a restart'
 complete -c sam-run -n __sam_run_takes_options -l stop-signal -x -a '(__sam_run_signals)' -d 'Signal in place of SIGTERM'
-complete -c sam-run -n __sam_run_takes_options -l end-signal -x -a '(__sam_run_signals)' -d 'Signal that ends the program for good'
+complete -c sam-run -n __sam_run_takes_options -l end-signal -x -a '(__sam_run_signals)' -d 'Signal that stops the program for good'
 complete -c sam-run -n __sam_run_takes_options -l warn-signal -x -a '(__sam_run_signals)' -d 'Signal that warns a silent program'
 complete -c sam-run -n __sam_run_takes_options -l hang-signal -x -a '(__sam_run_signals)' -d 'Signal for a hung program before SIGKILL'
 complete -c sam-run -n __sam_run_takes_options -s h -l help -d 'Print help'

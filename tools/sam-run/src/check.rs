@@ -1,171 +1,290 @@
-//! The check command, which tells whether the program works.
+//! The check, which tells whether the program is healthy: when it runs, and what is logged of it.
+//!
+//! Each check runs in a process of its own, so that it can never block the agent.
 
-use std::ffi::{OsStr, OsString};
-use std::io;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+mod command;
+mod http;
 
-use libsam::engine;
-use libsam::engine::process::{ExitStatus, exit_now};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::time::Duration;
+
+use libsam::engine::process::ExitStatus;
+use nix::fcntl::OFlag;
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal, kill, killpg};
-use nix::unistd::{ForkResult, Pid, fork};
-use sam_run::values::show_time;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{AccessFlags, ForkResult, Pid, access, pipe2};
+use sam_run::http::Url;
+use sam_run::options::{CheckTimes, Options};
+use sam_run::state::Time;
+use sam_run::values::{self, show_time};
 
-use crate::process;
-use crate::program::Inherited;
+use crate::log::Log;
+use crate::program::{NOT_EXECUTABLE, NOT_FOUND};
+use crate::signals::InheritedSignals;
+use crate::{process, sys};
 
-/// The longest pause between two checks until one has succeeded, so that a long `--check-every` does not miss the start.
+/// The longest pause between checks until one has passed, so that a long `--check-every` does not
+/// miss the start.
 const START_PAUSE: Duration = Duration::from_millis(500);
 
-/// A command that is run again and again.
+/// The length at which the explanation of a failed check is cut off.
+const MAX_EXPLANATION_BYTES: usize = 200;
+
+/// What is checked.
+#[derive(Debug)]
+pub enum Target {
+    Command {
+        /// The command as it was given.
+        text: String,
+        words: Vec<OsString>,
+    },
+    Http(Url),
+}
+
+impl Target {
+    /// Returns the check that the options ask for, if any.
+    ///
+    /// # Errors
+    /// The check cannot be run on this system.
+    pub fn of(options: &Options) -> Result<Option<Target>, String> {
+        if let Some(url) = &options.check_http {
+            // A static glibc would load the name services of whatever C library is installed.
+            if cfg!(target_feature = "crt-static") && url.known_addresses().is_none() {
+                return Err(format!(
+                    "the static sam-run cannot look up {}: use localhost or a numeric address",
+                    url.host
+                ));
+            }
+            return Ok(Some(Target::Http(url.clone())));
+        }
+
+        let Some(command) = &options.check else {
+            return Ok(None);
+        };
+        let has_shell = access(values::SHELL, AccessFlags::X_OK).is_ok();
+        Ok(Some(Target::Command {
+            text: command.to_string_lossy().into_owned(),
+            words: values::check_words(command, has_shell)?,
+        }))
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Target::Command { text, .. } => format!("check `{text}`"),
+            Target::Http(url) => format!("check of {url}"),
+        }
+    }
+
+    /// Returns the signal that aborts a check. A command has processes that must be killed first.
+    fn abort_signal(&self) -> Signal {
+        match self {
+            Target::Command { .. } => Signal::SIGTERM,
+            Target::Http(_) => Signal::SIGKILL,
+        }
+    }
+}
+
+/// The result of one check.
+#[derive(Debug)]
+pub enum Outcome {
+    Passed { started: Time },
+    Failed(Failure),
+}
+
+#[derive(Debug)]
+pub struct Failure {
+    /// What has happened, such as "exited 1".
+    summary: String,
+    /// The last line of the command's output, or the error of the request.
+    explanation: String,
+    /// `true` if the check itself is broken, and says nothing about the program.
+    is_broken: bool,
+}
+
+#[derive(Debug)]
+struct Running {
+    pid: Pid,
+    started: Time,
+    /// The pipe to which the process writes its explanation before it exits.
+    explanation: File,
+}
+
 #[derive(Debug)]
 pub struct Check {
-    /// The command as it was given, for the log.
-    command: String,
-    words: &'static [OsString],
-    every: Duration,
-    timeout: Duration,
-    /// The time of the next start.
-    due: Instant,
-    /// The process that runs the check, and its start.
-    running: Option<(Pid, Instant)>,
+    target: &'static Target,
+    signals: &'static InheritedSignals,
+    times: CheckTimes,
+    next_start: Time,
+    running: Option<Running>,
     has_passed: bool,
-    /// The last log line about a check that failed.
-    said: Option<String>,
+    /// The summary of the last failure that was logged, until a check passes.
+    logged: Option<String>,
 }
 
 impl Check {
-    /// Returns a check that is due at `now`.
+    /// Returns a check that is due at once.
     pub fn new(
-        command: &OsStr,
-        words: &'static [OsString],
-        (every, timeout): (Duration, Duration),
-        now: Instant,
+        target: &'static Target,
+        times: CheckTimes,
+        signals: &'static InheritedSignals,
     ) -> Check {
-        let command = command.to_string_lossy().into_owned();
         Check {
-            command,
-            words,
-            every,
-            timeout,
-            due: now,
+            target,
+            signals,
+            times,
+            next_start: Time::ZERO,
             running: None,
             has_passed: false,
-            said: None,
+            logged: None,
         }
     }
 
-    /// Returns when to call `run_due`.
-    pub fn due(&self) -> Instant {
-        self.running
-            .map_or(self.due, |(_, started)| started + self.timeout)
+    /// Returns the time at which to call [`run_due`](Self::run_due).
+    pub fn due(&self) -> Time {
+        match &self.running {
+            Some(running) => running.started + self.times.timeout,
+            None => self.next_start,
+        }
     }
 
-    /// Starts the check, or ends one that takes too long. Returns a line for the log.
-    pub fn run_due(
-        &mut self,
-        now: Instant,
-        is_excused: bool,
-        inherited: &Inherited,
-    ) -> Option<String> {
+    /// Moves the next check to `time`.
+    pub fn schedule(&mut self, time: Time) {
+        self.next_start = time;
+    }
+
+    /// Returns the process that runs the check at the moment.
+    pub fn pid(&self) -> Option<Pid> {
+        self.running.as_ref().map(|running| running.pid)
+    }
+
+    /// Starts a check, or aborts one that takes too long. `main` is the program's main process.
+    pub fn run_due(&mut self, now: Time, main: Pid) -> Option<Outcome> {
         if now < self.due() {
             return None;
         }
-        if let Some((pid, _)) = self.running.take() {
-            let _ = kill(pid, Signal::SIGTERM);
-            self.due = self.due.max(now);
-            return self.failed(
-                format!("was killed after {}", show_time(self.timeout)),
-                is_excused,
-            );
-        }
-        self.due = now
-            + if self.has_passed {
-                self.every
-            } else {
-                self.every.min(START_PAUSE)
-            };
-        // SAFETY: this process has one thread, so the new process may call any function.
-        match unsafe { fork() } {
-            Ok(ForkResult::Child) => run(self.words, inherited),
-            Ok(ForkResult::Parent { child }) => {
-                self.running = Some((child, now));
-                None
-            }
-            Err(error) => self.failed(format!("cannot be started: {error}"), false),
-        }
-    }
 
-    /// Takes the end of the process that runs the check. Returns a line for the log.
-    pub fn ended(&mut self, status: ExitStatus, is_excused: bool) -> Option<String> {
-        let (_, started) = self.running.take()?;
-        match status {
-            ExitStatus::Exited(0) => {
-                (self.has_passed, self.due) = (true, started + self.every);
-                self.said
-                    .take()
-                    .map(|_| format!("check `{}` succeeds again", self.command))
-            }
-            ExitStatus::Exited(126) => self.failed(
-                "exited 126, as for a file that is not executable".into(),
+        let (summary, is_broken) = if self.running.is_some() {
+            self.abort();
+            (
+                format!("was killed after {}", show_time(self.times.timeout)),
                 false,
+            )
+        } else {
+            let error = self.start(now, main).err()?;
+            (format!("cannot be started: {error}"), true)
+        };
+        Some(Outcome::Failed(Failure {
+            summary,
+            explanation: String::new(),
+            is_broken,
+        }))
+    }
+
+    /// Aborts the check that is running, if any.
+    pub fn abort(&mut self) {
+        if let Some(running) = self.running.take() {
+            let _ = kill(running.pid, self.target.abort_signal());
+        }
+    }
+
+    fn start(&mut self, now: Time, main: Pid) -> io::Result<()> {
+        let pause = if self.has_passed {
+            self.times.every
+        } else {
+            self.times.every.min(START_PAUSE)
+        };
+        self.next_start = now + pause;
+
+        let (reader, writer) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
+        match sys::fork()? {
+            ForkResult::Child => self.run_in_child(main, writer.into()),
+            ForkResult::Parent { child } => {
+                self.running = Some(Running {
+                    pid: child,
+                    started: now,
+                    explanation: reader.into(),
+                });
+                Ok(())
+            }
+        }
+    }
+
+    fn run_in_child(&self, main: Pid, mut explanation_pipe: File) -> ! {
+        let _ = prctl::set_name(c"sam-check");
+        let _ = prctl::set_pdeathsig(self.target.abort_signal());
+
+        let (status, mut explanation) = match self.target {
+            Target::Command { words, .. } => command::run(words, main, self.signals),
+            Target::Http(url) => match http::run(url) {
+                Ok(()) => (ExitStatus::Exited(0), Vec::new()),
+                Err(error) => (ExitStatus::Exited(1), error.to_string().into_bytes()),
+            },
+        };
+        explanation.truncate(MAX_EXPLANATION_BYTES);
+        let _ = explanation_pipe.write_all(&explanation);
+        process::exit_as(status)
+    }
+
+    /// Handles the exit of the process `pid`. Returns `None` unless it was running the check.
+    pub fn exited(&mut self, pid: Pid, status: ExitStatus) -> Option<Outcome> {
+        let mut running = self.running.take_if(|running| running.pid == pid)?;
+        if status == ExitStatus::Exited(0) {
+            if !self.has_passed {
+                self.has_passed = true;
+                self.next_start = running.started + self.times.every;
+            }
+            return Some(Outcome::Passed {
+                started: running.started,
+            });
+        }
+
+        let mut explanation = Vec::new();
+        let _ = running.explanation.read_to_end(&mut explanation);
+        let (summary, is_broken) = match (self.target, status) {
+            (Target::Http(_), _) => ("failed".to_owned(), false),
+            (_, ExitStatus::Exited(NOT_EXECUTABLE)) => (
+                format!("{status}, as for a file that is not executable"),
+                true,
             ),
-            ExitStatus::Exited(127) => self.failed(
-                "exited 127, as for a command that is not found".into(),
-                false,
+            (_, ExitStatus::Exited(NOT_FOUND)) => (
+                format!("{status}, as for a command that is not found"),
+                true,
             ),
-            status => self.failed(status.to_string(), is_excused),
-        }
+            _ => (status.to_string(), false),
+        };
+        let explanation = String::from_utf8_lossy(&explanation).into_owned();
+        Some(Outcome::Failed(Failure {
+            summary,
+            explanation,
+            is_broken,
+        }))
     }
 
-    /// Returns the process that runs the check.
-    pub fn pid(&self) -> Option<Pid> {
-        self.running.map(|(pid, _)| pid)
-    }
+    /// Logs a change of the outcome. A program that `may_be_starting` is expected to fail.
+    pub fn log(&mut self, outcome: &Outcome, may_be_starting: bool, log: &mut Log) {
+        let name = self.target.name();
+        let Outcome::Failed(failure) = outcome else {
+            if self.logged.take().is_some() {
+                log.warn(format_args!("{name} succeeds again"));
+            }
+            return;
+        };
 
-    /// Returns a line for the log, unless the last one said the same, or the program may still be starting.
-    fn failed(&mut self, how: String, is_excused: bool) -> Option<String> {
-        if is_excused && !self.has_passed {
-            return None;
+        let is_expected = may_be_starting && !self.has_passed && !failure.is_broken;
+        if is_expected || self.logged.as_ref() == Some(&failure.summary) {
+            return;
         }
-        let line = format!("check `{}` {how}", self.command);
-        (self.said.replace(line.clone()).as_ref() != Some(&line)).then_some(line)
-    }
-}
+        self.logged = Some(failure.summary.clone());
 
-/// Runs the command in the calling process, which was forked for it, and ends as the command ends, or at SIGTERM. The
-/// orphans of the command become children of this process, so that none is taken for one of the program.
-fn run(words: &[OsString], inherited: &Inherited) -> ! {
-    let _ = prctl::set_name(c"sam-check");
-    let _ = prctl::set_child_subreaper(true);
-    let _ = prctl::set_pdeathsig(Signal::SIGTERM);
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]);
-    let null = || engine::fd::open_dev_null().map_or_else(|_| Stdio::null(), Stdio::from);
-    command.stdin(null()).stdout(null()).stderr(null());
-    command
-        .env_remove("NOTIFY_SOCKET")
-        .env_remove("WATCHDOG_USEC");
-    command.process_group(0);
-    inherited.pass_on(&mut command, || Ok(()));
-    let main = match command.spawn() {
-        Ok(main) => Pid::from_raw(main.id() as i32),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => exit_now(127),
-        Err(_) => exit_now(126),
-    };
-    let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
-    let status = loop {
-        if signals.wait() == Ok(Signal::SIGTERM) {
-            break ExitStatus::Exited(1);
+        if failure.explanation.is_empty() {
+            log.warn(format_args!("{name} {}", failure.summary));
+        } else {
+            log.warn(format_args!(
+                "{name} {}: {}",
+                failure.summary, failure.explanation
+            ));
         }
-        if let Some(status) = process::reap(main) {
-            break status;
-        }
-    };
-    // Where /proc cannot be read, its group is all that is found.
-    let _ = killpg(main, Signal::SIGKILL);
-    process::end_children();
-    process::exit_as(status)
+    }
 }

@@ -1,94 +1,104 @@
-//! What a program finds at its start and may leave changed for the next instance: the kernel keeps the flags and the offset
-//! of an open file for all processes that have inherited it. Under sam-run, each start is as the first one was.
+//! The state that an instance may leave changed for the next one.
+//!
+//! The flags and the offset of an open file are shared by all processes that have inherited it.
+//! sam-run restores them, so that every start is like the first.
 
-use std::env;
-use std::fs;
-use std::io;
-use std::os::fd::{BorrowedFd, RawFd};
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
+use libsam::engine::fd::open_dev_null;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::sys::stat::fstat;
+use nix::sys::stat::{FileStat, fstat};
 use nix::unistd::{Whence, lseek64};
+
+use crate::sys::slot::Slot;
 
 /// The state in which sam-run was started.
 #[derive(Debug)]
 pub struct FirstStart {
     /// The flags of the descriptors that the program inherits, such as O_NONBLOCK.
-    flags: Vec<(RawFd, i32)>,
-    /// The offset of the standard input, if that is a file.
+    flags: Vec<(Slot, OFlag)>,
+    /// The offset of standard input, if that is a regular file.
     input_offset: Option<i64>,
-    /// The working directory by its name, which may be another one after an upgrade.
-    folder: Option<PathBuf>,
+    /// The working directory by its name, which may lead elsewhere after an upgrade.
+    working_dir: Option<PathBuf>,
 }
 
 impl FirstStart {
-    /// Records the state of this process. The program inherits the descriptors below `end`.
-    /// With `non_blocking`, it gets the sockets among them with O_NONBLOCK.
-    pub fn record(end: RawFd, non_blocking: bool) -> FirstStart {
-        let added = |fd| {
-            if non_blocking && fd > libc::STDERR_FILENO {
-                libc::O_NONBLOCK
-            } else {
-                0
-            }
+    /// Records the state of this process. With `non_blocking`, the program gets `sockets` with
+    /// O_NONBLOCK.
+    pub fn record(standard: &[Slot], sockets: &[Slot], non_blocking: bool) -> FirstStart {
+        let socket_flags = if non_blocking {
+            OFlag::O_NONBLOCK
+        } else {
+            OFlag::empty()
         };
-        let flags = |fd| Some((fd, fcntl(borrow(fd), FcntlArg::F_GETFL).ok()? | added(fd)));
-        let flags = (0..end).filter_map(flags).collect();
+        let mut flags = Vec::new();
+        for (slots, added) in [(standard, OFlag::empty()), (sockets, socket_flags)] {
+            for &slot in slots {
+                if let Ok(bits) = fcntl(slot, FcntlArg::F_GETFL) {
+                    flags.push((slot, OFlag::from_bits_retain(bits) | added));
+                }
+            }
+        }
+
         FirstStart {
             flags,
             input_offset: input_offset(),
-            folder: folder(),
+            working_dir: working_dir(),
         }
     }
 
-    /// Restores the state, as far as the kernel allows it. To be called outside the supervisor, before each start.
+    /// Restores the state as far as the kernel allows.
     pub fn restore(&self) {
-        for &(fd, flags) in &self.flags {
-            let _ = fcntl(
-                borrow(fd),
-                FcntlArg::F_SETFL(OFlag::from_bits_retain(flags)),
-            );
+        for &(slot, flags) in &self.flags {
+            let _ = fcntl(slot, FcntlArg::F_SETFL(flags));
         }
         if let Some(offset) = self.input_offset {
             let _ = lseek64(io::stdin(), offset, Whence::SeekSet);
         }
-        self.folder
-            .iter()
-            .for_each(|folder| drop(env::set_current_dir(folder)));
+        if let Some(directory) = &self.working_dir {
+            let _ = env::set_current_dir(directory);
+        }
     }
 }
 
-fn borrow(fd: RawFd) -> BorrowedFd<'static> {
-    // SAFETY: the standard descriptors and the sockets for the program stay open as long as this process.
-    unsafe { BorrowedFd::borrow_raw(fd) }
+/// Returns the standard descriptors. Those that are closed are filled, so that no other descriptor
+/// of sam-run gets their number. The program finds them closed, because they are close-on-exec.
+pub fn occupy_standard_descriptors() -> nix::Result<Vec<Slot>> {
+    let occupy = |number| match Slot::inherited(number) {
+        Some(slot) => Ok(slot),
+        None => Slot::reserve(number, open_dev_null()?),
+    };
+    (0..=libc::STDERR_FILENO).map(occupy).collect()
 }
 
-/// Returns the offset of the standard input, if that is a file and no output of the program as well.
+/// Returns the offset of standard input, if that is a regular file that is not also an output.
 fn input_offset() -> Option<i64> {
     let input = fstat(io::stdin()).ok()?;
-    let is_output = |fd| {
-        fstat(borrow(fd))
-            .is_ok_and(|file| (file.st_dev, file.st_ino) == (input.st_dev, input.st_ino))
-    };
-    let is_file =
-        input.st_mode & libc::S_IFMT == libc::S_IFREG && ![1, 2].into_iter().any(is_output);
-    is_file
-        .then(|| lseek64(io::stdin(), 0, Whence::SeekCur).ok())
+    let is_input = |file: &FileStat| (file.st_dev, file.st_ino) == (input.st_dev, input.st_ino);
+    let is_output = [fstat(io::stdout()), fstat(io::stderr())]
+        .iter()
         .flatten()
+        .any(is_input);
+    if input.st_mode & libc::S_IFMT != libc::S_IFREG || is_output {
+        return None;
+    }
+    lseek64(io::stdin(), 0, Whence::SeekCur).ok()
 }
 
-/// Returns the working directory by the name in PWD, which may contain links, or else by its own.
-fn folder() -> Option<PathBuf> {
-    let id = |path: &PathBuf| {
-        fs::metadata(path)
-            .ok()
-            .map(|folder| (folder.dev(), folder.ino()))
-    };
-    let named = env::var_os("PWD").map(PathBuf::from);
-    let named = named.filter(|path| {
-        path.is_absolute() && id(path).is_some_and(|named| Some(named) == id(&".".into()))
-    });
-    named.or_else(|| env::current_dir().ok())
+/// Returns the name of the working directory: PWD, which may contain links, if that is up to date.
+fn working_dir() -> Option<PathBuf> {
+    match env::var_os("PWD").map(PathBuf::from) {
+        Some(pwd) if pwd.is_absolute() && is_working_dir(&pwd) => Some(pwd),
+        _ => env::current_dir().ok(),
+    }
+}
+
+fn is_working_dir(path: &Path) -> bool {
+    match (fs::metadata(path), fs::metadata(".")) {
+        (Ok(named), Ok(current)) => (named.dev(), named.ino()) == (current.dev(), current.ino()),
+        _ => false,
+    }
 }

@@ -1,143 +1,161 @@
-//! The guard: the instance that the supervisor knows. It starts the agent, which runs the program, and ends as the agent
-//! ends. It passes the supervisor's signals on to the agent, and the agent's calls on to libsam.
+//! The guard, which is the instance as far as libsam is concerned.
 //!
-//! The guard ends the program if the supervisor is killed, and the agent does if the guard is. Both keep their user, so the
-//! kernel does not forget whose end they are to notice, as it does for a program that changes its own.
+//! It starts the agent, and exits as the agent does. In between, it passes the supervisor's signals
+//! on to the agent, and the agent's requests on to libsam.
+//!
+//! The guard kills the program if the supervisor is killed, and the agent does if the guard is. The
+//! parent-death signal could not do that, because the kernel clears it when the program changes its
+//! user.
 
-use std::io::{Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use libsam::engine;
-use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::Condition;
-use nix::poll::PollTimeout;
+use libsam::engine::control_page::InstanceSide;
+use libsam::engine::process::{ExitStatus, exit_now};
+use libsam::engine::session::Session;
+use libsam::engine::signal::Signal;
+use libsam::engine::{time, wrapper};
 use nix::sys::prctl;
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd, siginfo};
-use nix::unistd::{ForkResult, Pid, fork, getpid, setpgid};
+use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet, kill};
+use nix::sys::signalfd::{SignalFd, siginfo};
+use nix::unistd::{ForkResult, Pid, getpid, getppid};
 use sam_run::options::Restart;
-use sam_run::state::Rules;
+use sam_run::protocol::{Notice, Request};
+use sam_run::state::{Rules, State};
 
-use crate::agent::{self, Call};
-use crate::process;
-use crate::program::{self, Setup};
+use crate::channel::{self, GuardEnd};
+use crate::program::{self, StartError};
+use crate::setup::Setup;
+use crate::{agent, process, sys};
 
-/// The time that the program has to end after the end of the supervisor. The next supervisor may be started at once, and
-/// needs the ports of the program.
-const LOST_GRACE: Duration = Duration::from_millis(500);
-
-/// Runs the program by an agent, and ends as it ends.
-pub fn run(setup: &'static Setup, instance: u32) -> ! {
-    let rules = Rules::new(
-        &setup.options,
-        &setup.settings,
-        instance,
-        &setup.inherited.ignored,
-    );
-    let is_first = rules.is_first;
-    let started = begin(setup, &rules).and_then(|signals| {
-        let (channel, agent_side) = UnixStream::pair().map_err(|error| error.to_string())?;
-        let is_nonblocking = channel
-            .set_nonblocking(true)
-            .and(agent_side.set_nonblocking(true));
-        is_nonblocking.map_err(|error| error.to_string())?;
-        let notify = match setup.notify.prepare_for_start() {
-            Ok(None) => setup.notify,
-            Ok(Some(replacement)) => Box::leak(Box::new(replacement)),
-            Err(error) => return Err(format!("cannot open a socket for notifications: {error}")),
-        };
-        let guard = getpid();
-        // SAFETY: this process has one thread, so the new process may call any function.
-        match unsafe { fork() }.map_err(|error| format!("cannot fork: {error}"))? {
-            ForkResult::Child => {
-                drop(channel);
-                agent::run(setup, guard, rules, agent_side, signals, notify)
-            }
-            ForkResult::Parent { child } => {
-                if setup.options.restart == Restart::Never {
-                    setup.sockets.release();
-                }
-                Ok(Guard {
-                    setup,
-                    signals,
-                    channel,
-                    agent: child,
-                    deadline: None,
-                })
-            }
-        }
-    });
-    match started {
-        Ok(mut guard) => guard.watch(),
-        Err(error) => {
-            if is_first {
-                let _ = setup.session.stop();
-            }
-            program::give_up(setup.log(), is_first, program::FAILED, &error)
-        }
-    }
-}
-
-/// Begins supervision, and makes the calling process fit for its children.
-fn begin(setup: &Setup, rules: &Rules) -> Result<SignalFd, String> {
-    // So `killall sam-run` reaches the supervisor alone, and sam-status knows sam-run under any file name.
-    let _ = prctl::set_name(engine::wrapper::GUARD_NAME);
-    // Supervision begins first of all, because the end of an instance that is not supervised yet ends the supervisor.
-    // While the guard waits for quorum, a signal that ends the program ends the guard.
-    let mut at_start = SigSet::all();
-    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT] {
-        at_start.remove(signal);
-    }
-    at_start
-        .thread_set_mask()
-        .map_err(|error| format!("cannot block signals: {error}"))?;
-    setup.session.page().inspect(|page| {
-        page.set_condition(if rules.begins_unproven() {
-            Condition::Starting
-        } else {
-            Condition::Running
-        })
-    });
-    if rules.begin_with_supervision() {
-        setup.session.start().map_err(|error| error.to_string())?;
-    }
-    let prepare = || {
-        SigSet::all().thread_set_mask()?;
-        // Signals to the group of the supervisor reach the program once, by way of the supervisor.
-        setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
-        prctl::set_child_subreaper(true)?;
-        // While SIGCHLD is ignored, the kernel discards the exit status of children.
-        program::set_ignored(Signal::SIGCHLD, false)?;
-        // It reads the signals of whichever process reads it, so the agent uses it as well.
-        SignalFd::with_flags(
-            &SigSet::all(),
-            SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK,
-        )
-    };
-    prepare().map_err(|error| format!("cannot prepare the start: {error}"))
-}
+/// The time that the program has to exit after the supervisor was killed. The next supervisor may
+/// be started at once, and needs the program's ports.
+const ORPHAN_GRACE: Duration = Duration::from_millis(500);
 
 struct Guard {
     setup: &'static Setup,
+    session: &'static Session,
+    page: &'static InstanceSide,
     signals: SignalFd,
-    channel: UnixStream,
+    channel: GuardEnd,
     agent: Pid,
-    /// The end of the time that the program has after the end of the supervisor.
+    /// The time at which the program is killed, once the supervisor is gone.
     deadline: Option<Instant>,
 }
 
+/// Runs the instance with this id.
+pub fn run(setup: &'static Setup, session: &'static Session, instance: u32) -> ! {
+    // So that `killall sam-run` reaches only the supervisor.
+    let _ = prctl::set_name(wrapper::GUARD_NAME);
+
+    let rules = Rules::new(
+        &setup.options,
+        &setup.settings,
+        &setup.wrapper,
+        instance,
+        &setup.signals.ignored,
+    );
+    match Guard::start(setup, session, &rules) {
+        Ok(mut guard) => guard.watch(),
+        Err(error) => {
+            if program::report_failure(&error, &rules, &mut setup.log()) {
+                let _ = session.stop();
+            }
+            exit_now(error.code)
+        }
+    }
+}
+
+/// Begins supervision unless it has to wait for READY=1.
+///
+/// This comes first, because the exit of an instance that is not supervised yet is final.
+fn begin_supervision(session: &Session, rules: &Rules) -> Result<(), StartError> {
+    // While the guard waits for quorum, a termination signal has to terminate it.
+    let mut blocked = SigSet::all();
+    for signal in [SIGTERM, SIGINT, SIGQUIT] {
+        blocked.remove(signal);
+    }
+    blocked
+        .thread_set_mask()
+        .map_err(|error| StartError::cannot("block signals", error))?;
+
+    if rules.is_supervised_from_start {
+        session
+            .start()
+            .map_err(|error| StartError::cannot("begin supervision", error))?;
+    }
+    Ok(())
+}
+
+/// Makes the calling process fit to be a parent, and returns the descriptor for its signals.
+fn prepare_for_children() -> nix::Result<SignalFd> {
+    SigSet::all().thread_set_mask()?;
+    // A signal to the supervisor's group must reach the program only once, through the supervisor.
+    process::start_group()?;
+    prctl::set_child_subreaper(true)?;
+    // While SIGCHLD is ignored, the kernel discards the exit status of children.
+    sys::set_ignored(SIGCHLD, false)?;
+    process::open_signalfd(&SigSet::all())
+}
+
 impl Guard {
+    fn start(
+        setup: &'static Setup,
+        session: &'static Session,
+        rules: &Rules,
+    ) -> Result<Guard, StartError> {
+        let page = session.page().expect("an instance has a control page");
+        page.set_condition(State::initial_condition(rules));
+        begin_supervision(session, rules)?;
+
+        let signals = prepare_for_children()
+            .map_err(|error| StartError::cannot("prepare the start", error))?;
+        let (channel, agent_end) =
+            channel::pair().map_err(|error| StartError::cannot("open a socket pair", error))?;
+        let notify = match setup.notify.prepare_for_start() {
+            Ok(None) => &setup.notify,
+            Ok(Some(replacement)) => Box::leak(Box::new(replacement)),
+            Err(error) => return Err(StartError::cannot("open a socket for notifications", error)),
+        };
+        for problem in setup.sockets.prepare_for_start() {
+            setup.log().warn(problem);
+        }
+
+        let guard = getpid();
+        let agent = match sys::fork().map_err(|error| StartError::cannot("fork", error))? {
+            ForkResult::Parent { child } => child,
+            ForkResult::Child => {
+                drop(channel);
+                // A signalfd yields the signals of whichever process reads it.
+                let link = agent::Link {
+                    guard,
+                    channel: agent_end,
+                    signals,
+                };
+                agent::run(setup, rules.clone(), link, notify)
+            }
+        };
+
+        if setup.options.restart == Restart::Never {
+            setup.sockets.release();
+        }
+        Ok(Guard {
+            setup,
+            session,
+            page,
+            signals,
+            channel,
+            agent,
+            deadline: None,
+        })
+    }
+
     fn watch(&mut self) -> ! {
         loop {
             self.wait();
-            self.call();
-            while let Ok(Some(info)) = self.signals.read_signal() {
-                if self.is_from_supervisor(&info) {
-                    self.pass_on(info.ssi_signo as i32);
-                }
-            }
+            self.serve_requests();
+            self.forward_signals();
+
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
             }
@@ -146,7 +164,7 @@ impl Guard {
                 .is_some_and(|deadline| Instant::now() >= deadline)
             {
                 self.finish(ExitStatus::Killed {
-                    signal: engine::signal::Signal::KILL,
+                    signal: Signal::KILL,
                     core: false,
                 });
             }
@@ -154,76 +172,114 @@ impl Guard {
     }
 
     fn wait(&mut self) {
-        let supervisor_pidfd = self
-            .setup
-            .supervisor_pidfd
-            .as_ref()
-            .filter(|_| self.deadline.is_none());
-        let fds = [self.signals.as_fd(), self.channel.as_fd()]
-            .into_iter()
-            .chain(supervisor_pidfd.map(AsFd::as_fd));
-        let timeout = if self.deadline.is_some() {
-            PollTimeout::from(10_u8)
-        } else {
-            PollTimeout::NONE
-        };
-        process::wait_for_input(fds, timeout);
-        if supervisor_pidfd.is_some_and(process::has_ended) {
-            self.deadline = Some(Instant::now() + LOST_GRACE);
+        let mut fds = vec![self.signals.as_fd(), self.channel.as_fd()];
+        if let Some(deadline) = self.deadline {
+            process::wait_for_input(
+                fds,
+                Some(deadline.saturating_duration_since(Instant::now())),
+            );
+            return;
+        }
+
+        let supervisor = self.setup.supervisor_pidfd.as_ref();
+        fds.extend(supervisor.map(AsFd::as_fd));
+        process::wait_for_input(fds, None);
+
+        if supervisor.is_some_and(process::has_exited) {
+            self.deadline = Some(Instant::now() + ORPHAN_GRACE);
             self.setup
                 .log()
                 .warn("supervisor was killed, so the program is told to end");
-            self.pass_on(libc::SIGTERM);
+            self.channel.try_send(Notice::Signal(Signal::TERM));
         }
     }
 
-    /// Returns `true` if the supervisor has sent this signal, or the kernel at its end. The sender is 0 if the supervisor is in
-    /// another PID namespace, and if the kernel had no memory for the sender of a real-time signal. Other processes that
-    /// signal the guard signal everything, such as a service manager at the end of a service.
+    /// Tells the agent of the supervisor's signals. An agent that does not read them has hung, and
+    /// the supervisor will kill it for its silence.
+    fn forward_signals(&self) {
+        while let Ok(Some(info)) = self.signals.read_signal() {
+            let Some(signal) = Signal::from_number(info.ssi_signo as i32) else {
+                continue;
+            };
+            if signal == Signal::CHLD || !self.is_from_supervisor(&info) {
+                continue;
+            }
+
+            if signal.number() == wrapper::warning_signal() {
+                self.channel.try_send(Notice::Warning);
+            } else {
+                self.channel.try_send(Notice::Signal(signal));
+            }
+        }
+
+        if let Some(signal) = self.page.take_delivered() {
+            self.channel.try_send(Notice::Delivered(signal));
+        }
+    }
+
+    /// Returns `true` if the supervisor has sent this signal, or the kernel on its death.
+    ///
+    /// The sender is 0 if the supervisor is in another PID namespace, or if the kernel had no
+    /// memory to record the sender of a real-time signal. Anyone else who signals the guard is
+    /// signalling every process, as a service manager does.
     fn is_from_supervisor(&self, info: &siginfo) -> bool {
-        let is_child = info.ssi_signo as i32 == libc::SIGCHLD;
-        !is_child && [0, self.setup.supervisor.as_raw() as u32].contains(&info.ssi_pid)
+        info.ssi_pid == 0 || info.ssi_pid == self.setup.supervisor.as_raw() as u32
     }
 
-    /// Tells the agent of a signal. If the agent reads no more, it hangs, and the supervisor kills it for its silence.
-    fn pass_on(&mut self, signal: i32) {
-        let _ = self.channel.write(&[signal as u8]);
+    fn serve_requests(&self) {
+        while let Ok(Some(request)) = self.channel.receive() {
+            self.serve(request);
+        }
     }
 
-    /// Makes the calls that the agent has asked for.
-    fn call(&mut self) {
-        let mut calls = [0; 64];
-        while let Ok(length @ 1..) = self.channel.read(&mut calls) {
-            for &call in &calls[..length] {
-                // Once the supervisor has ended, SIGTERM says so. Supervision that has not begun cannot be stopped.
-                let session = self.setup.session;
-                if call == Call::Beat as u8 {
-                    let _ = session.heartbeat();
-                } else if call == Call::Stop as u8 {
-                    let _ = session.stop();
-                    self.setup.sockets.release();
-                } else if call == Call::Works as u8 {
-                    session
-                        .page()
-                        .inspect(|page| page.set_condition(Condition::Running));
-                } else if let Err(error) = session.start() {
+    /// Calls that fail are harmless: either supervision has not begun, or the supervisor is gone,
+    /// which the guard notices anyway.
+    fn serve(&self, request: Request) {
+        match request {
+            Request::Start => {
+                if let Err(error) = self.session.start() {
                     self.setup.log().warn(error);
                 }
             }
+            Request::Stop => {
+                let _ = self.session.stop();
+                self.setup.sockets.release();
+                self.setup.sockets.release_replacements();
+            }
+            Request::Heartbeat => {
+                let _ = self.session.heartbeat();
+            }
+            Request::Postpone => self.page.postpone_kill(time::now()),
+            Request::SetProgram(pid) => {
+                self.page.set_program(pid);
+                self.wake_supervisor();
+            }
+            Request::Show(condition) => self.page.set_condition(condition),
+            Request::Report(report) => self.page.report_exit(report),
         }
     }
 
-    /// Ends what the agent and the program have left behind, and then the guard as the agent has ended.
-    fn finish(&mut self, status: ExitStatus) -> ! {
-        self.call();
-        let left = process::end_children();
-        if !left.is_empty() {
-            let pids: Vec<String> = left.iter().map(Pid::to_string).collect();
+    /// Interrupts the supervisor's poll with a harmless SIGCHLD.
+    fn wake_supervisor(&self) {
+        // Otherwise the supervisor is dead, or its pid means another process in this namespace.
+        if getppid() == self.setup.supervisor {
+            let _ = kill(self.setup.supervisor, SIGCHLD);
+        }
+    }
+
+    /// Kills whatever the agent has left behind, and exits with `status`.
+    fn finish(&self, status: ExitStatus) -> ! {
+        self.serve_requests();
+
+        let survivors = process::kill_descendants();
+        if !survivors.is_empty() {
+            let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
             self.setup.log().warn(format_args!(
-                "could not end pid {}: another user's, or held by the kernel",
+                "could not end pid {}: it belongs to another user or is in uninterruptible sleep",
                 pids.join(", ")
             ));
         }
+
         self.setup.terminal.give_back();
         self.setup.remove_files_if_orphaned();
         process::exit_as(status)

@@ -1,10 +1,13 @@
-//! The decisions of sam-run, without a system call: the meaning of the options and of notifications, and the steps that
-//! follow from events of the program.
+//! The decisions of sam-run: what the options and notifications mean, and what follows from each
+//! event in the life of the program. Nothing here makes a system call.
 
 #![forbid(unsafe_code)]
 
+pub mod http;
 pub mod message;
+pub mod mistakes;
 pub mod name;
 pub mod options;
+pub mod protocol;
 pub mod state;
 pub mod values;

@@ -1,5 +1,7 @@
-//! The log lines of sam-run itself. They go where the supervisor's go, under its pid. A line that cannot be written at once is
-//! lost, because the agent must not be late with a heartbeat.
+//! The log lines of sam-run itself.
+//!
+//! They go where the supervisor's go, under its pid. A line that cannot be written at once is lost,
+//! because the agent must not be late with a heartbeat.
 
 use std::fmt::Display;
 
@@ -17,7 +19,17 @@ impl Log {
         Log(log)
     }
 
+    /// Logs a warning. Control characters are escaped, because the text may quote a command, its
+    /// output or the name of a process.
     pub fn warn(&mut self, text: impl Display) {
-        self.0.say(Priority::Warning, LogId::Program, &text);
+        let mut line = String::new();
+        for character in text.to_string().chars() {
+            if character.is_control() {
+                line.extend(character.escape_default());
+            } else {
+                line.push(character);
+            }
+        }
+        self.0.say(Priority::Warning, LogId::Program, &line);
     }
 }

@@ -1,119 +1,94 @@
-//! Supervises a program that does not know libsam, see sam-run(1).
+//! Supervises a program that does not use libsam, see sam-run(1).
 //!
-//! The process that is started becomes the supervisor in `register`. The instance is the guard, its child is the
-//! agent, and the program is a child of the agent.
+//! ```text
+//! supervisor ──▶ guard ──▶ agent ──▶ program
+//! ```
+//!
+//! The process that the user starts opens what all instances share, and then becomes the
+//! supervisor. Each instance is a [`guard`], whose child, the [`agent`], runs the program.
 
-// The start-up code of Rust's library changes what the program would inherit: it ignores SIGPIPE, and opens standard
-// descriptors that are closed.
-#![no_main]
+#![no_main] // see sys/entry.rs
+#![deny(unsafe_code)]
 
 mod agent;
+mod channel;
 mod check;
 mod first_start;
 mod guard;
+mod leftovers;
 mod log;
+mod main_process;
 mod notify;
 mod process;
 mod program;
+mod service_manager;
+mod setup;
+mod signals;
 mod socket_file;
 mod sockets;
+#[allow(unsafe_code)]
+mod sys;
 mod terminal;
+mod unix_listener;
 
 use std::convert::Infallible;
-use std::env;
-use std::ffi::{c_char, c_int};
+use std::ffi::OsString;
 
 use clap::Parser;
-use libsam::engine;
 use libsam::engine::heap::Heap;
 use libsam::engine::policy::{Policy, Recovery};
-use libsam::engine::settings::Rules;
-use libsam::engine::settings::Settings;
-use libsam::engine::wrapper::Wrapper;
-use libsam::engine::{session, wrapper};
-use nix::unistd::{AccessFlags, access, getpid};
-use sam_run::options::{Options, Restart, with_tip};
-use sam_run::{state, values};
+use libsam::engine::settings::{Rules, Settings};
+use libsam::engine::{self, session, wrapper};
+use sam_run::mistakes::{StrayWord, find_stray_word, with_tip};
+use sam_run::options::{Options, Restart};
 
-use first_start::FirstStart;
-use notify::NotifySocket;
-use program::{FAILED, Inherited, Setup};
-use sockets::Sockets;
-use terminal::Terminal;
+use crate::program::FAILED;
+use crate::setup::Setup;
 
 #[global_allocator]
 static HEAP: Heap = Heap::new();
 
-#[unsafe(no_mangle)]
-pub extern "C" fn main(_count: c_int, _arguments: *const *const c_char) -> c_int {
-    let options = match Options::try_parse().map_err(with_tip) {
+/// Runs sam-run. Returns an exit code only if no supervisor was started.
+fn start(arguments: &[OsString]) -> i32 {
+    let options = match Options::try_parse_from(arguments).map_err(with_tip) {
         Ok(options) => options,
         Err(error) => {
             let _ = error.print();
             return if error.use_stderr() { FAILED } else { 0 };
         }
     };
-    let Err(error) = options.check().and_then(|()| run(options));
+
+    let Err(error) = validate(&options, arguments).and_then(|()| supervise(options));
     eprintln!("sam-run: {error}");
     FAILED
 }
 
-fn run(options: Options) -> Result<Infallible, String> {
+fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
+    match find_stray_word(arguments, &options.command) {
+        Some(StrayWord::Error(text)) => return Err(text),
+        Some(StrayWord::Warning(text)) => eprintln!("sam-run: warning: {text}"),
+        None => {}
+    }
+
     if cfg!(target_feature = "crt-static") && (options.quorum || options.cmap) {
-        return Err("--quorum and --cmap need the sam-run that is not static: this one cannot load corosync's client \
-                    libraries"
-            .to_owned());
+        return Err(
+            "--quorum and --cmap need the sam-run that is not static: this one cannot load \
+                    corosync's client libraries"
+                .to_owned(),
+        );
     }
-    process::occupy_standard_descriptors()
-        .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
-    let has_shell = access(values::SHELL, AccessFlags::X_OK).is_ok();
-    let check_words = options
-        .check
-        .as_deref()
-        .map(|check| values::check_words(check, has_shell))
-        .transpose()?;
-    let inherited =
-        Inherited::current().map_err(|error| format!("cannot read signals: {error}"))?;
-    let settings = options.settings(engine::environment::variable)?;
-    let sockets: &Sockets = Box::leak(Box::new(Sockets::open(
-        &options.listen,
-        options.socket_mode,
-    )?));
-    let notify: &NotifySocket = match NotifySocket::open() {
-        Ok(notify) => Box::leak(Box::new(notify)),
-        Err(error) => {
-            sockets.remove_files();
-            return Err(format!("cannot open a socket for notifications: {error}"));
-        }
+    options.validate()
+}
+
+/// Becomes the supervisor, and runs a guard in each instance.
+fn supervise(options: Options) -> Result<Infallible, String> {
+    let setup: &'static Setup = Box::leak(Box::new(Setup::open(options)?));
+    let options = &setup.options;
+
+    let recovery = match options.restart {
+        Restart::Always | Restart::OnFailure => Recovery::Restart,
+        Restart::Never => Recovery::Quit,
     };
-    if options.name.is_some() || env::var_os("SAM_NAME").is_none() {
-        // SAFETY: this process has one thread.
-        unsafe { env::set_var("SAM_NAME", options.name()) };
-    }
-    let recovery = if options.restart == Restart::Never {
-        Recovery::Quit
-    } else {
-        Recovery::Restart
-    };
-    // The agent sends the warning signal to the program.
-    let wrapper = Some(&*Box::leak(Box::new(Wrapper {
-        warn_signal: state::warn_signal(&settings),
-        stop_signal: options.stop_signal.unwrap_or(engine::signal::Signal::TERM),
-        end_signals: options.end_signal.clone(),
-        has_default_delay: options.restart_delay.is_none()
-            && env::var_os("SAM_RESTART_DELAY").is_none(),
-        alias: options.alias(),
-    })));
-    let of_supervisor = Settings {
-        warn_signal: Some(wrapper::warning_signal()),
-        wrapper,
-        ..settings
-    };
-    let (first_start, terminal) = (
-        FirstStart::record(sockets.end(), options.non_blocking),
-        Terminal::open(),
-    );
-    let (supervisor, supervisor_pidfd) = (getpid(), engine::process::pidfd(getpid()).ok());
     let rules = Rules {
         policy: Policy {
             recovery,
@@ -121,29 +96,22 @@ fn run(options: Options) -> Result<Infallible, String> {
             cmap: options.cmap,
         },
         interval: options.interval(),
-        settings: of_supervisor,
+        settings: Settings {
+            // The agent sends the user's warning signal to the program.
+            warn_signal: Some(wrapper::warning_signal()),
+            wrapper: Some(&setup.wrapper),
+            ..setup.settings
+        },
     };
-    let remove_files = || {
-        sockets.remove_files();
-        notify.remove_files();
-    };
-    let (session, instance) = session::register_wrapper(rules, &remove_files).map_err(|error| {
-        remove_files();
-        format!("{error:?}")
-    })?;
-    engine::log::log_panics();
-    let setup = Setup {
-        session,
-        settings,
-        options,
-        check_words: check_words.unwrap_or_default(),
-        first_start,
-        inherited,
-        sockets,
-        notify,
-        terminal,
-        supervisor,
-        supervisor_pidfd,
-    };
-    guard::run(Box::leak(Box::new(setup)), instance)
+
+    match session::register_wrapper(rules, &|| setup.remove_files()) {
+        Ok((session, instance)) => {
+            engine::log::log_panics();
+            guard::run(setup, session, instance)
+        }
+        Err(error) => {
+            setup.remove_files();
+            Err(format!("{error:?}"))
+        }
+    }
 }

@@ -6,19 +6,19 @@ use std::time::Duration;
 pub const MAX_BYTES: usize = 4096;
 
 /// A statement of the program about itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Statement {
     /// READY=1: the start is complete.
     Ready,
-    /// STOPPING=1: the program has begun to end.
+    /// STOPPING=1: the program has begun to shut down.
     Stopping,
     /// WATCHDOG=1: a heartbeat.
-    Beat,
+    Watchdog,
     /// WATCHDOG=trigger: the program declares itself failed.
-    Failed,
+    Trigger,
     /// WATCHDOG_USEC: the longest silence allowed from now on.
     Interval(Duration),
-    /// EXTEND_TIMEOUT_USEC: the start, or the end, takes this much longer.
+    /// EXTEND_TIMEOUT_USEC: the start or the shutdown takes this much longer.
     Extend(Duration),
     /// MAINPID: another process is the main process of the program from now on.
     MainPid(i32),
@@ -29,11 +29,11 @@ pub enum Statement {
 pub struct Message {
     /// The statements, in their order. MAINPID comes first, because the others are about that process.
     pub statements: Vec<Statement>,
-    /// The lines that a service manager above can use: READY, STATUS, RELOADING and what belongs to these.
+    /// The lines that the service manager of sam-run can use: READY, STATUS, RELOADING and what belongs to these.
     pub relayed: Vec<u8>,
 }
 
-/// The variables that are sent on. MAINPID is not, because the main process of the service is the supervisor. Nor are the
+/// The variables that are relayed. MAINPID is not, because the main process of the service is the supervisor. Nor are the
 /// heartbeats, because the supervisor sends its own.
 const RELAYED: [&[u8]; 8] = [
     b"READY",
@@ -80,8 +80,8 @@ impl Statement {
         match (name, value) {
             (b"READY", b"1") => Some(Statement::Ready),
             (b"STOPPING", b"1") => Some(Statement::Stopping),
-            (b"WATCHDOG", b"1") => Some(Statement::Beat),
-            (b"WATCHDOG", b"trigger") => Some(Statement::Failed),
+            (b"WATCHDOG", b"1") => Some(Statement::Watchdog),
+            (b"WATCHDOG", b"trigger") => Some(Statement::Trigger),
             (b"WATCHDOG_USEC", _) => time()
                 .filter(|time| *time >= Duration::from_millis(1))
                 .map(Statement::Interval),
@@ -109,12 +109,16 @@ mod tests {
             Message::parse(b"READY=1\nSTATUS=a=b\nMAINPID=4711\nWATCHDOG=1\nX_OWN=1").unwrap();
         assert_eq!(
             message.statements,
-            [Statement::MainPid(4711), Statement::Ready, Statement::Beat]
+            [
+                Statement::MainPid(4711),
+                Statement::Ready,
+                Statement::Watchdog
+            ]
         );
         assert_eq!(message.relayed, b"READY=1\nSTATUS=a=b\n");
         assert_eq!(
             statements(b"STOPPING=1\nWATCHDOG=trigger\n"),
-            [Statement::Stopping, Statement::Failed]
+            [Statement::Stopping, Statement::Trigger]
         );
         let ms = Duration::from_millis;
         assert_eq!(

@@ -1,149 +1,141 @@
 //! The options of sam-run.
 
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::Path;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Parser, ValueEnum};
+use clap::{ArgGroup, Parser, ValueEnum};
+use libsam::engine::environment::script;
 use libsam::engine::settings::Settings;
 use libsam::engine::settings::values::{
-    restart_delay, restart_limit, signal, signal_or_none, time,
+    name, restart_delay, restart_limit, signal, signal_or_none, time,
 };
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::Wrapper;
 
+use crate::http::Url;
 use crate::name::name_of;
 use crate::values::{self, Listen, checked_by};
 
-/// The longest silence allowed unless `--interval` sets another: a program that has to send WATCHDOG=1 more often than
-/// every 15 s is rare.
+/// The default of `--interval`. Few programs need to send WATCHDOG=1 more often than every 15 s.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The longest time until READY=1 unless `--start-timeout` sets another, as in systemd.
+/// The default of `--start-timeout`, as in systemd.
 pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Options that users of other supervisors try, by the option that they mean.
-const GUESSES: [(&str, &[&str]); 7] = [
-    (
-        "--restart-limit",
-        &[
-            "--limit",
-            "--retries",
-            "--retry",
-            "--max-restarts",
-            "--max-retries",
-        ],
-    ),
-    (
-        "--restart-delay",
-        &["--delay", "--backoff", "--restart-sec"],
-    ),
-    ("--restart", &["-r", "--respawn"]),
-    ("--watchdog", &["-w"]),
-    (
-        "--check",
-        &["-c", "--health", "--healthcheck", "--health-cmd"],
-    ),
-    ("--interval", &["-t", "--timeout"]),
-    ("--listen", &["-l", "-p", "--port", "--bind", "--socket"]),
-];
-
-/// Adds the option that is meant to the error about an unknown one.
-pub fn with_tip(mut error: clap::Error) -> clap::Error {
-    if error.kind() == ErrorKind::UnknownArgument {
-        // clap proposes to pass the option as the name of the program.
-        error.remove(ContextKind::Suggested);
-        let given = error
-            .get(ContextKind::InvalidArg)
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        if let Some((meant, _)) = GUESSES
-            .iter()
-            .find(|(_, guesses)| guesses.contains(&&*given))
-        {
-            error.insert(
-                ContextKind::SuggestedArg,
-                ContextValue::String(meant.to_string()),
-            );
-        }
-    }
-    error
-}
-
-/// The processes whose messages count (sd_notify(3)).
+/// The processes whose notifications are accepted, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum NotifyAccess {
-    /// The main process of the program, and its descendants that run as the same user.
+    /// The main process, and its descendants that run as the same user
     Main,
-    /// All processes of the program.
+    /// All processes of the program
     All,
 }
 
-/// The end of the program after which it is started again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+/// When the program is restarted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, ValueEnum)]
 pub enum Restart {
-    /// After each end.
+    /// Whenever it exits or hangs
+    #[value(alias = "unless-stopped")]
     Always,
-    /// After each end but an exit with status 0.
+    /// Unless it exits with status 0
     OnFailure,
-    /// After none.
+    /// Not at all
+    #[value(alias = "no")]
     Never,
 }
 
-/// Runs PROGRAM under the supervision of libsam, and starts it again when it crashes or hangs.
+/// The timing of the check.
+#[derive(Debug, Clone, Copy)]
+pub struct CheckTimes {
+    /// The time from the start of one check to the start of the next.
+    pub every: Duration,
+    pub timeout: Duration,
+}
+
+/// Run PROGRAM, and restart it when it crashes or hangs.
 #[derive(Debug, Parser)]
 #[command(
     name = "sam-run",
     version,
-    override_usage = "sam-run [OPTIONS] -- PROGRAM [ARGUMENT]..."
+    override_usage = "sam-run [OPTIONS] -- PROGRAM [ARGUMENT]...",
+    group = ArgGroup::new("any_check").args(["check", "check_http"])
 )]
 pub struct Options {
-    /// Name in sam-status and the log [default: the name of the program]
+    /// Name to show in sam-status and the log [default: the program's name]
     #[arg(short, long)]
-    pub name: Option<String>,
-    /// Longest silence allowed between two heartbeats, such as 10s [default: 30s with --watchdog or --check]
+    pub name: Option<OsString>,
+
+    /// Longest time allowed between two heartbeats, such as 10s [default: 30s with --watchdog or a
+    /// check]
     #[arg(short, long, value_name = "TIME", value_parser = time)]
     pub interval: Option<Duration>,
-    /// Take the program's WATCHDOG=1 messages as heartbeats
+
+    /// Count the program's WATCHDOG=1 notifications as heartbeats
     #[arg(long)]
     pub watchdog: bool,
-    /// Take exit status 0 of this shell command as a heartbeat
+
+    /// Run this shell command regularly, and count exit status 0 as a heartbeat
     #[arg(long, value_name = "COMMAND", value_parser = OsStringValueParser::new().try_map(values::check))]
     pub check: Option<OsString>,
-    /// Time between two starts of the check [default: a third of the interval]
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "check")]
+
+    /// Request this http:// URL regularly, and count a status from 200 to 399 as a heartbeat
+    #[arg(long, value_name = "URL", value_parser = Url::parse)]
+    pub check_http: Option<Url>,
+
+    /// How often to start the check [default: a third of the interval]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check")]
     pub check_every: Option<Duration>,
-    /// Time after which a check is killed [default: half the interval]
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "check")]
+
+    /// Time after which a check is aborted [default: half the interval]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check")]
     pub check_timeout: Option<Duration>,
-    /// Time after a start in which the check may fail until it has succeeded once
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "check", default_value = "30s")]
+
+    /// Time that a starting program has to pass its first check
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check", default_value = "30s")]
     pub check_start: Duration,
-    /// Processes whose messages count: the main process and others of its user, or all of the program
+
+    /// Which processes may send notifications
     #[arg(long, value_name = "WHOSE", default_value = "main", ignore_case = true)]
     pub notify_access: NotifyAccess,
-    /// Begin supervision with the program's READY=1
+
+    /// Wait for the program's READY=1 before expecting heartbeats
     #[arg(long)]
     pub ready: bool,
-    /// Longest time until READY=1 [default: 90s], and from STOPPING=1 to the end [default: no limit]
+
+    /// Kill a program that has not sent READY=1 within this time [default: 90s]
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub start_timeout: Option<Duration>,
-    /// Open a socket and pass it to every instance: ADDR:PORT or unix:PATH, after NAME= if it has a name; repeatable
+
+    /// Kill a program that takes longer than this to stop [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub stop_timeout: Option<Duration>,
+
+    /// Open a socket and pass it to every instance: PORT, ADDR:PORT or unix:PATH, optionally
+    /// preceded by NAME=; repeatable
     #[arg(long, value_name = "ADDRESS", value_parser = OsStringValueParser::new().try_map(values::listen))]
     pub listen: Vec<Listen>,
-    /// Mode of the Unix sockets of --listen [default: 0666, minus the umask if that denies others read access]
+
+    /// Permissions of the Unix sockets of --listen [default: 0666, minus the umask if that denies
+    /// others read access]
     #[arg(long, value_name = "MODE", value_parser = values::mode, requires = "listen")]
     pub socket_mode: Option<u32>,
+
     /// Pass the sockets with O_NONBLOCK, as nginx expects them
     #[arg(long)]
     pub non_blocking: bool,
+
     /// Run the program only while the cluster partition is quorate
     #[arg(long)]
     pub quorum: bool,
-    /// Show the state to corosync's watchdog
+
+    /// Publish the program's state in cmap, for corosync's watchdog
     #[arg(long)]
     pub cmap: bool,
-    /// Ends after which the program is started again
+
+    /// When to restart the program
     #[arg(
         long,
         value_name = "WHEN",
@@ -151,108 +143,166 @@ pub struct Options {
         ignore_case = true
     )]
     pub restart: Restart,
-    /// Give up after more than N restarts in TIME
+
+    /// Do not restart after these exit codes, such as 2,78
+    #[arg(long, value_name = "CODES", value_parser = values::exit_code, value_delimiter = ',')]
+    pub no_restart_on: Vec<u8>,
+
+    /// Give up after more than N restarts within TIME
     #[arg(long, value_name = "N/TIME", value_parser = checked_by(restart_limit))]
     pub restart_limit: Option<String>,
-    /// Wait before a restart, twice as long each time [default: 1ms..10s]
+
+    /// Wait before a restart, twice as long each time [default: none at first, then up to 10s]
     #[arg(long, value_name = "MIN..MAX", value_parser = checked_by(restart_delay))]
     pub restart_delay: Option<String>,
-    /// Signal that replaces SIGTERM for the program
+
+    /// Signal to send to the program instead of SIGTERM
     #[arg(long, value_name = "SIGNAL", value_parser = signal)]
     pub stop_signal: Option<Signal>,
-    /// Signal that ends the program for good, as TERM, INT and QUIT do; repeatable
+
+    /// Treat this signal as a request to stop for good, like TERM and INT; repeatable
     #[arg(long, value_name = "SIGNAL", value_parser = signal)]
     pub end_signal: Vec<Signal>,
+
     /// Signal that warns a silent program, or none [default: TERM]
     #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal_or_none))]
     pub warn_signal: Option<String>,
-    /// Signal for a hung program before SIGKILL, such as ABRT
+
+    /// Signal to send to a hung program before SIGKILL, such as ABRT
     #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal))]
     pub hang_signal: Option<String>,
-    /// Kill the processes that the program leaves behind. This is always so, and the option is accepted for scripts.
+
+    /// Accepted for existing scripts. Leftover processes are always terminated.
     #[arg(long, hide = true)]
     pub kill_group: bool,
+
     /// The program and its arguments
     #[arg(value_name = "PROGRAM", required = true, trailing_var_arg = true)]
     pub command: Vec<OsString>,
 }
 
 impl Options {
+    pub fn has_check(&self) -> bool {
+        self.check.is_some() || self.check_http.is_some()
+    }
+
     /// Returns the longest silence allowed, or `None` if no heartbeats are expected.
     pub fn interval(&self) -> Option<Duration> {
-        let default = (self.watchdog || self.check.is_some()).then_some(DEFAULT_INTERVAL);
+        let default = (self.watchdog || self.has_check()).then_some(DEFAULT_INTERVAL);
         self.interval.or(default)
     }
 
-    /// Returns the time between two starts of the check, and the time after which a check is killed.
-    pub fn check_times(&self) -> (Duration, Duration) {
+    pub fn check_times(&self) -> CheckTimes {
         let interval = self.interval().unwrap_or(DEFAULT_INTERVAL);
-        (
-            self.check_every.unwrap_or(interval / 3),
-            self.check_timeout.unwrap_or(interval / 2),
-        )
+        CheckTimes {
+            every: self.check_every.unwrap_or(interval / 3),
+            timeout: self.check_timeout.unwrap_or(interval / 2),
+        }
     }
 
-    /// Returns the name in sam-status and the log.
-    pub fn name(&self) -> String {
-        self.name.clone().unwrap_or_else(|| name_of(&self.command))
+    /// Returns the name in sam-status and the log. `variable` returns the value of an environment
+    /// variable.
+    pub fn name(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> OsString {
+        self.chosen_name(variable)
+            .unwrap_or_else(|| name_of(&self.command).into())
     }
 
-    /// Returns a second name for sam-status: that of the command which starts the program, such as `env`.
-    pub fn alias(&self) -> Option<String> {
-        let command = std::path::Path::new(&self.command[0])
-            .file_name()?
-            .to_string_lossy();
-        let is_script = libsam::engine::environment::script::name_in(
-            self.command.iter().map(|word| word.as_encoded_bytes()),
-        )
-        .is_some();
-        (self.name.is_none() && !is_script && command != self.name())
-            .then(|| command.replace(char::is_control, "?"))
+    fn chosen_name(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Option<OsString> {
+        let from_option = self.name.clone().map(OsString::into_vec);
+        let mut given = from_option.into_iter().chain(variable("SAM_NAME"));
+        given
+            .find(|value| !name(value).is_empty())
+            .map(OsString::from_vec)
     }
 
-    /// Returns the settings of supervision: those of the options, of the variables, and of sam-run itself, in this order.
-    /// `variable` returns the value of a variable.
+    /// Returns the name of a command such as `env` that starts the program. Earlier versions listed
+    /// the program under that name, so health checks may still use it.
+    fn alias(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Option<String> {
+        let words = self.command.iter().map(|word| word.as_encoded_bytes());
+        if self.chosen_name(variable).is_some() || script::name_in(words).is_some() {
+            return None;
+        }
+
+        let command = Path::new(&self.command[0]).file_name()?.to_string_lossy();
+        (command != name_of(&self.command)).then(|| command.replace(char::is_control, "?"))
+    }
+
+    /// Returns the settings of supervision. An option overrides a variable, which overrides the
+    /// defaults of sam-run.
     ///
     /// # Errors
     /// A variable has an invalid value.
     pub fn settings(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, String> {
-        let option = |name: &str| match name {
-            "SAM_RESTART_LIMIT" => self.restart_limit.clone(),
-            "SAM_RESTART_DELAY" => self.restart_delay.clone(),
-            "SAM_WARN_SIGNAL" => self.warn_signal.clone(),
-            "SAM_HANG_SIGNAL" => self.hang_signal.clone(),
-            // The end of the guard must be that of the agent and of the program.
-            "SAM_KILL_GROUP" => Some("1".to_owned()),
-            _ => None,
-        };
-        let default = |name: &str| match name {
-            // A program that fails at once is not started a thousand times per second.
-            "SAM_RESTART_DELAY" => Some("1..10000"),
-            // Feeds the watchdog of the service manager above, too.
-            // Without READY=1 of the program, its start is the start of supervision.
-            "SAM_NOTIFY" if variable("NOTIFY_SOCKET").is_some() => {
-                Some(if self.ready { "1" } else { "ready" })
-            }
-            _ => None,
-        };
+        let has_service_manager = variable("NOTIFY_SOCKET").is_some();
         let value = |name: &str| {
-            option(name)
-                .map(String::into_bytes)
-                .or_else(|| variable(name))
-                .or_else(|| Some(default(name)?.into()))
+            let forced = self.forced_setting(name).map(Vec::from);
+            let default = self
+                .default_setting(name, has_service_manager)
+                .map(Vec::from);
+            forced.or_else(|| variable(name)).or(default)
         };
         Settings::read(value).map_err(|malformed| malformed.to_string())
+    }
+
+    fn forced_setting(&self, variable: &str) -> Option<&str> {
+        match variable {
+            "SAM_RESTART_LIMIT" => self.restart_limit.as_deref(),
+            "SAM_RESTART_DELAY" => self.restart_delay.as_deref(),
+            "SAM_WARN_SIGNAL" => self.warn_signal.as_deref(),
+            "SAM_HANG_SIGNAL" => self.hang_signal.as_deref(),
+            // When the supervisor kills the guard, the agent and the program must die with it.
+            "SAM_KILL_GROUP" => Some("1"),
+            _ => None,
+        }
+    }
+
+    fn default_setting(&self, variable: &str, has_service_manager: bool) -> Option<&'static str> {
+        match variable {
+            // A program that fails at once must not be started a thousand times per second.
+            "SAM_RESTART_DELAY" => Some("1..10000"),
+            // With --ready, the program's own READY=1 is relayed instead of the supervisor's.
+            "SAM_NOTIFY" if has_service_manager && self.ready => Some("1"),
+            "SAM_NOTIFY" if has_service_manager => Some("ready"),
+            _ => None,
+        }
+    }
+
+    /// Returns what the supervisor has to know about the program. `ignored` lists the signals that
+    /// sam-run has inherited as ignored.
+    pub fn wrapper(
+        &self,
+        settings: &Settings,
+        variable: impl Fn(&str) -> Option<Vec<u8>>,
+        ignored: &[Signal],
+    ) -> Wrapper {
+        let mut end_signals = self.end_signal.clone();
+        if self.stop_signal == Some(Signal::QUIT) && !ignored.contains(&Signal::QUIT) {
+            end_signals.push(Signal::QUIT);
+        }
+
+        Wrapper {
+            warn_signal: settings
+                .warn_signal
+                .map_or(Some(Signal::TERM), Signal::from_number),
+            stop_signal: self.stop_signal.unwrap_or(Signal::TERM),
+            end_signals,
+            has_default_delay: self.restart_delay.is_none()
+                && variable("SAM_RESTART_DELAY").is_none(),
+            alias: self.alias(variable),
+        }
     }
 
     /// Checks what depends on more than one option.
     ///
     /// # Errors
     /// A sentence that says which options do not fit together.
-    pub fn check(&self) -> Result<(), String> {
-        let has_heartbeats = self.watchdog || self.check.is_some() || self.quorum;
+    pub fn validate(&self) -> Result<(), String> {
+        let has_heartbeats = self.watchdog || self.has_check() || self.quorum;
         if self.interval.is_some() && !has_heartbeats {
-            return Err("--interval needs --watchdog or --check, which send heartbeats".to_owned());
+            return Err(
+                "--interval needs --watchdog, --check or --check-http, which send heartbeats"
+                    .to_owned(),
+            );
         }
         Ok(())
     }
@@ -275,25 +325,6 @@ mod tests {
         let options = self::options("-i5s --watchdog ls -l --watchdog -- -x");
         assert_eq!(options.command, ["ls", "-l", "--watchdog", "--", "-x"]);
         assert_eq!(options.interval(), Some(Duration::from_secs(5)));
-    }
-
-    #[test]
-    fn unknown_option_is_no_program_and_gets_a_tip() {
-        for (given, meant) in [
-            ("--chek", "--check"),
-            ("--intervall=5s", "--interval"),
-            ("--retries=3", "--restart-limit"),
-            ("--limit", "--restart-limit"),
-            ("--delay", "--restart-delay"),
-            ("-w", "--watchdog"),
-        ] {
-            let text =
-                with_tip(Options::try_parse_from(["sam-run", given, "x"]).unwrap_err()).to_string();
-            assert!(
-                text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1,
-                "{text}"
-            );
-        }
     }
 
     /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
@@ -382,12 +413,45 @@ mod tests {
 
     #[test]
     fn interval_without_heartbeats_is_refused() {
-        assert!(options("-i 5s x").check().is_err());
-        assert!(options("-i 5s --check true x").check().is_ok());
+        assert!(options("-i 5s x").validate().is_err());
+        assert!(options("-i 5s --check true x").validate().is_ok());
         assert_eq!(
             options("--check true x").interval(),
             Some(Duration::from_secs(30))
         );
         assert_eq!(options("--quorum x").interval(), None);
+    }
+
+    #[test]
+    fn restart_takes_the_words_of_systemd_and_docker() {
+        assert_eq!(options("--restart no x").restart, Restart::Never);
+        assert_eq!(
+            options("--restart unless-stopped x").restart,
+            Restart::Always
+        );
+    }
+
+    #[test]
+    fn exit_codes_are_listed_with_commas() {
+        assert_eq!(
+            options("--no-restart-on 2,78 --no-restart-on=0 x").no_restart_on,
+            [2, 78, 0]
+        );
+        for codes in ["256", "-1", "", "1,,2", "TERM"] {
+            assert!(
+                Options::try_parse_from(["sam-run", "--no-restart-on", codes, "x"]).is_err(),
+                "{codes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn alias_is_the_command_that_starts_the_program_unless_a_name_was_chosen() {
+        let alias = |arguments, name: &str| options(arguments).alias(|_| Some(name.into()));
+        assert_eq!(alias("/usr/bin/env A=b server", "").as_deref(), Some("env"));
+        assert_eq!(alias("env A=b server", "web"), None);
+        for arguments in ["server", "python3 feed.py", "--name web env server"] {
+            assert_eq!(alias(arguments, ""), None, "{arguments}");
+        }
     }
 }

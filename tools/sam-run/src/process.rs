@@ -1,40 +1,55 @@
-//! Watches the processes of the program, and ends those that it leaves behind.
+//! Waiting for processes, and finding out about them.
 
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::iter;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
-use std::{io, iter, mem};
 
-use libsam::engine;
 use libsam::engine::process::{
-    ChildChange, ExitStatus, ProcessHandle, exit_now, next_change, pidfd,
+    ChildChange, ExitStatus, ProcessHandle, die_of, exit_now, has_children, next_change, pidfd,
 };
-use libsam::engine::procfs::parent_of;
+use libsam::engine::{orphans, procfs, time};
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::kill;
-use nix::unistd::{Pid, getpid, getsid};
+use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sys::signal::{SigSet, kill};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::time::TimeSpec;
+use nix::unistd::{Pid, getpid, getsid, setpgid};
 
 /// The longest line of descent that is followed.
 const MAX_DEPTH: usize = 64;
 
-/// The longest wait for processes that were killed. One that takes longer is held by the kernel, such as by a disk that
-/// does not answer.
-const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for processes that were killed. One that takes longer is in uninterruptible
+/// sleep, for example on a disk that does not answer.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub fn has_ended(pidfd: &OwnedFd) -> bool {
-    wait_for_input([pidfd.as_fd()], PollTimeout::ZERO)
+pub fn has_exited(pidfd: &OwnedFd) -> bool {
+    wait_for_input([pidfd.as_fd()], Some(Duration::ZERO))
 }
 
 /// Returns `true` as soon as one of the descriptors is readable, and `false` after the timeout.
 pub fn wait_for_input<'a>(
     fds: impl IntoIterator<Item = BorrowedFd<'a>>,
-    timeout: PollTimeout,
+    timeout: Option<Duration>,
 ) -> bool {
     let mut fds: Vec<PollFd> = fds
         .into_iter()
         .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
         .collect();
-    poll(&mut fds, timeout).is_ok_and(|count| count > 0)
+    ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).is_ok_and(|count| count > 0)
+}
+
+/// Returns a descriptor from which these signals, which the caller has blocked, can be read.
+pub fn open_signalfd(signals: &SigSet) -> nix::Result<SignalFd> {
+    SignalFd::with_flags(signals, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
+}
+
+/// Moves the calling process into a new process group.
+pub fn start_group() -> nix::Result<()> {
+    join_group(getpid())
+}
+
+pub fn join_group(group: Pid) -> nix::Result<()> {
+    setpgid(getpid(), group)
 }
 
 /// Opens a descendant of this process.
@@ -43,9 +58,11 @@ pub fn wait_for_input<'a>(
 /// The reason why the process cannot be watched.
 pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
     let pidfd = pidfd(pid).map_err(|error| format!("it cannot be watched: {error}"))?;
-    // After the descriptor was opened: the process that is looked at now has not ended, so it is the one behind it.
-    if !descends_from(pid.as_raw(), getpid()) || has_ended(&pidfd) {
-        return Err("it is no process of the program, or /proc cannot be read".to_owned());
+
+    // If the process behind the pidfd is still alive afterwards, /proc has described that one, and
+    // not a later process with the same pid.
+    if !descends_from(pid, getpid()) || has_exited(&pidfd) {
+        return Err("it is not part of the program, or /proc cannot be read".to_owned());
     }
     Ok(ProcessHandle {
         pid,
@@ -53,56 +70,60 @@ pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
     })
 }
 
-/// Returns `true` if `process` descends from `ancestor`. Orphans among the descendants are children of the agent,
-/// because it is their subreaper.
-pub fn descends_from(process: i32, ancestor: Pid) -> bool {
-    let line = iter::successors(Some(Pid::from_raw(process)), |pid| parent_of(*pid));
-    line.skip(1).take(MAX_DEPTH).any(|pid| pid == ancestor)
+/// Returns `true` if `process` descends from `ancestor`. For the agent, that includes the orphans
+/// of the program, because it is their subreaper.
+pub fn descends_from(process: Pid, ancestor: Pid) -> bool {
+    let ancestors = iter::successors(procfs::parent_of(process), |&pid| procfs::parent_of(pid));
+    ancestors.take(MAX_DEPTH).any(|pid| pid == ancestor)
 }
 
-/// Returns `true` if there was such a process, and it has ended and is reaped.
-pub fn is_gone(pid: i32) -> bool {
-    // 0 is a process that this PID namespace does not show.
-    pid > 0 && kill(Pid::from_raw(pid), None) == Err(Errno::ESRCH)
+/// Returns `true` if there was such a process, and it has exited and been reaped.
+pub fn is_gone(pid: Pid) -> bool {
+    // 0 stands for a process outside this PID namespace.
+    pid.as_raw() > 0 && kill(pid, None) == Err(Errno::ESRCH)
 }
 
-/// Returns the real user of a process, as the kernel tells it of the sender of a message.
-pub fn user_of(pid: Pid) -> Option<u32> {
-    engine::procfs::values_of(&engine::procfs::read(pid, "status"), "Uid")
-        .next()?
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()
+/// Returns the real user id of a process, which is what the kernel reports for a sender.
+pub fn real_uid(pid: Pid) -> Option<u32> {
+    let status = procfs::read(pid, "status");
+    let uids = procfs::values_of(&status, "Uid").next()?;
+    uids.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the name of a process, also of one that has ended and is not reaped.
+/// Returns the name of a process, also of a zombie.
 pub fn name_of(pid: Pid) -> Option<String> {
-    Some(engine::procfs::read(pid, "comm")).filter(|name| !name.is_empty())
+    let name = procfs::read(pid, "comm");
+    name.strip_suffix('\n').map(str::to_owned)
 }
 
-/// Returns `true` if the process has left the session of this one, as daemon(3) makes it.
+/// Returns `true` if the process has left the session of this one, as daemon(3) makes it do.
 pub fn has_left_session(pid: Pid) -> bool {
     getsid(Some(pid)).is_ok_and(|session| Ok(session) != getsid(None))
 }
 
-/// Kills all descendants of this process, and waits a second at most until they have ended. Orphans among them become
-/// children of this process, which is their subreaper. Returns those that live on.
-pub fn end_children() -> Vec<Pid> {
-    let all_have_ended = || {
-        while next_change().is_some() {}
-        !engine::process::has_children()
-    };
-    let mut left = Vec::new();
-    if !all_have_ended() {
-        engine::orphans::kill_all_children(&mut left);
-        // Without /proc none was found, but the caller has killed their group.
-        engine::time::poll_until(END_TIMEOUT, || !left.is_empty() || all_have_ended());
+/// Kills all descendants of this process, which must be a subreaper, and waits for them for a
+/// second at most. Returns those that survive.
+pub fn kill_descendants() -> Vec<Pid> {
+    let mut survivors = Vec::new();
+    if reap_all() {
+        return survivors;
     }
-    left
+
+    orphans::kill_all_children(&mut survivors);
+    if survivors.is_empty() {
+        // Without /proc none was found, but the caller has killed their process group.
+        time::poll_until(KILL_TIMEOUT, reap_all);
+    }
+    survivors
 }
 
-/// Reaps the children that have ended. Returns the exit status of `child` if it is among them.
+/// Reaps the children that have exited. Returns `true` if no child is left.
+fn reap_all() -> bool {
+    while next_change().is_some() {}
+    !has_children()
+}
+
+/// Reaps children that have exited. Returns the exit status of `child` if it is among them.
 pub fn reap(child: Pid) -> Option<ExitStatus> {
     iter::from_fn(next_change).find_map(|(pid, _, change)| match change {
         ChildChange::Ended(status) if pid == child => Some(status),
@@ -110,27 +131,14 @@ pub fn reap(child: Pid) -> Option<ExitStatus> {
     })
 }
 
-/// Ends the calling process as another one has ended, without exit handlers, which belong to the supervisor.
+/// Exits as another process has, without running exit handlers.
 pub fn exit_as(status: ExitStatus) -> ! {
     match status {
         ExitStatus::Exited(code) => exit_now(code),
         ExitStatus::Killed { signal, .. } => {
-            engine::process::die_of(signal);
+            die_of(signal);
             exit_now(128 + signal.number())
         }
         ExitStatus::Unknown => exit_now(1),
-    }
-}
-
-/// Fills the places of standard descriptors that are closed, so that no other descriptor of sam-run gets these numbers.
-/// The program finds them closed, because they are close-on-exec.
-pub fn occupy_standard_descriptors() -> io::Result<()> {
-    // A new descriptor has the lowest free number.
-    loop {
-        let file = engine::fd::open_dev_null()?;
-        if file.as_raw_fd() > 2 {
-            return Ok(());
-        }
-        mem::forget(file);
     }
 }

@@ -1,13 +1,13 @@
 //! The file of a Unix socket: its mode, and when it may be removed.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::AT_FDCWD;
+use nix::fcntl::{AT_FDCWD, OFlag, open};
 use nix::sys::socket::{self, UnixAddr};
 use nix::sys::stat::{FchmodatFlags, Mode, fchmodat, umask};
 
@@ -15,8 +15,9 @@ use nix::sys::stat::{FchmodatFlags, Mode, fchmodat, umask};
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
-    /// The device and inode, which tell this file from a later one at the same path.
-    id: (u64, u64),
+    /// An O_PATH descriptor of the file. While it is open, no later file at the same path can have
+    /// the same inode number.
+    handle: File,
 }
 
 impl SocketFile {
@@ -32,11 +33,12 @@ impl SocketFile {
         umask(previous_umask);
         bound?;
 
-        let metadata = fs::symlink_metadata(path)?;
-        let file = SocketFile {
-            path: path.to_owned(),
-            id: (metadata.dev(), metadata.ino()),
-        };
+        let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let handle = open(path, flags, Mode::empty()).inspect_err(|_| {
+            let _ = fs::remove_file(path);
+        })?;
+        let file = SocketFile::from_handle(path, handle);
+        let metadata = file.handle.metadata()?;
 
         // A default ACL on the directory can take permissions away (acl(5)).
         if metadata.file_type().is_socket() && metadata.mode() & 0o777 != mode.bits() {
@@ -46,6 +48,18 @@ impl SocketFile {
             }
         }
         Ok(file)
+    }
+
+    /// Returns the file that was created at `path`, given its [`handle`](Self::handle).
+    pub fn from_handle(path: &Path, handle: OwnedFd) -> SocketFile {
+        SocketFile {
+            path: path.to_owned(),
+            handle: handle.into(),
+        }
+    }
+
+    pub fn handle(&self) -> BorrowedFd<'_> {
+        self.handle.as_fd()
     }
 
     pub fn path(&self) -> &Path {
@@ -59,11 +73,20 @@ impl SocketFile {
         Ok(())
     }
 
-    /// Returns `true` if this file has been neither removed nor replaced.
+    /// Returns `true` if this file is still at its path.
     pub fn exists(&self) -> bool {
-        fs::symlink_metadata(&self.path).is_ok_and(|metadata| {
-            metadata.file_type().is_socket() && (metadata.dev(), metadata.ino()) == self.id
-        })
+        let (Ok(own), Ok(found)) = (self.handle.metadata(), fs::symlink_metadata(&self.path))
+        else {
+            return false;
+        };
+        own.file_type().is_socket() && (own.dev(), own.ino()) == (found.dev(), found.ino())
+    }
+
+    /// Returns `true` if the file has been deleted, as opposed to moved elsewhere.
+    pub fn is_deleted(&self) -> bool {
+        self.handle
+            .metadata()
+            .is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
     /// Removes the file, unless another one has taken its place.

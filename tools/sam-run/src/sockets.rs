@@ -1,13 +1,11 @@
-//! The sockets that every instance of the program inherits, in the way of sd_listen_fds(3): from descriptor 3 on.
+//! The sockets that every instance inherits from descriptor 3 on, see sd_listen_fds(3).
 
-use std::env;
-use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::path::Path;
+use std::{env, io, iter};
 
+use libsam::engine::fd::open_dev_null;
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::socket::{
     AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket,
     sockopt,
@@ -15,205 +13,222 @@ use nix::sys::socket::{
 use nix::unistd::getpid;
 use sam_run::values::{Address, Listen};
 
-use crate::socket_file::{self, SocketFile};
+use crate::socket_file;
+use crate::sys::{self, slot::Slot};
+use crate::unix_listener::UnixListener;
 
-/// The first descriptor of sd_listen_fds(3).
+/// SD_LISTEN_FDS_START.
 const FIRST: RawFd = 3;
 
-/// The name of a socket that has none (sd_listen_fds_with_names(3)).
+/// The name of a socket that has none, see sd_listen_fds_with_names(3).
 const UNNAMED: &str = "unknown";
 
-/// Sockets for the program, at the descriptors from 3 on.
 #[derive(Debug)]
 pub struct Sockets {
-    pub count: usize,
+    /// The sockets of a service manager, followed by those of `--listen`.
+    slots: Vec<Slot>,
     /// The number of those that a service manager has opened.
     inherited: usize,
-    /// The value of LISTEN_FDNAMES. `None`: no socket has a name.
-    pub names: Option<String>,
-    files: Vec<SocketFile>,
+    /// The value of LISTEN_FDNAMES, or `None` if no socket has a name.
+    names: Option<String>,
+    unix_listeners: Vec<UnixListener>,
 }
 
 impl Sockets {
-    /// Opens a socket for each address, and puts them behind the ones that this process has been given by a service
-    /// manager. Socket files get `mode`. After an error, none of them is left.
+    /// Opens a socket for each address. Socket files get `mode`.
+    ///
+    /// # Errors
+    /// A message for the user. No socket file is left behind.
     pub fn open(addresses: &[Listen], mode: Option<u32>) -> Result<Sockets, String> {
-        let mode = mode.unwrap_or_else(socket_file::default_mode);
-        let mut files = Vec::new();
-        let opened = Sockets::open_all(addresses, mode, &mut files);
-        for file in files {
-            file.remove();
-        }
-        opened
-    }
+        let mut slots = inherited_sockets();
+        let inherited = slots.len();
 
-    /// Takes the entries of `files` on success.
-    fn open_all(
-        addresses: &[Listen],
-        mode: u32,
-        files: &mut Vec<SocketFile>,
-    ) -> Result<Sockets, String> {
-        let inherited = inherited();
-        let own = FIRST + inherited as RawFd;
-        let end = own + addresses.len() as RawFd;
-        let mut opened = Vec::new();
-        for Listen { address, .. } in addresses {
-            let is_also_ipv4 = addresses
-                .iter()
-                .any(|other| is_same_port_of_ipv4(&other.address, address));
-            let socket = open(address, is_also_ipv4, mode, files)
-                .map_err(|error| format!("cannot listen on {}: {error}", show(address)))?;
-            // Above all places, so that no socket is in the place of another.
-            let moved = fcntl(&socket, FcntlArg::F_DUPFD_CLOEXEC(end))
-                .map_err(|error| error.to_string())?;
-            opened.push(moved);
+        // All numbers are reserved first, so that no other descriptor gets one of them.
+        for number in (FIRST..).skip(inherited).take(addresses.len()) {
+            let slot = open_dev_null().and_then(|null| Slot::reserve(number, null));
+            slots.push(
+                slot.map_err(|error| format!("cannot reserve descriptor {number}: {error}"))?,
+            );
         }
-        for (socket, place) in opened.into_iter().zip(own..) {
-            // SAFETY: no object of this process owns the places: the caller of sam-run chose what is there, and a
-            // program that is given sockets expects them there. fcntl has made the descriptor that is closed.
-            unsafe {
-                let placed = libc::dup3(socket, place, libc::O_CLOEXEC);
-                libc::close(socket);
-                Errno::result(placed).map_err(|error| format!("cannot place a socket: {error}"))?;
+
+        let mut sockets = Sockets {
+            slots,
+            inherited,
+            names: names(inherited, addresses),
+            unix_listeners: Vec::new(),
+        };
+        let mode = mode.unwrap_or_else(socket_file::default_mode);
+        for (index, Listen { address, .. }) in addresses.iter().enumerate() {
+            let slot = sockets.own()[index];
+            if let Err(error) = sockets.open_one(address, addresses, mode, slot) {
+                sockets.remove_files();
+                return Err(format!("cannot listen on {address}: {error}"));
             }
         }
-        let given = env::var("LISTEN_FDNAMES").ok().filter(|_| inherited > 0);
-        let has_names = given.is_some() || addresses.iter().any(|listen| listen.name.is_some());
-        let given = given.unwrap_or_default();
-        let given = given
-            .split(':')
-            .filter(|name| !name.is_empty())
-            .chain(std::iter::repeat(UNNAMED));
-        let own = addresses
-            .iter()
-            .map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
-        let names: Vec<&str> = given.take(inherited).chain(own).collect();
-        let names = has_names.then(|| names.join(":"));
-        Ok(Sockets {
-            count: inherited + addresses.len(),
-            inherited,
-            names,
-            files: std::mem::take(files),
-        })
+        Ok(sockets)
+    }
+
+    fn open_one(
+        &mut self,
+        address: &Address,
+        all: &[Listen],
+        mode: u32,
+        slot: Slot,
+    ) -> io::Result<()> {
+        let socket = match *address {
+            Address::Unix(ref path) => {
+                self.unix_listeners
+                    .push(UnixListener::open(path, mode, slot)?);
+                return Ok(());
+            }
+            Address::Tcp(address) => open_tcp(address, all)?,
+            Address::Port(port) => match open_tcp((Ipv6Addr::UNSPECIFIED, port).into(), all) {
+                Err(Errno::EAFNOSUPPORT) => open_tcp((Ipv4Addr::UNSPECIFIED, port).into(), all)?,
+                opened => opened?,
+            },
+        };
+        Ok(slot.replace(socket)?)
+    }
+
+    pub fn slots(&self) -> &[Slot] {
+        &self.slots
+    }
+
+    /// Returns the sockets that sam-run has opened itself.
+    pub fn own(&self) -> &[Slot] {
+        &self.slots[self.inherited..]
+    }
+
+    /// Repairs what the previous instance has done to the sockets of `--listen`: it may have
+    /// shortened their queue, shut them down, or unlinked them. Returns a log line for each socket
+    /// that stays unusable.
+    pub fn prepare_for_start(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for listener in &self.unix_listeners {
+            if let Err(error) = listener.prepare_for_start() {
+                problems.push(format!(
+                    "cannot listen on {} again: {error}",
+                    listener.path().display()
+                ));
+            }
+        }
+        for slot in self.own() {
+            let _ = listen(slot, Backlog::MAXCONN);
+        }
+        problems
+    }
+
+    /// Lets the program inherit the sockets. To be called in its process, before exec.
+    pub fn pass_on(&self) -> io::Result<()> {
+        if self.slots.is_empty() {
+            return Ok(());
+        }
+
+        for slot in &self.slots {
+            slot.set_close_on_exec(false)?;
+        }
+        sys::set_variable("LISTEN_FDS", self.slots.len().to_string())?;
+        sys::set_variable("LISTEN_PID", getpid().to_string())?;
+        if let Some(names) = &self.names {
+            sys::set_variable("LISTEN_FDNAMES", names)?;
+        }
+        Ok(())
+    }
+
+    /// Lets go of the sockets in the calling process, because no instance follows. Once the program
+    /// closes them too, the kernel refuses new clients, which can then go elsewhere.
+    pub fn release(&self) {
+        let Ok(null) = open_dev_null() else { return };
+        for slot in &self.slots {
+            let _ = slot.replace(&null);
+        }
+    }
+
+    /// Lets go of the replacements that [`UnixListener`] keeps for later instances.
+    pub fn release_replacements(&self) {
+        for listener in &self.unix_listeners {
+            listener.release_replacement();
+        }
     }
 
     /// Removes the socket files, unless others have taken their place.
     pub fn remove_files(&self) {
-        for file in &self.files {
-            file.remove();
+        for listener in &self.unix_listeners {
+            listener.remove_file();
         }
-    }
-
-    /// Returns `true` if sam-run has opened a socket itself.
-    pub fn has_own(&self) -> bool {
-        self.count > self.inherited
-    }
-
-    /// Returns the end of the descriptors for the program.
-    pub fn end(&self) -> RawFd {
-        FIRST + self.count as RawFd
-    }
-
-    /// Listens anew on the sockets that sam-run has opened. An instance may have made the queue of clients shorter, or have
-    /// shut its socket down, as servers do at their end.
-    pub fn listen_again(&self) {
-        for place in FIRST + self.inherited as RawFd..self.end() {
-            // SAFETY: listen takes numbers.
-            unsafe { libc::listen(place, libc::SOMAXCONN) };
-        }
-    }
-
-    /// Replaces the sockets in the calling process, because no instance follows that needs them. When the program closes them,
-    /// too, the kernel refuses new clients, which then go elsewhere.
-    pub fn release(&self) {
-        let Ok(null) = libsam::engine::fd::open_dev_null() else {
-            return;
-        };
-        for place in FIRST..self.end() {
-            // SAFETY: as in `open`, no object of this process owns the places.
-            unsafe { libc::dup3(null.as_raw_fd(), place, libc::O_CLOEXEC) };
-        }
-    }
-
-    /// Lets the program inherit the sockets. To be called before exec.
-    pub fn pass_on(&self) -> io::Result<()> {
-        (FIRST..self.end()).try_for_each(|place| set_flags(place, FdFlag::empty()))
     }
 }
 
-/// Returns the number of sockets that a service manager has given to this process. Only the program is to inherit them.
-fn inherited() -> usize {
-    let number = |name| env::var(name).ok()?.parse::<RawFd>().ok();
-    let is_ours = number("LISTEN_PID") == Some(getpid().as_raw());
-    let count = number("LISTEN_FDS")
-        .filter(|&count| is_ours && count > 0)
-        .unwrap_or(0);
-    // A number that is too high ends at the first descriptor that is closed.
-    let places = (FIRST..).take(count as usize);
-    places
-        .take_while(|&place| set_flags(place, FdFlag::FD_CLOEXEC).is_ok())
-        .count()
-}
-
-fn set_flags(place: RawFd, flags: FdFlag) -> io::Result<()> {
-    // SAFETY: fcntl changes a flag of a descriptor that is open for the life of the process.
-    Ok(Errno::result(unsafe { libc::fcntl(place, libc::F_SETFD, flags.bits()) }).map(drop)?)
-}
-
-fn show(address: &Address) -> String {
-    match address {
-        Address::Tcp(address) => address.to_string(),
-        Address::Unix(path) => path.display().to_string(),
+/// Returns the sockets that a service manager has passed to this process.
+fn inherited_sockets() -> Vec<Slot> {
+    if number_in("LISTEN_PID") != Some(getpid().as_raw()) {
+        return Vec::new();
     }
-}
 
-fn is_same_port_of_ipv4(one: &Address, other: &Address) -> bool {
-    match (one, other) {
-        (Address::Tcp(SocketAddr::V4(one)), Address::Tcp(SocketAddr::V6(other))) => {
-            one.port() == other.port() && one.port() != 0
-        }
-        _ => false,
+    // A count that is too high ends at the first descriptor that is closed.
+    let end = FIRST.saturating_add(number_in("LISTEN_FDS").unwrap_or(0));
+    let slots: Vec<Slot> = (FIRST..end).map_while(Slot::inherited).collect();
+    for slot in &slots {
+        // Only the program is to inherit them, and not a check.
+        let _ = slot.set_close_on_exec(true);
     }
+    slots
 }
 
-/// Opens a socket. `is_also_ipv4`: another socket has the port for IPv4, which a socket for IPv6 would take as well.
-fn open(
-    address: &Address,
-    is_also_ipv4: bool,
-    mode: u32,
-    files: &mut Vec<SocketFile>,
-) -> io::Result<OwnedFd> {
-    let (family, place) = match address {
-        Address::Tcp(address @ SocketAddr::V4(_)) => {
-            (AddressFamily::Inet, SockaddrStorage::from(*address))
-        }
-        Address::Tcp(address @ SocketAddr::V6(_)) => {
-            (AddressFamily::Inet6, SockaddrStorage::from(*address))
-        }
-        Address::Unix(path) => return open_unix(path, mode, files),
+fn number_in(variable: &str) -> Option<i32> {
+    env::var(variable).ok()?.parse().ok()
+}
+
+/// Returns LISTEN_FDNAMES for this many inherited sockets, followed by `addresses`.
+fn names(inherited: usize, addresses: &[Listen]) -> Option<String> {
+    let given = if inherited > 0 {
+        env::var("LISTEN_FDNAMES").ok()
+    } else {
+        None
+    };
+    if given.is_none() && addresses.iter().all(|listen| listen.name.is_none()) {
+        return None;
+    }
+
+    let given = given.unwrap_or_default();
+    let given = given
+        .split(':')
+        .filter(|name| !name.is_empty())
+        .chain(iter::repeat(UNNAMED));
+    let own = addresses
+        .iter()
+        .map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
+    Some(
+        given
+            .take(inherited)
+            .chain(own)
+            .collect::<Vec<_>>()
+            .join(":"),
+    )
+}
+
+/// Opens a TCP socket. `all` lists every address of `--listen`.
+fn open_tcp(address: SocketAddr, all: &[Listen]) -> nix::Result<OwnedFd> {
+    let family = if address.is_ipv4() {
+        AddressFamily::Inet
+    } else {
+        AddressFamily::Inet6
     };
     let socket = socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&socket, sockopt::ReuseAddr, &true)?;
-    if is_also_ipv4 {
+
+    // An IPv6 socket would otherwise take the port for IPv4 as well.
+    if address.is_ipv6() && has_ipv4_socket(all, address.port()) {
         setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
     }
-    bind(socket.as_raw_fd(), &place)?;
-    // Clients wait here while no instance accepts them, so the queue is as long as the kernel allows.
+    bind(socket.as_raw_fd(), &SockaddrStorage::from(address))?;
+
+    // Clients wait in the queue during a restart, so it is as long as the kernel allows.
     listen(&socket, Backlog::MAXCONN)?;
     Ok(socket)
 }
 
-fn open_unix(path: &Path, mode: u32, files: &mut Vec<SocketFile>) -> io::Result<OwnedFd> {
-    // A supervisor that was killed leaves its socket file behind.
-    socket_file::remove_if_stale(path);
-
-    let socket = socket(
-        AddressFamily::Unix,
-        SockType::Stream,
-        SockFlag::SOCK_CLOEXEC,
-        None,
-    )?;
-    files.push(SocketFile::bind(&socket, path, mode)?);
-    listen(&socket, Backlog::MAXCONN)?;
-    Ok(socket)
+fn has_ipv4_socket(all: &[Listen], port: u16) -> bool {
+    let has_port = |listen: &Listen| matches!(listen.address, Address::Tcp(SocketAddr::V4(other)) if other.port() == port);
+    port != 0 && all.iter().any(has_port)
 }

@@ -1,9 +1,11 @@
 //! The values of options that the library does not know: addresses, modes and commands.
 
 use std::ffi::{OsStr, OsString};
-use std::net::SocketAddr;
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
 use libsam::engine::settings::values::Parsed;
@@ -16,7 +18,8 @@ pub fn show_time(time: Duration) -> String {
     }
 }
 
-/// Returns a parser that checks a value and keeps its text, which takes the place of a variable of the library.
+/// Returns a parser that validates a value and keeps its text, which then replaces a variable of the
+/// library.
 pub fn checked_by<T>(parse: fn(&str) -> Parsed<T>) -> impl Fn(&str) -> Parsed<String> + Clone {
     move |text| parse(text).map(|_| text.to_owned())
 }
@@ -25,24 +28,77 @@ pub fn checked_by<T>(parse: fn(&str) -> Parsed<T>) -> impl Fn(&str) -> Parsed<St
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
     Tcp(SocketAddr),
+    /// A TCP port on all addresses: an IPv6 socket that takes IPv4 clients too, or an IPv4 socket
+    /// where there is no IPv6. systemd reads a bare port in the same way.
+    Port(u16),
     /// The path of a Unix stream socket.
     Unix(PathBuf),
 }
 
-/// Parses `ADDR:PORT`, `[ADDR]:PORT` for IPv6, or `unix:PATH`.
-pub fn address(text: &OsStr) -> Result<Address, String> {
-    match text.as_bytes().strip_prefix(b"unix:") {
-        Some(path) if path.starts_with(b"/") => Ok(Address::Unix(OsStr::from_bytes(path).into())),
-        Some(_) => Err("expected an absolute path after unix:".to_owned()),
-        None => text
-            .to_str()
-            .and_then(|text| text.parse().ok())
-            .map(Address::Tcp)
-            .ok_or_else(|| {
-                "expected ADDR:PORT with a numeric address, such as 0.0.0.0:80, or unix:PATH"
-                    .to_owned()
-            }),
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Address::Tcp(address) => address.fmt(f),
+            Address::Port(port) => write!(f, "port {port}"),
+            Address::Unix(path) => path.display().fmt(f),
+        }
     }
+}
+
+/// Parses `PORT`, `ADDR:PORT` or an absolute path, each with an optional scheme.
+pub fn address(text: &OsStr) -> Result<Address, String> {
+    let bytes = text.as_bytes();
+    let path = match bytes.strip_prefix(b"unix:") {
+        // unix:///run/x is Docker's spelling.
+        Some(path) if path.starts_with(b"///") => &path[2..],
+        Some(path) if !path.starts_with(b"/") => {
+            return Err("expected an absolute path after unix:".to_owned());
+        }
+        Some(path) => path,
+        None => bytes,
+    };
+    if path.starts_with(b"/") {
+        return Ok(Address::Unix(OsStr::from_bytes(path).into()));
+    }
+
+    text.to_str().and_then(tcp_address).ok_or_else(|| {
+        "expected PORT, ADDR:PORT with a numeric address such as 0.0.0.0:80, or unix:PATH"
+            .to_owned()
+    })
+}
+
+fn tcp_address(text: &str) -> Option<Address> {
+    let text = text.trim();
+    let text = text
+        .strip_prefix("tcp://")
+        .or(text.strip_prefix("tcp:"))
+        .unwrap_or(text);
+    if let Ok(address) = text.parse() {
+        return Some(Address::Tcp(address));
+    }
+
+    let (host, port) = text.split_once(':').unwrap_or(("", text));
+    let port = decimal(port)?;
+    match host.to_ascii_lowercase().as_str() {
+        "" | "*" => Some(Address::Port(port)),
+        "localhost" => Some(Address::Tcp((Ipv4Addr::LOCALHOST, port).into())),
+        _ => None,
+    }
+}
+
+/// Parses digits without a sign.
+fn decimal<T: FromStr>(text: &str) -> Option<T> {
+    if text.starts_with('+') {
+        None
+    } else {
+        text.parse().ok()
+    }
+}
+
+/// Parses one of the codes of `--no-restart-on`.
+pub fn exit_code(text: &str) -> Result<u8, String> {
+    decimal(text.trim())
+        .ok_or_else(|| "expected exit codes from 0 to 255, separated by commas".to_owned())
 }
 
 /// The value of `--listen`.
@@ -53,26 +109,26 @@ pub struct Listen {
     pub address: Address,
 }
 
-/// Parses an address, with `NAME=` before it if the socket has a name (sd_listen_fds_with_names(3)).
+/// Parses an address, preceded by `NAME=` if the socket has a name (sd_listen_fds_with_names(3)).
 pub fn listen(text: OsString) -> Result<Listen, String> {
     let bytes = text.as_bytes();
-    let end = bytes
-        .iter()
-        .position(|byte| b"=:/".contains(byte))
-        .filter(|&end| bytes[end] == b'=');
-    let Some(end) = end else {
+    // An equals sign after a colon or a slash is part of a path.
+    let separator = bytes.iter().position(|byte| b"=:/".contains(byte));
+    let Some(end) = separator.filter(|&index| bytes[index] == b'=') else {
         return Ok(Listen {
             name: None,
             address: address(&text)?,
         });
     };
-    let name = std::str::from_utf8(&bytes[..end]).ok().filter(|name| {
-        (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
-    });
-    let name =
-        name.ok_or("expected a name of 1 to 255 ASCII characters without spaces and colons")?;
+
+    let name = &bytes[..end];
+    if !(1..=255).contains(&name.len()) || !name.iter().all(u8::is_ascii_graphic) {
+        return Err(
+            "expected a name of 1 to 255 ASCII characters without spaces and colons".to_owned(),
+        );
+    }
     Ok(Listen {
-        name: Some(name.to_owned()),
+        name: Some(String::from_utf8_lossy(name).into_owned()),
         address: address(OsStr::from_bytes(&bytes[end + 1..]))?,
     })
 }
@@ -91,7 +147,7 @@ pub const SHELL: &str = "/bin/sh";
 /// Returns the command of a check.
 ///
 /// # Errors
-/// The command is blank, as a variable that is not set. A shell would succeed.
+/// The command is blank, as when a shell variable is not set. Such a check would always pass.
 pub fn check(text: OsString) -> Result<OsString, String> {
     let is_blank = text.as_bytes().iter().all(u8::is_ascii_whitespace);
     if is_blank {
@@ -101,7 +157,8 @@ pub fn check(text: OsString) -> Result<OsString, String> {
     }
 }
 
-/// Returns the words by which a check is started. Without a shell, it is split into words as a shell would do it.
+/// Returns the program and the arguments that run a check. Without a shell, the command is split
+/// into words as a shell would split it.
 ///
 /// # Errors
 /// There is no shell, and the command needs one.
@@ -151,14 +208,32 @@ mod tests {
         assert_eq!(address("unix:/run/x"), Ok(Address::Unix("/run/x".into())));
         for text in [
             "",
-            "80",
-            "localhost:80",
+            "+80",
+            "example.org:80",
+            "udp://127.0.0.1:80",
             "unix:",
             "unix:x",
             "::1:80:",
             "127.0.0.1:65536",
         ] {
             assert!(address(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn address_may_be_spelled_as_for_other_servers() {
+        let loopback = Address::Tcp("127.0.0.1:80".parse().unwrap());
+        for (texts, expected) in [
+            (&["80", ":80", "*:80", "tcp://:80"][..], Address::Port(80)),
+            (
+                &["localhost:80", "tcp://127.0.0.1:80", "tcp:localhost:80"],
+                loopback,
+            ),
+            (&["/run/x", "unix:///run/x"], Address::Unix("/run/x".into())),
+        ] {
+            for text in texts {
+                assert_eq!(address(text.as_ref()), Ok(expected.clone()), "{text}");
+            }
         }
     }
 

@@ -127,8 +127,8 @@ impl Report {
             .filter(|&heartbeat_ns| heartbeat_ns <= now.monotonic);
 
         // While a program starts or stops, sam-run sends the heartbeats on its behalf.
-        let is_stopping = found.view.is_some_and(|view| view.stopping);
-        if self.state != State::Starting && !is_stopping {
+        let is_excused = found.view.is_some_and(|view| view.stopping || view.held);
+        if self.state != State::Starting && !is_excused {
             self.heartbeat_age_ms = heartbeat_ns.map(|sent| ns_to_ms(now.monotonic - sent));
         }
 

@@ -135,6 +135,7 @@ impl State {
         match view.phase {
             Phase::Waiting => State::WaitingForQuorum,
             Phase::Finalized => State::Finalized,
+            _ if view.held => State::Held,
             Phase::Registered | Phase::Started | Phase::Stopped if view.stopping => State::Stopping,
             Phase::Registered | Phase::Started if view.starting => State::Starting,
             Phase::Registered => State::Registered,

@@ -145,7 +145,7 @@ impl View {
             stopping: word(Word::Condition) == Condition::Stopping as u64,
             held: word(Word::Condition) == Condition::Held as u64,
             postponed: time(Word::Postponed),
-            exit_report: ExitReport::from_word(word(Word::ExitReport)),
+            exit_report: ExitReport::from_bits(word(Word::ExitReport) as u8),
             program: i32::try_from(word(Word::Program))
                 .ok()
                 .filter(|&pid| pid > 0),

@@ -1,0 +1,60 @@
+"""The processes that the program leaves behind get SIGTERM and a moment before they are killed."""
+
+import os
+from signal import SIGKILL, SIGSTOP, SIGTERM
+
+import pytest
+from harness.basics import read, sh, wait_for
+from harness.processes import is_alive
+from harness.run import IDLE, Run
+
+SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
+
+
+@pytest.mark.parametrize("prefix", ["", "setsid"])
+def test_server_under_a_shell_saves_its_data_at_a_stop(prefix: str) -> None:
+    run = Run("", sh(f'{prefix} sh -c "$1"; echo over', SERVER))
+    run.says("ready")
+    assert run.end_by(SIGTERM) == -SIGTERM
+    run.says("saved")
+    run.logged("sent SIGTERM to what the program left behind: sh (pid ")
+
+
+def test_stopped_leftover_is_continued_so_that_it_can_save_its_data() -> None:
+    run = Run("", sh('sh -c "echo \\$\\$; $1" & wait', SERVER))
+    server = int(run.line())
+    run.says("ready")
+    os.kill(server, SIGSTOP)
+    run.end_by(SIGTERM)
+    run.says("saved")
+
+
+def test_filter_writes_the_last_lines_of_the_program() -> None:
+    # The filter is still busy when the program exits, and SIGTERM would kill it.
+    script = "exec > >(while read -r line; do sleep 0.1; echo $line; done >log); trap 'echo reason; exit 1' TERM; echo >&2 up"
+    run = Run("", ["bash", "-c", f"{script}; while :; do sleep 0.05; done"])
+    wait_for("its trap", lambda: "up" in run.log().splitlines())
+    assert run.end_by(SIGTERM) == 1
+    assert read("log") == "reason\n"
+
+
+def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:
+    run = Run("--restart never", sh('true | sh -c "$1" & wait', f"trap 'exit' TERM; {IDLE}"))
+    run.says("ready")
+    os.kill(run.program(), SIGKILL)
+    run.ends(-SIGKILL, "sent SIGTERM to what the program left behind: sh (pid ")
+
+
+def test_leftover_that_ignores_sigterm_is_killed_and_the_wait_is_not_silence() -> None:
+    script = "trap '' TERM; sleep 1000 & echo $!; wait"
+    run = Run("--check true -i 900ms", sh(script))
+    leftover = int(run.line())
+    run.shown(state="running")
+    os.kill(run.program(), SIGKILL)
+    run.logged(f"has not exited in time: sleep (pid {leftover})", "died of SIGKILL and is restarted")
+    assert not is_alive(leftover)
+
+
+def test_start_command_that_daemonizes_a_server_of_another_name_is_explained() -> None:
+    run = Run("", sh("setsid sleep 1000 & until [ $(cat /proc/$!/comm) = sleep ]; do :; done"))
+    run.logged("left behind: sleep (pid ", "stay in the foreground")

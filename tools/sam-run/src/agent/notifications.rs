@@ -1,0 +1,71 @@
+//! The notifications of the program, see sd_notify(3).
+
+use nix::unistd::Pid;
+use sam_run::message::{Message, Statement};
+use sam_run::options::Restart;
+use sam_run::state::Event;
+
+use super::Agent;
+use crate::sys::message::Received;
+
+/// The number of messages that are read before signals and timers get their turn.
+const BATCH: usize = 64;
+
+impl Agent {
+    pub(super) fn read_notifications(&mut self) {
+        for _ in 0..BATCH {
+            let Some(received) = self.notify.receive() else {
+                return;
+            };
+
+            // systemd-notify(1) waits until the descriptor that it has sent is closed (BARRIER=1),
+            // so `received` keeps it open until the sender has been looked up.
+            match self.accept(&received) {
+                Ok(message) => self.notified(message),
+                Err(reason) if self.refusals.contains(&reason) => {}
+                Err(reason) => {
+                    self.refusals.push(reason);
+                    let pid = received.sender.pid;
+                    self.log.warn(format_args!(
+                        "ignored a notification of pid {pid}: {reason}"
+                    ));
+                }
+            }
+        }
+    }
+
+    fn accept(&self, received: &Received) -> Result<Message, &'static str> {
+        let access = self.setup.options.notify_access;
+        self.main
+            .admit(received.sender, access, self.notify.is_secret())?;
+        Message::parse(&received.bytes).ok_or("it is malformed")
+    }
+
+    fn notified(&mut self, message: Message) {
+        for &statement in &message.statements {
+            match statement {
+                Statement::MainPid(pid) => self.follow(Pid::from_raw(pid)),
+                _ => self.handle(Event::Said(statement)),
+            }
+        }
+        self.relay(message);
+    }
+
+    /// Passes on to the service manager what concerns it.
+    fn relay(&mut self, message: Message) {
+        let Some(manager) = &mut self.service_manager else {
+            return;
+        };
+
+        // To the service manager, a program that is going to be restarted is not stopping.
+        let is_final =
+            self.state.is_stop_requested() || self.setup.options.restart == Restart::Never;
+        let mut text = message.relayed;
+        if is_final && message.statements.contains(&Statement::Stopping) {
+            text.extend(b"STOPPING=1\n");
+        }
+        if !text.is_empty() {
+            manager.send(text);
+        }
+    }
+}

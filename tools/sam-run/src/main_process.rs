@@ -1,0 +1,121 @@
+//! The main process of the program, which is the one whose exit counts.
+//!
+//! At first it is the agent's child. MAINPID= names another one, and daemon(3) leaves one behind.
+
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::{Duration, Instant};
+
+use libsam::engine::process::{ExitStatus, ProcessHandle, is_alive};
+use libsam::engine::procfs;
+use libsam::engine::settings::Settings;
+use libsam::engine::signal::Signal;
+use nix::unistd::{Pid, getpid};
+use sam_run::options::NotifyAccess;
+use sam_run::state::Hold;
+
+use crate::process;
+use crate::sys::message::Sender;
+
+pub struct MainProcess {
+    handle: ProcessHandle,
+    /// `None` until the process has exited.
+    pub status: Option<ExitStatus>,
+    /// The time at which the process was first seen to be dying.
+    dying_since: Option<Instant>,
+}
+
+impl MainProcess {
+    pub fn new(handle: ProcessHandle) -> MainProcess {
+        MainProcess {
+            handle,
+            status: None,
+            dying_since: None,
+        }
+    }
+
+    pub fn pid(&self) -> Pid {
+        self.handle.pid
+    }
+
+    /// Returns a descriptor that becomes readable when the process exits, unless it has.
+    pub fn pidfd(&self) -> Option<BorrowedFd<'_>> {
+        if self.status.is_some() {
+            return None;
+        }
+        self.handle.pidfd.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Returns `true` if the process has exited and the agent has not handled that yet.
+    pub fn has_just_exited(&self) -> bool {
+        self.pidfd()
+            .is_some_and(|pidfd| process::wait_for_input([pidfd], Some(Duration::ZERO)))
+    }
+
+    pub fn send(&self, signal: Signal) {
+        // After the exit, the pid may belong to another process.
+        if self.status.is_none() {
+            let _ = self.handle.send(signal);
+        }
+    }
+
+    /// Returns what keeps the process from running, if anything.
+    pub fn hold(&mut self, settings: &Settings) -> Option<Hold> {
+        if self.status.is_some() {
+            return None;
+        }
+
+        let found = procfs::inspect(self.pid());
+        if settings.debug_hold && found.traced {
+            return Some(Hold::Debugger);
+        }
+
+        found.dying?;
+        let dying_since = self.dying_since.get_or_insert_with(Instant::now);
+        if dying_since.elapsed() >= settings.core_grace() {
+            None
+        } else if found.is_dumping {
+            Some(Hold::CoreDump)
+        } else {
+            Some(Hold::Exiting)
+        }
+    }
+
+    /// Decides whether the notifications of `sender` count. `is_secret` is `true` if only the
+    /// program knows the name of the socket.
+    ///
+    /// A worker that has dropped its privileges must not speak for a main process that has them. A
+    /// sender that has already exited, as systemd-notify(1) does at once, is known only by its user.
+    ///
+    /// # Errors
+    /// The reason why they do not count.
+    pub fn admit(
+        &self,
+        sender: Sender,
+        access: NotifyAccess,
+        is_secret: bool,
+    ) -> Result<(), &'static str> {
+        let pid = Pid::from_raw(sender.pid);
+        let accepts_all = access == NotifyAccess::All;
+        if pid == self.pid() || (accepts_all && is_secret) {
+            return Ok(());
+        }
+
+        let is_descendant = process::descends_from(pid, getpid());
+        if !is_descendant && !process::is_gone(pid) {
+            return Err("it came from no process of the program");
+        }
+        if process::real_uid(self.pid()) == Some(sender.uid) || (accepts_all && is_descendant) {
+            return Ok(());
+        }
+        Err(
+            "its sender runs as another user than the main process. --notify-access all accepts such messages",
+        )
+    }
+}
+
+/// Returns the living children of the agent that have this name.
+pub fn namesakes(name: &str) -> Vec<Pid> {
+    let mut children = procfs::children();
+    children.retain(|&pid| is_alive(pid) && process::name_of(pid).as_deref() == Some(name));
+    children
+}

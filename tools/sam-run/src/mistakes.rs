@@ -1,0 +1,183 @@
+//! Common mistakes on the command line, and what the user probably meant.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use libsam::engine::settings::values::{switch, time};
+
+/// Options that users of other supervisors try, by the option that they mean.
+const GUESSES: [(&str, &[&str]); 7] = [
+    (
+        "--restart-limit",
+        &[
+            "--limit",
+            "--retries",
+            "--retry",
+            "--max-restarts",
+            "--max-retries",
+        ],
+    ),
+    (
+        "--restart-delay",
+        &["--delay", "--backoff", "--restart-sec"],
+    ),
+    ("--restart", &["-r", "--respawn"]),
+    ("--watchdog", &["-w"]),
+    (
+        "--check",
+        &["-c", "--health", "--healthcheck", "--health-cmd"],
+    ),
+    ("--interval", &["-t", "--timeout"]),
+    ("--listen", &["-l", "-p", "--port", "--bind", "--socket"]),
+];
+
+/// The options that take no value.
+const SWITCHES: [&str; 6] = [
+    "--watchdog",
+    "--ready",
+    "--non-blocking",
+    "--quorum",
+    "--cmap",
+    "--kill-group",
+];
+
+/// Adds the option that is probably meant to the error about an unknown one.
+pub fn with_tip(mut error: clap::Error) -> clap::Error {
+    if error.kind() != ErrorKind::UnknownArgument {
+        return error;
+    }
+
+    // clap suggests passing the option as the name of the program.
+    error.remove(ContextKind::Suggested);
+    let given = error
+        .get(ContextKind::InvalidArg)
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    if let Some((meant, _)) = GUESSES
+        .iter()
+        .find(|(_, guesses)| guesses.contains(&&*given))
+    {
+        error.insert(
+            ContextKind::SuggestedArg,
+            ContextValue::String(meant.to_string()),
+        );
+    }
+    error
+}
+
+/// A word before `--` that has been taken for the program, but was probably meant for an option.
+#[derive(Debug, PartialEq, Eq)]
+pub enum StrayWord {
+    /// It cannot be meant as the program, so sam-run refuses to start.
+    Error(String),
+    /// It may be the program, as in `sam-run --check x git log -- file`.
+    Warning(String),
+}
+
+/// Looks for a stray word. `command` is the end of `arguments`.
+pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<StrayWord> {
+    let options = &arguments[..arguments.len().checked_sub(command.len())?];
+    let [.., before_last, last] = options else {
+        return None;
+    };
+    if last == "--" || !command.iter().any(|word| word == "--") {
+        return None;
+    }
+
+    let program = command[0].to_string_lossy();
+    let last = last.to_string_lossy();
+    let looks_like_value = switch(&program).is_ok() || time(&program).is_ok();
+    if SWITCHES.contains(&&*last) && looks_like_value {
+        return Some(StrayWord::Error(format!(
+            "{last} takes no value: remove {program:?}"
+        )));
+    }
+    if before_last == "--check" || last.starts_with("--check=") {
+        return Some(StrayWord::Warning(format!(
+            "running {program:?} as the program. If it is part of the --check command, put that command in quotes"
+        )));
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{CommandFactory, Parser};
+
+    use super::*;
+    use crate::options::Options;
+
+    #[test]
+    fn unknown_option_is_not_a_program_and_gets_a_tip() {
+        for (given, meant) in [
+            ("--chek", "--check"),
+            ("--intervall=5s", "--interval"),
+            ("--retries=3", "--restart-limit"),
+            ("--limit", "--restart-limit"),
+            ("--delay", "--restart-delay"),
+            ("-w", "--watchdog"),
+        ] {
+            let error = Options::try_parse_from(["sam-run", given, "x"]).unwrap_err();
+            let text = with_tip(error).to_string();
+            assert!(
+                text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1,
+                "{text}"
+            );
+        }
+    }
+
+    fn stray_word(line: &str) -> Option<StrayWord> {
+        let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        find_stray_word(&arguments, &Options::parse_from(&arguments).command)
+    }
+
+    #[test]
+    fn value_after_a_switch_is_refused() {
+        for line in [
+            "sam-run --watchdog true -- server",
+            "sam-run --watchdog 30s -- server",
+            "sam-run --ready 1 -i 5s --watchdog -- server",
+        ] {
+            assert!(
+                matches!(stray_word(line), Some(StrayWord::Error(_))),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn check_without_quotes_gets_a_warning() {
+        for line in [
+            "sam-run --check sh probe.sh -- server",
+            "sam-run --check=redis-cli ping -i 5s -- server",
+        ] {
+            assert!(
+                matches!(stray_word(line), Some(StrayWord::Warning(_))),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn program_may_have_dashes_of_its_own() {
+        for line in [
+            "sam-run git log -- file",
+            "sam-run --ready git log -- file",
+            "sam-run --check true -- git log -- file",
+            "sam-run --ready -- true -- x",
+            "sam-run --ready true",
+        ] {
+            assert_eq!(stray_word(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn list_of_switches_is_complete() {
+        for option in Options::command()
+            .get_arguments()
+            .filter(|option| !option.get_action().takes_values())
+        {
+            assert!(SWITCHES.contains(&&*format!("--{}", option.get_long().unwrap())));
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The messages between the guard and the agent, and their encoding.
+
+use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::{Condition, ExitReport};
+
+/// An encoded message: its kind, and a value.
+pub type Packet = [i32; 2];
+
+/// A message that can be sent to the other process.
+pub trait Encode: Sized {
+    fn encode(self) -> Packet;
+
+    /// Returns `None` if `packet` is not the encoding of a message.
+    fn decode(packet: Packet) -> Option<Self>;
+}
+
+/// A call of libsam that the agent asks the guard to make.
+///
+/// The agent cannot make it itself: libsam would take a call from a forked child as a sign that the
+/// instance had daemonized.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    Start,
+    Stop,
+    Heartbeat,
+    Postpone,
+    /// This is the pid of the program's main process.
+    SetProgram(i32),
+    Show(Condition),
+    Report(ExitReport),
+}
+
+/// Something that the guard has learned from the supervisor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notice {
+    /// The supervisor has warned the instance.
+    Warning,
+    /// This signal is to be forwarded to the program.
+    Signal(Signal),
+    /// The program may have received this termination signal directly.
+    Delivered(Signal),
+}
+
+impl Encode for Request {
+    fn encode(self) -> Packet {
+        match self {
+            Request::Start => [1, 0],
+            Request::Stop => [2, 0],
+            Request::Heartbeat => [3, 0],
+            Request::Postpone => [4, 0],
+            Request::SetProgram(pid) => [5, pid],
+            Request::Show(condition) => [6, condition as i32],
+            Request::Report(report) => [7, report.to_bits().into()],
+        }
+    }
+
+    fn decode(packet: Packet) -> Option<Request> {
+        match packet {
+            [1, 0] => Some(Request::Start),
+            [2, 0] => Some(Request::Stop),
+            [3, 0] => Some(Request::Heartbeat),
+            [4, 0] => Some(Request::Postpone),
+            [5, pid] => Some(Request::SetProgram(pid)),
+            [6, value] => Condition::ALL
+                .into_iter()
+                .find(|&condition| condition as i32 == value)
+                .map(Request::Show),
+            [7, bits] => Some(Request::Report(ExitReport::from_bits(
+                bits.try_into().ok()?,
+            ))),
+            _ => None,
+        }
+    }
+}
+
+impl Encode for Notice {
+    fn encode(self) -> Packet {
+        match self {
+            Notice::Warning => [1, 0],
+            Notice::Signal(signal) => [2, signal.number()],
+            Notice::Delivered(signal) => [3, signal.number()],
+        }
+    }
+
+    fn decode(packet: Packet) -> Option<Notice> {
+        match packet {
+            [1, 0] => Some(Notice::Warning),
+            [2, number] => Signal::from_number(number).map(Notice::Signal),
+            [3, number] => Signal::from_number(number).map(Notice::Delivered),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_message_survives_its_encoding() {
+        let mut requests = vec![
+            Request::Start,
+            Request::Stop,
+            Request::Heartbeat,
+            Request::Postpone,
+            Request::SetProgram(i32::MAX),
+        ];
+        requests.extend(Condition::ALL.map(Request::Show));
+        requests.extend((0..16).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+        for request in requests {
+            assert_eq!(Request::decode(request.encode()), Some(request));
+        }
+
+        for notice in [
+            Notice::Warning,
+            Notice::Signal(Signal::HUP),
+            Notice::Delivered(Signal::TERM),
+        ] {
+            assert_eq!(Notice::decode(notice.encode()), Some(notice));
+        }
+    }
+
+    #[test]
+    fn unknown_packet_is_not_a_message() {
+        for packet in [[0, 0], [1, 1], [6, 99], [7, -1], [8, 0]] {
+            assert_eq!(Request::decode(packet), None);
+        }
+        for packet in [[0, 0], [2, 0], [3, 999], [4, 15]] {
+            assert_eq!(Notice::decode(packet), None);
+        }
+    }
+}

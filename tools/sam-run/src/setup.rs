@@ -1,0 +1,102 @@
+//! What the supervisor prepares once, and every instance inherits.
+
+use std::os::fd::OwnedFd;
+
+use libsam::engine::environment::variable;
+use libsam::engine::process::pidfd;
+use libsam::engine::settings::Settings;
+use libsam::engine::wrapper::Wrapper;
+use nix::unistd::{Pid, getpid};
+use sam_run::options::Options;
+
+use crate::check::Target;
+use crate::first_start::{self, FirstStart};
+use crate::log::Log;
+use crate::notify::NotifySocket;
+use crate::signals::InheritedSignals;
+use crate::sockets::Sockets;
+use crate::terminal::Terminal;
+use crate::{process, sys};
+
+#[derive(Debug)]
+pub struct Setup {
+    pub options: Options,
+    pub settings: Settings,
+    pub wrapper: Wrapper,
+    pub check: Option<Target>,
+    pub signals: InheritedSignals,
+    pub sockets: Sockets,
+    pub notify: NotifySocket,
+    pub terminal: Terminal,
+    pub first_start: FirstStart,
+    /// The pid of the supervisor in its own PID namespace.
+    pub supervisor: Pid,
+    /// `None` if the kernel has no pidfds.
+    pub supervisor_pidfd: Option<OwnedFd>,
+}
+
+impl Setup {
+    /// Prepares the calling process to become the supervisor.
+    ///
+    /// # Errors
+    /// A message for the user. No file is left behind.
+    pub fn open(options: Options) -> Result<Setup, String> {
+        let standard = first_start::occupy_standard_descriptors()
+            .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
+        let signals = InheritedSignals::current()
+            .map_err(|error| format!("cannot read the signal mask: {error}"))?;
+        let check = Target::of(&options)?;
+        let settings = options.settings(variable)?;
+        let wrapper = options.wrapper(&settings, variable, &signals.ignored);
+        sys::set_variable("SAM_NAME", options.name(variable))
+            .map_err(|error| format!("cannot set the name: {error}"))?;
+
+        // The sockets come first, because they need certain descriptor numbers.
+        let sockets = Sockets::open(&options.listen, options.socket_mode)?;
+        let notify = match NotifySocket::open() {
+            Ok(notify) => notify,
+            Err(error) => {
+                sockets.remove_files();
+                return Err(format!("cannot open a socket for notifications: {error}"));
+            }
+        };
+
+        Ok(Setup {
+            first_start: FirstStart::record(&standard, sockets.slots(), options.non_blocking),
+            terminal: Terminal::open(),
+            supervisor: getpid(),
+            supervisor_pidfd: pidfd(getpid()).ok(),
+            options,
+            settings,
+            wrapper,
+            check,
+            signals,
+            sockets,
+            notify,
+        })
+    }
+
+    pub fn log(&self) -> Log {
+        Log::open(self.supervisor)
+    }
+
+    /// Removes the files that sam-run has created.
+    ///
+    /// These are exact paths, and a directory goes only if it is empty. A matching name proves
+    /// nothing, so sam-run does not look for what other runs have left behind.
+    pub fn remove_files(&self) {
+        self.sockets.remove_files();
+        self.notify.remove_files();
+    }
+
+    /// Removes the files if the supervisor was killed and could not do so itself.
+    pub fn remove_files_if_orphaned(&self) {
+        if self
+            .supervisor_pidfd
+            .as_ref()
+            .is_some_and(process::has_exited)
+        {
+            self.remove_files();
+        }
+    }
+}

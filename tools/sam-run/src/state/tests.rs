@@ -1,0 +1,28 @@
+//! Tests of single decisions, and a search of every sequence of events up to a length.
+
+mod decisions;
+mod search;
+
+use std::time::Duration;
+
+use clap::Parser;
+use libsam::engine::signal::Signal;
+
+use super::{Rules, State};
+use crate::options::Options;
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+/// Returns the state of the instance `id` under `sam-run ARGUMENTS`.
+fn new_state(id: u32, arguments: &str, ignored: &[Signal]) -> State {
+    let words = ["sam-run"]
+        .into_iter()
+        .chain(arguments.split_whitespace())
+        .chain(["x"]);
+    let options = Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
+    let settings = options.settings(|_| None).unwrap();
+    let wrapper = options.wrapper(&settings, |_| None, ignored);
+    State::new(Rules::new(&options, &settings, &wrapper, id, ignored))
+}
