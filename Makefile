@@ -186,7 +186,7 @@ check: try-test-packages
 
 # TESTS chooses tests, in cargo's words.
 test: stage
-	SAM_PREFIX='$(stage)' $(CARGO) test --workspace --no-fail-fast $(TESTS)
+	SAM_PREFIX='$(stage)' SAM_PROFILE=$(PROFILE) $(CARGO) test --workspace --no-fail-fast $(TESTS)
 
 # A few tests, with a library that is built without optimisation: make try TESTS='--test system "SIGCHLD ignored"'.
 try:

@@ -18,7 +18,8 @@ fn compile(scratch: &Scratch, source: &Path, options: &[impl AsRef<OsStr>]) -> P
 }
 
 fn static_program_is_supervised_as_others_are() {
-    require(&[Ability::StaticLinking]);
+    // Without optimisation, the archive refers to functions that the linker warns about.
+    require(&[Ability::StaticLinking, Ability::Optimised]);
     let scratch = Scratch::new("archive");
     let options = [vec!["-static".into()], static_flags()].concat();
     let program = compile(&scratch, &example("daemon.c"), &options);

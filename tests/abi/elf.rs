@@ -3,6 +3,7 @@
 
 use std::{fs, path::PathBuf};
 
+use crate::common::machine::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{cmd, output, sources};
 
@@ -26,6 +27,8 @@ fn library_passes_the_check_of_each_build() {
 
 /// Most of it are std's own panic hook and its reader of debug information, which no process ever touches.
 fn library_is_small() {
+    require(&[Ability::Optimised]);
+
     const LIMIT: u64 = if cfg!(target_arch = "x86_64") {
         700 * 1024
     } else {

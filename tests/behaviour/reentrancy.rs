@@ -1,6 +1,7 @@
 //! Calls from signal handlers, fork handlers and threads.
 
 use crate::common::Ended::Exit;
+use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -52,6 +53,7 @@ pub fn rows() -> Vec<Row> {
             .ours(Exit(0), "instance 1"),
         row("handlers that store growing data on a small alternate stack")
             .program("handler_stack")
+            .needs(Ability::Optimised)
             .ours(Exit(0), "little stack"),
         row("heartbeats of one thread during a store of another thread")
             .steps(&["initialize 60000 quit; register; start; thread repeat 1000000000 heartbeat; \

@@ -57,6 +57,8 @@ pub enum Ability {
     CorosyncLibsam,
     /// Compiling with the headers of corosync's other libraries, and linking with libcpg.
     CorosyncClients,
+    /// Measuring the size and the costs of the library, which `make try` builds without optimisation.
+    Optimised,
 }
 
 /// The programs that only some tests need, each with its Debian package.
@@ -195,6 +197,10 @@ impl Ability {
                  libquorum-dev, libvotequorum-dev and libcfg-dev"
                     .into(),
             )),
+            Ability::Optimised => match env::var("SAM_PROFILE").as_deref() {
+                Ok("dev") => Err("the library is not optimised: run `make test`".into()),
+                _ => Ok(()),
+            },
             Ability::Loopback => TcpListener::bind("127.0.0.1:0")
                 .and_then(|listener| TcpStream::connect(listener.local_addr()?))
                 .map(drop)

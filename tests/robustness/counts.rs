@@ -104,6 +104,7 @@ fn counts_of_run(of: &str) -> [i64; 3] {
 }
 
 fn page_faults_and_memory_stay_close_to_least_supervisor() {
+    require(&[Ability::Optimised]);
     let (floor, sam) = (counts("floor"), counts("sam"));
     // SAFETY: sysconf has no conditions.
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as i64 / 1024;
@@ -382,7 +383,7 @@ fn of_library(text: &str) -> u64 {
 }
 
 fn heartbeat_takes_few_instructions() {
-    require(&[Ability::Valgrind]);
+    require(&[Ability::Valgrind, Ability::Optimised]);
     let (few, many) = (instructions("1000"), instructions("3000"));
     let each = (many - few) / 2000;
     assert!(each > 0, "callgrind has not found the library");
