@@ -1,0 +1,97 @@
+"""Compares the two libraries on every pair of habits. These variables choose other combinations:
+
+DROP_IN_COUNT=2000 DROP_IN_SEED=7       that many random ones
+DROP_IN_HABITS='scenario=hang tcp=yes'  one, for example the id of a failed test
+"""
+
+import contextlib
+import os
+import re
+
+import pytest
+from harness.basics import capture, require
+from harness.paths import REPOSITORY
+
+from drop_in.combinations import all_pairs, at_random, describe, pairs_in, pairwise, parse
+from drop_in.daemon import Daemon
+from drop_in.differences import (
+    DIFFERENCES,
+    TESTS_RUN_UNDER_FILTER,
+    expect,
+    finalize_releases_sockets,
+    habits_for_corosync,
+)
+from drop_in.scenarios import play
+
+SEED = int(os.environ.get("DROP_IN_SEED", "1"))
+
+# For each habit that needs a privilege: a command that succeeds if the tests have it.
+PRIVILEGE_CHECKS = {
+    "setuid": ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "true"],
+    "chroot": ["/usr/sbin/chroot", "/", "true"],
+    "real_time": ["chrt", "--fifo", "11", "true"],
+}
+FORBIDDEN = [habit for habit, check in PRIVILEGE_CHECKS.items() if capture(*check).returncode != 0]
+
+
+def chosen_combinations():
+    if "DROP_IN_HABITS" in os.environ:
+        return [parse(os.environ["DROP_IN_HABITS"])]
+    if "DROP_IN_COUNT" in os.environ:
+        return at_random(int(os.environ["DROP_IN_COUNT"]), SEED)
+    return pairwise(SEED)
+
+
+def run_both(build, corosync, habits):
+    """Returns the observations with corosync's libsam and with libsam-rs, and the two journals."""
+    for habit in FORBIDDEN:
+        require(habits[habit] == "no", f"no privilege for the habit {habit}")
+
+    needs_corosync = habits["cluster"] != "no"
+    require(corosync or not needs_corosync, "corosync is not installed, or the tests cannot create namespaces")
+
+    with corosync.network() if needs_corosync else contextlib.nullcontext():
+        reference = Daemon(build / "habits", build / "theirs", habits_for_corosync(habits))
+        theirs = play(reference)
+
+        patience = {"expects_release": "yes"} if finalize_releases_sockets(habits) else {}
+        subject = Daemon(build / "habits", build / "ours", habits | patience)
+        ours = play(subject)
+
+    return theirs, ours, f"corosync's libsam:\n{reference.report()}\nlibsam-rs:\n{subject.report()}"
+
+
+@pytest.mark.parametrize("habits", chosen_combinations(), ids=describe)
+def test_every_difference_is_listed(build, corosync, habits):
+    theirs, ours, journals = run_both(build, corosync, habits)
+    print(journals)
+
+    # A daemon that fails in the same way with both libraries would prove nothing.
+    assert theirs["instances"]
+    assert not theirs["failed calls"]
+
+    expected = expect(habits, theirs, ours)
+    differences = [f"{key}: expected {expected.get(key)}, observed {ours.get(key)}"
+                   for key in expected | ours if expected.get(key) != ours.get(key)]
+    if differences:
+        pytest.fail("\n".join(differences), pytrace=False)
+
+
+@pytest.mark.parametrize("difference", [entry for entry in DIFFERENCES if entry.rule], ids=lambda entry: entry.rule.__name__)
+def test_listed_difference_exists(build, corosync, difference):
+    habits = parse(difference.example)
+    require(habits["real_time"] == "no" or not TESTS_RUN_UNDER_FILTER, "the tests run under a seccomp filter")
+    theirs, ours, _ = run_both(build, corosync, habits)
+
+    assert ours == expect(habits, theirs, ours)
+    assert ours != expect(habits, theirs, ours, without=difference)
+
+
+def test_migration_guide_lists_the_same_differences():
+    guide = (REPOSITORY / "docs/migrating.md").read_text()
+    assert re.findall(r"^### (.*)$", guide, re.MULTILINE) == [difference.title for difference in DIFFERENCES]
+
+
+def test_default_combinations_cover_every_pair():
+    covered = set().union(*map(pairs_in, pairwise(SEED)))
+    assert covered == {frozenset(pair) for pair in all_pairs()}
