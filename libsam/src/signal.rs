@@ -86,6 +86,12 @@ impl Signal {
         (least..=most).contains(&number).then_some(Signal(number))
     }
 
+    /// Returns `true` if the default action terminates the process, see signal(7).
+    pub(crate) fn terminates_by_default(self) -> bool {
+        let harmless = [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH];
+        !harmless.contains(&self.0) && self != Signal::STOP && !Signal::JOB_CONTROL.contains(&self)
+    }
+
     /// Returns the number of the signal, as kill(2) takes it.
     pub const fn number(self) -> i32 {
         self.0
@@ -118,12 +124,21 @@ pub struct Received {
     /// `true` if no restart follows the signal. This is so for [`Signal::TERMINATION`], except for a signal that the program
     /// ignored when it called `sam_register`, as a background job of a script ignores SIGINT.
     pub ends_program: bool,
+    /// `true` if the signal would have had its default action in the process that called
+    /// `sam_register`: it has no handler, was not ignored or blocked, and the process is not PID 1.
+    /// That tells what the parent process of corosync's libsam would have done.
+    pub is_default: bool,
 }
 
 impl Received {
     /// Returns `true` if `process` has sent the signal. `None` is any process in another PID namespace.
     pub fn is_from(self, process: Option<Pid>) -> bool {
         !self.by_kernel && self.sender == process
+    }
+
+    /// Returns `true` if the signal would have killed the parent process of corosync's libsam.
+    pub fn is_fatal_by_default(self) -> bool {
+        self.is_default && self.signal.terminates_by_default()
     }
 
     pub fn by_supervisor(signal: Signal) -> Received {
@@ -134,6 +149,7 @@ impl Received {
             by_kernel: false,
             sender: None,
             ends_program,
+            is_default: false,
         }
     }
 }

@@ -7,6 +7,7 @@ pub mod backoff;
 pub mod children;
 pub mod cluster_helper;
 pub mod event_loop;
+pub mod forwarding;
 pub mod history;
 pub mod log_event;
 pub mod machine;

@@ -232,7 +232,12 @@ impl Session {
             slots.clear();
         };
         let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
-        match event_loop::supervise(self.rules, warn_signal, &become_supervisor)? {
+        match event_loop::supervise(
+            self.rules,
+            warn_signal,
+            &locked.blocked.before,
+            &become_supervisor,
+        )? {
             RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
@@ -243,12 +248,19 @@ impl Session {
                 self.set_call_state(Registered);
                 Ok(id)
             }
-            RegisterOutcome::Supervisor(status) => {
+            RegisterOutcome::Supervisor {
+                status,
+                runs_exit_handlers,
+            } => {
                 // exit(3) runs the application's exit handlers in this process, and these may call the library.
                 drop(slots);
                 drop(locked);
                 cleanup();
-                process::exit_as(status)
+                if runs_exit_handlers {
+                    process::exit_as(status)
+                } else {
+                    process::exit_now_as(status)
+                }
             }
         }
     }

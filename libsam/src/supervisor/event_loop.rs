@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
+use nix::sys::signal::SigSet;
 
-use super::children::{Child, Children, ForkResult};
+use super::children::{Children, ForkResult};
 use super::cluster_helper::ClusterHelper;
 use super::log_event::{self, LogEvent, LogKind};
 use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::reporter::Reporter;
-use super::{orphans, upgrade};
+use super::{forwarding, orphans, upgrade};
 use crate::cluster::Doorbell;
 use crate::error::{Error, Result};
 use crate::log::{self, LogId, Priority};
@@ -48,23 +49,27 @@ const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 pub enum RegisterOutcome {
     /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
     Child(InstanceStartupData),
-    /// The supervisor, after its program has ended. The caller has to end this process with the same status.
-    Supervisor(ExitStatus),
+    /// The supervisor, after its program has exited. The caller has to exit with the same status.
+    Supervisor {
+        status: ExitStatus,
+        runs_exit_handlers: bool,
+    },
 }
 
 /// Forks the first instance, and supervises the program until it has ended. Returns in each forked process, and at the
 /// end in the supervisor. Calls `become_supervisor` in the supervisor once the first instance exists. The caller has
-/// blocked all signals.
+/// blocked all signals, and `program_mask` is the mask from before that.
 ///
 /// # Errors
 /// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.
 pub fn supervise(
     rules: Rules,
     warn_signal: Option<Signal>,
+    program_mask: &SigSet,
     become_supervisor: &dyn Fn(),
 ) -> Result<RegisterOutcome> {
     // Borrowed, because a move would leave a second copy on the stack.
-    let mut made = Supervisor::new(rules, warn_signal);
+    let mut made = Supervisor::new(rules, warn_signal, program_mask);
     let supervisor = made.as_mut().map_err(|error| *error)?;
     upgrade::end_needless_supervisor();
     let robust_list = RobustList::current();
@@ -125,7 +130,7 @@ pub fn supervise(
             .log
             .say(Priority::Error, LogId::Internal, &text);
         supervisor.reporter.log.finish();
-        Ok(RegisterOutcome::Supervisor(ExitStatus::Killed {
+        Ok(supervisor.exit_outcome(ExitStatus::Killed {
             signal: Signal::ABRT,
             core: false,
         }))
@@ -155,14 +160,18 @@ struct Supervisor {
 
 impl Supervisor {
     #[inline(never)] // its frame would stay on the stack, whose pages each fork copies
-    fn new(mut rules: Rules, warn_signal: Option<Signal>) -> Result<Supervisor> {
+    fn new(
+        mut rules: Rules,
+        warn_signal: Option<Signal>,
+        program_mask: &SigSet,
+    ) -> Result<Supervisor> {
         if rules.settings.standby.is_none() && proc::memory_is_accounted_strictly() {
             // All private memory of a spare would count.
             rules.settings.standby = Some(false);
         }
         let refused = |errno: Errno| Error::System(errno as i32);
         let (signals, children) = (
-            SignalQueue::open(rules.settings.end_signals()).map_err(refused)?,
+            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(refused)?,
             Children::new().map_err(refused)?,
         );
         let mut machine = Machine::new(rules, warn_signal);
@@ -195,7 +204,7 @@ impl Supervisor {
             heap::reserve(MAX_EVENTS),
             heap::reserve(machine::MAX_EFFECTS),
         ) else {
-            return RegisterOutcome::Supervisor(ExitStatus::Unknown);
+            return self.exit_outcome(ExitStatus::Unknown);
         };
         let mut events = VecDeque::from(events);
         events.push_back(Event::Launched(first));
@@ -297,7 +306,7 @@ impl Supervisor {
                 instance.control_page.note_delivered(signal);
                 let _ = self.children.forward(Received::by_supervisor(Signal::CHLD));
             }
-            (Effect::Suspend, _) => signals::send_to_self(Signal::STOP),
+            (Effect::Suspend(signal), _) => signals::stop_self(signal),
             (Effect::Publish(record), _) => {
                 if let Some(helper) = &self.helper {
                     helper.mailbox.request(record);
@@ -308,7 +317,7 @@ impl Supervisor {
             (Effect::Log(event), _) => self.log(event),
             (Effect::Finish(status), _) => {
                 self.finish();
-                return Some(RegisterOutcome::Supervisor(status));
+                return Some(self.exit_outcome(status));
             }
             // The loop begins after the fork of the first instance.
             (_, None) => {}
@@ -336,6 +345,13 @@ impl Supervisor {
             control_page,
             doorbell,
         })
+    }
+
+    fn exit_outcome(&self, status: ExitStatus) -> RegisterOutcome {
+        RegisterOutcome::Supervisor {
+            status,
+            runs_exit_handlers: self.machine.runs_exit_handlers(clock::now()),
+        }
     }
 
     /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about
@@ -389,6 +405,12 @@ impl Supervisor {
     }
 
     fn finish(&mut self) {
+        // The instance may have exited before the supervisor read its own copy of the same signal.
+        for queue in [&self.signals.urgent, &self.signals.others] {
+            for received in self.signals.read(queue).take(BATCH) {
+                self.machine.note_fatal_signal(received, clock::now());
+            }
+        }
         // So that the exit handlers of the application do not receive them.
         signals::discard_pending();
         self.children.kill_spare();
@@ -527,23 +549,10 @@ impl Supervisor {
     }
 
     fn signal(&self, received: Received) -> Event {
-        let signal = received.signal;
-        // When a terminal hangs up, these two go to the leader of its session alone (tty_io.c of Linux,
-        // tty_signal_session_leader()).
-        let is_for_leader =
-            [Signal::HUP, Signal::CONT].contains(&signal) && process::leads_session();
-        let of_terminals = [
-            Signal::CONT,
-            Signal::HUP,
-            Signal::INT,
-            Signal::QUIT,
-            Signal::WINCH,
-        ];
-        let is_of_terminals =
-            of_terminals.contains(&signal) || Signal::JOB_CONTROL.contains(&signal);
-        let is_in_group = |instance: &Child| process::shares_group_with(instance.process.pid);
-        let is_for_group = received.by_kernel && is_of_terminals && !is_for_leader;
-        let shared = is_for_group && self.children.living().is_some_and(is_in_group);
+        let shared = self
+            .children
+            .living()
+            .is_some_and(|instance| forwarding::is_duplicate(received, instance));
         Event::Signal { received, shared }
     }
 }

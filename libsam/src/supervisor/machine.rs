@@ -67,7 +67,8 @@ pub enum Event {
     },
     /// The watchdog of the service manager has sent SIGABRT to the supervisor, because the supervisor was late.
     Aborted,
-    /// A signal for the program has arrived. `shared` is `true` if a terminal has sent it to the instance, too.
+    /// A signal for the program has arrived. `shared` is `true` if the instance does not need it
+    /// forwarded: a terminal has sent it to both, or it is an echo of the instance's own signal.
     Signal {
         received: Received,
         shared: bool,
@@ -100,8 +101,9 @@ pub enum Effect {
     CleanUp(u32),
     /// Tell a wrapper of a termination signal that its program may have received directly.
     NoteDelivered(Signal),
-    /// Stop the supervisor, because a terminal has stopped the program. The shell can then continue both.
-    Suspend,
+    /// Stop the supervisor with this signal, because a terminal has stopped the program. The shell
+    /// can then continue both.
+    Suspend(Signal),
     /// Let `sam_start` return, because there is quorum. The time is that at which the call began to wait.
     GrantStart(MonotonicTime),
     /// Tell the instance that cmap shows its phase, such as started. The time is that at which the phase began.
@@ -159,6 +161,8 @@ pub struct Machine {
     quit_at: Option<MonotonicTime>,
     /// The time of the last stop signal of a terminal, such as SIGTSTP after Ctrl-Z. SIGCONT and a restart clear it.
     stop_received: Option<MonotonicTime>,
+    /// Until this time, the supervisor would exit without running exit handlers.
+    skips_exit_handlers_until: Option<MonotonicTime>,
     lost_at: Option<MonotonicTime>,
     pub restarts: RestartLimiter,
     /// The pauses between attempts to launch an instance, or to find its daemonized child.
@@ -255,7 +259,7 @@ impl Machine {
             }
             (State::Watching, Event::Refused(signal, errno)) => self.refused(signal, errno, cx),
             (State::Watching, Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
-                cx.effects.push(Effect::Suspend);
+                cx.effects.push(Effect::Suspend(Signal::STOP));
             }
             (State::Watching, Event::Died(ExitStatus::Exited(0))) => self.begin_search(cx),
             (State::Watching, Event::Died(status)) => self.died(status, cx),

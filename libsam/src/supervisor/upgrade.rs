@@ -53,6 +53,22 @@ pub fn find_successor(others: &[Pid]) -> Option<Pid> {
         .find(|pid| !others.contains(pid) && is_supervisor(*pid))
 }
 
+/// Returns `true` if `process` is a child of `supervisor`, or of a later supervisor under it.
+pub fn is_supervised_by(mut process: Pid, supervisor: Pid) -> bool {
+    /// The supervisor must not spend unlimited time on one signal.
+    const MAX_DEPTH: usize = 32;
+
+    for _ in 0..MAX_DEPTH {
+        match proc::parent_of(process) {
+            Some(parent) if !is_supervisor(parent) => return false,
+            Some(parent) if parent == supervisor => return true,
+            Some(parent) => process = parent,
+            None => return false,
+        }
+    }
+    false
+}
+
 fn is_supervisor(process: Pid) -> bool {
     proc::has_mapped_memory_file(process, status_page::FILE)
 }

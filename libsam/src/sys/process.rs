@@ -288,23 +288,33 @@ static FINAL_SIGNAL: AtomicI32 = AtomicI32::new(0);
 
 const UNKNOWN_STATUS_CODE: i32 = 255;
 
-/// Ends the supervisor as its last instance has ended: with the same exit status, or by the same signal but without a
-/// second core file. The exit handlers of the application run first.
+/// Exits with the status of the last instance: with the same exit code, or by the same signal but
+/// without a second core file. The exit handlers of the application run first.
 pub fn exit_as(status: ExitStatus) -> ! {
     priority::restore();
-    let code = match status {
-        ExitStatus::Exited(code) => code,
-        ExitStatus::Unknown => UNKNOWN_STATUS_CODE,
-        ExitStatus::Killed { signal, .. } => {
-            FINAL_SIGNAL.store(signal.number(), Ordering::Relaxed);
-            // The code that a shell reports for a process killed by the signal (bash(1), EXIT STATUS). It is used where
-            // the signal does not kill: the first process of a PID namespace survives it (pid_namespaces(7)).
-            128 + signal.number()
-        }
-    };
+    if let Some(signal) = status.signal() {
+        FINAL_SIGNAL.store(signal.number(), Ordering::Relaxed);
+    }
     // SAFETY: exit(3) must not be called by an exit handler (POSIX), and this function is not. The application's
     // handlers run in the same state as when the application itself calls exit(3).
-    unsafe { libc::exit(code) }
+    unsafe { libc::exit(exit_code(status)) }
+}
+
+/// Like [`exit_as`], but runs no exit handlers and flushes no streams.
+pub fn exit_now_as(status: ExitStatus) -> ! {
+    if let Some(signal) = status.signal() {
+        die_of(signal);
+    }
+    exit_now(exit_code(status))
+}
+
+fn exit_code(status: ExitStatus) -> i32 {
+    match status {
+        ExitStatus::Exited(code) => code,
+        ExitStatus::Unknown => UNKNOWN_STATUS_CODE,
+        // What a shell reports for such a process. PID 1 needs it, because it cannot kill itself.
+        ExitStatus::Killed { signal, .. } => 128 + signal.number(),
+    }
 }
 
 /// Ends the supervisor by the signal that [`exit_as`] has chosen, if any. This is the destructor of the library, which

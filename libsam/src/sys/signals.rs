@@ -92,11 +92,14 @@ pub struct SignalQueue {
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
     end_signals: &'static [Signal],
+    /// One bit for each signal that has no default action whatever its disposition, see [`bit`].
+    shielded: u128,
 }
 
 impl SignalQueue {
     /// Opens the queue. `end_signals` stop the program in addition to [`Signal::TERMINATION`].
-    pub fn open(end_signals: &'static [Signal]) -> nix::Result<SignalQueue> {
+    /// `program_mask` is the signal mask with which the program called `sam_register`.
+    pub fn open(end_signals: &'static [Signal], program_mask: &SigSet) -> nix::Result<SignalQueue> {
         let always_urgent =
             SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let numbers = always_urgent.iter().map(|signal| signal as i32);
@@ -109,7 +112,13 @@ impl SignalQueue {
             others: open_signalfd(&others)?,
             ignored,
             end_signals,
+            shielded: shielded_signals(program_mask),
         })
+    }
+
+    /// See [`Received::is_default`]. The supervisor leaves the program's dispositions in place.
+    fn is_default(&self, signal: Signal) -> bool {
+        self.shielded & bit(signal) == 0 && disposition(signal) == Some(libc::SIG_DFL)
     }
 
     fn ends_program(&self, signal: Signal) -> bool {
@@ -127,6 +136,7 @@ impl SignalQueue {
                 by_kernel: info.ssi_code == libc::SI_KERNEL,
                 sender: sender(info.ssi_code, info.ssi_pid),
                 ends_program: self.ends_program(signal),
+                is_default: self.is_default(signal),
             })
         })
     }
@@ -155,13 +165,51 @@ fn open_signalfd(signals: &SigSet) -> nix::Result<OwnedFd> {
     super::above_standard(SignalFd::with_flags(signals, flags)?.into())
 }
 
-pub fn is_ignored(signal: Signal) -> bool {
+fn bit(signal: Signal) -> u128 {
+    1 << (signal.number() - 1)
+}
+
+/// Returns the signals in `mask`, or all signals for PID 1, which the kernel protects from default
+/// actions (pid_namespaces(7)).
+fn shielded_signals(mask: &SigSet) -> u128 {
+    if nix::unistd::getpid().as_raw() == 1 {
+        return u128::MAX;
+    }
+
+    // SAFETY: the set is initialised, and the function refuses an invalid number.
+    let is_blocked =
+        |signal: &Signal| unsafe { libc::sigismember(mask.as_ref(), signal.number()) == 1 };
+    (1..)
+        .map_while(Signal::from_number)
+        .filter(is_blocked)
+        .map(bit)
+        .sum()
+}
+
+fn disposition(signal: Signal) -> Option<libc::sighandler_t> {
     // SAFETY: all zeros is a valid value of this plain structure, which the kernel fills in. No action is set.
     unsafe {
         let mut action = std::mem::zeroed::<libc::sigaction>();
-        libc::sigaction(signal.number(), ptr::null(), &mut action) == 0
-            && action.sa_sigaction == libc::SIG_IGN
+        let result = libc::sigaction(signal.number(), ptr::null(), &mut action);
+        (result == 0).then_some(action.sa_sigaction)
     }
+}
+
+pub fn is_ignored(signal: Signal) -> bool {
+    disposition(signal) == Some(libc::SIG_IGN)
+}
+
+/// Stops this process with `signal`, which the caller blocks, and returns when it is continued. The
+/// kernel discards a job-control signal if no shell could continue the process.
+pub fn stop_self(signal: Signal) {
+    let Ok(signal) = nix::sys::signal::Signal::try_from(signal.number()) else {
+        return;
+    };
+
+    let set = SigSet::from(signal);
+    let _ = nix::sys::signal::raise(signal);
+    let _ = set.thread_unblock();
+    let _ = set.thread_block();
 }
 
 /// Reads a signal. nix's function would panic if a thread of the application has replaced the descriptor.

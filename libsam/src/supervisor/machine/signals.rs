@@ -11,7 +11,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::SHUTDOWN_TIME;
+use crate::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME};
 
 /// The longest time between a stop signal of a terminal, such as SIGTSTP, and a SIGSTOP that counts as the answer of
 /// the instance. Some programs save the state of their terminal in a handler, and then stop themselves by SIGSTOP.
@@ -35,10 +35,11 @@ impl Machine {
     }
 
     /// Handles a signal for the program: passes it on to the instance, and remembers a termination signal. `shared` is
-    /// `true` if a terminal has sent the signal to the instance, too.
+    /// `true` if the instance has received the signal, too.
     pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut EventContext) {
         let (now, signal, sender) = (cx.now, received.signal, received.sender);
         let is_first_end_signal = received.ends_program && self.note_termination(received, now);
+        self.note_fatal_signal(received, now);
         if self.end_is_final() {
             self.release_listeners(cx);
         }
@@ -104,12 +105,38 @@ impl Machine {
                 };
                 self.close(status, CmapState::Gone, cx);
             }
-            State::Pausing if Signal::JOB_CONTROL.contains(&signal) => {
-                cx.effects.push(Effect::Suspend)
+            // Some servers handle SIGTTIN as a command, and nobody would continue them.
+            State::Pausing if Signal::JOB_CONTROL.contains(&signal) && received.is_default => {
+                cx.effects.push(Effect::Suspend(signal))
             }
             // The search for a daemonized child passes the signal on, or ends the program.
             _ => {}
         }
+    }
+
+    /// Returns `true` if a supervisor that exits now runs the exit handlers of the application.
+    ///
+    /// They would work on the memory as it was at `sam_register`, and could overwrite what the
+    /// instance has just saved. Programs rely on the signal that stops them to prevent that, because
+    /// it kills the parent process of corosync's libsam.
+    pub fn runs_exit_handlers(&self, now: MonotonicTime) -> bool {
+        self.skips_exit_handlers_until
+            .is_none_or(|until| now > until)
+    }
+
+    /// Remembers a signal that would have killed the parent process of corosync's libsam. SIGHUP and
+    /// the like often mean "reload", so they count only while a shutdown may be under way.
+    pub fn note_fatal_signal(&mut self, received: Received, now: MonotonicTime) {
+        if !received.is_fatal_by_default() {
+            return;
+        }
+
+        let duration = if received.ends_program {
+            Duration::MAX
+        } else {
+            QUIT_ANSWER_TIME
+        };
+        self.skips_exit_handlers_until = self.skips_exit_handlers_until.max(Some(now + duration));
     }
 
     /// Returns `true` if no restart follows this termination signal, whatever the program does.

@@ -53,6 +53,7 @@ pub const fn signal(signal: Signal) -> Event {
         by_kernel: false,
         sender: None,
         ends_program: true,
+        is_default: true,
     };
     Event::Signal {
         received,
@@ -647,7 +648,7 @@ fn supervisor_stops_with_an_instance_that_a_terminal_has_stopped() {
             .clone()
             .step(now, Event::Stopped(stopped_by), &started(now));
         assert_eq!(
-            effects.contains(&Effect::Suspend),
+            effects.contains(&Effect::Suspend(Signal::STOP)),
             expected,
             "{arrived:?}, {stopped_by} at {now}"
         );

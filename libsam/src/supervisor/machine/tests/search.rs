@@ -28,6 +28,7 @@ const fn signal(signal: Signal, ends_program: bool) -> Act {
         by_kernel: false,
         sender: None,
         ends_program,
+        is_default: true,
     };
     Act::Event(Event::Signal {
         received,
