@@ -104,6 +104,8 @@ pub fn initialize(
 
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
+    fork::look_up_symbols();
+    thread::look_up_symbols();
     for (is_near, text) in program::variables().filter_map(|name| remark_on(&name)) {
         let priority = if is_near {
             Priority::Warning

@@ -2,7 +2,7 @@
 
 use crate::signal::Signal;
 use crate::supervisor::event_loop::InstanceStartupData;
-use crate::sys::{process, signals};
+use crate::sys::{process, signals, thread};
 
 /// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,
 /// which was forked in advance, waits here until the supervisor needs it.
@@ -19,13 +19,10 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         if process::parent().is_some_and(|parent| parent != *supervisor) {
             process::exit_now(0);
         }
-        // In a group of its own, a spare gets no signal that is sent to the program's group.
-        process::leave_group();
         let id = control_page.wait_for_release();
-        // Signals that are pending here were sent to the waiting spare. The supervisor forwards none before
-        // `confirm_takeover`.
+        // Signals that are pending here were meant for an earlier instance, in whose process group the spare waits.
+        // The supervisor forwards none before `confirm_takeover`.
         signals::discard_pending();
-        process::join_group_of(*supervisor);
         id
     });
     process::signal_on_death_of_parent(Some(Signal::TERM));
@@ -37,6 +34,9 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         |parent| parent != *supervisor,
     ) {
         signals::send_to_self(Signal::TERM);
+    }
+    if id == 1 && !thread::is_alone() {
+        control_page.report_fork_started_threads();
     }
     control_page.confirm_takeover(process::own_pid().as_raw());
     id

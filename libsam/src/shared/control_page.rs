@@ -137,6 +137,11 @@ impl InstanceSide {
         store(&self.0, Word::Program, pid as u64);
     }
 
+    /// Tells the supervisor that a spare would not be idle.
+    pub fn report_fork_started_threads(&self) {
+        store(&self.0, Word::ForkStartsThreads, 1);
+    }
+
     /// Blocks a spare until the supervisor makes it the instance. Returns the instance id.
     pub fn wait_for_release(&self) -> u32 {
         EventCount(&self.0.futexes()[RELEASE]).wait(0, None);
@@ -184,6 +189,15 @@ impl InstanceSide {
     /// Claims that this process, `pid`, is a daemonized child. The supervisor may adopt it when the instance exits with 0.
     pub fn claim(&self, pid: i32) {
         store(&self.0, Word::Claimant, pid as u64);
+    }
+
+    /// Returns the process that the supervisor regards as the instance.
+    pub fn instance_pid(&self) -> Pid {
+        let pid = match load(&self.0, Word::Adopted) {
+            0 => self.0.futexes()[TAKEN_OVER].load(Ordering::Acquire) as i32,
+            adopted => adopted as i32,
+        };
+        Pid::from_raw(pid)
     }
 
     /// Returns `true` if the supervisor has made this process, `pid`, the instance after another one exited with 0.

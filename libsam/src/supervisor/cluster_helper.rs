@@ -78,7 +78,7 @@ fn new_mailbox() -> Result<Mailbox> {
 fn fork(mailbox: &Mailbox, body: impl FnOnce()) -> nix::Result<Pid> {
     mailbox.record_sign_of_life();
     let kept = [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
-    process::fork_helper(c"sam-corosync", kept, body)
+    process::fork_cluster_helper(kept, body)
 }
 
 fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {

@@ -1,11 +1,15 @@
 //! Forks, and facts about the descent of this process that need no system call: a handler that fork(3) runs in each new
 //! process stores them.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::ffi::c_void;
+use std::ptr;
+use std::sync::atomic::{
+    AtomicBool, AtomicI32, AtomicPtr, AtomicU32, AtomicUsize, Ordering::Relaxed,
+};
 
 use nix::errno::Errno;
 
-use super::priority;
+use super::{priority, thread};
 use crate::error::{Error, Result};
 use crate::signal::Pid;
 
@@ -23,6 +27,25 @@ static FORKING: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 
+/// The address of _Fork(3). Null in static programs and before glibc 2.34.
+static FORK_WITHOUT_HANDLERS: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
+
+/// What a helper process needs from the C library.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HelperNeeds {
+    /// Only functions that are safe in a signal handler.
+    SystemCalls,
+    /// Also the allocator, the dynamic loader and threads.
+    Everything,
+}
+
+/// Looks up the function that [`fork_for_helper`] prefers. Must not be called in a signal handler.
+pub fn look_up_symbols() {
+    // SAFETY: the name is a C string.
+    let function = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"_Fork".as_ptr()) };
+    FORK_WITHOUT_HANDLERS.store(function, Relaxed);
+}
+
 /// Installs the fork handler, unless it is installed already. Runs when the library is loaded, so that this handler
 /// comes before those of the application, which may call the library.
 ///
@@ -39,7 +62,7 @@ pub fn install_handler() -> Result<()> {
     if failed { Err(Error::NoMemory) } else { Ok(()) }
 }
 
-unsafe extern "C" fn in_child() {
+extern "C" fn in_child() {
     PARENT.store(OWN.load(Relaxed), Relaxed);
     OWN.store(own_pid().as_raw(), Relaxed);
     IS_INSTANCE.store(false, Relaxed);
@@ -79,6 +102,52 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
     // A handler of the application may have changed the signal mask.
     let _ = nix::sys::signal::SigSet::all().thread_set_mask();
     child.map(|child| Some(Pid::from_raw(child)))
+}
+
+/// Like [`fork`], but runs no fork handlers of the application where that is safe. They might start a
+/// thread in the helper, or write its pid to a file.
+///
+/// # Safety
+/// As for [`fork`]. In addition, the child uses no more than it `needs`.
+pub unsafe fn fork_for_helper(needs: HelperNeeds) -> nix::Result<Option<Pid>> {
+    let address = FORK_WITHOUT_HANDLERS.load(Relaxed);
+    // Only fork(3) releases the locks that other threads hold in the C library.
+    let needs_handlers =
+        needs == HelperNeeds::Everything && (address.is_null() || !thread::is_alone());
+
+    // SAFETY: the caller keeps to the conditions of `fork`. Without the handlers, the child takes no lock, or there
+    // is no other thread that could hold one. `address` is that of _Fork, which has this signature.
+    let child = unsafe {
+        if needs_handlers {
+            return fork();
+        } else if address.is_null() {
+            clone_process()
+        } else {
+            std::mem::transmute::<*mut c_void, extern "C" fn() -> libc::pid_t>(address)()
+        }
+    };
+
+    if Errno::result(child)? == 0 {
+        in_child();
+        return Ok(None);
+    }
+    Ok(Some(Pid::from_raw(child)))
+}
+
+/// Forks behind the back of the C library.
+///
+/// # Safety
+/// The C library has a wrong thread id in the child, so the child may only make system calls.
+unsafe fn clone_process() -> libc::pid_t {
+    let (flags, none) = (libc::SIGCHLD as usize, 0_usize);
+    // On s390, the stack comes before the flags (clone(2)).
+    let [first, second] = if cfg!(target_arch = "s390x") {
+        [none, flags]
+    } else {
+        [flags, none]
+    };
+    // SAFETY: without further flags, the child gets a copy of all memory, as with fork(2).
+    unsafe { libc::syscall(libc::SYS_clone, first, second, none, none, none) as libc::pid_t }
 }
 
 /// Returns the generation of this process, which is one more than that of its parent. A lock uses it to see that

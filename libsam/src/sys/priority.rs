@@ -1,11 +1,11 @@
 //! Real-time priorities, see sched(7). A program that has one and never sleeps keeps all processes with a lower priority off
 //! its processor. So the supervisor has a higher one than the program.
 
-use std::sync::atomic::{AtomicI32, AtomicPtr, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
 
 use nix::errno::Errno;
 
-use super::proc;
+use super::{proc, thread};
 use crate::signal::Pid;
 
 /// The calling thread, for the functions that take a [`Pid`].
@@ -17,10 +17,6 @@ static PRIORITY: AtomicI32 = AtomicI32::new(0);
 
 /// The highest real-time priority that a thread of the program has had, as far as is known.
 static HIGHEST: AtomicI32 = AtomicI32::new(0);
-
-/// The flag by which the C library says that the process has never had a second thread (<sys/single_threaded.h>). Null in
-/// static programs and before glibc 2.32.
-static SINGLE_THREADED: AtomicPtr<AtomicU8> = AtomicPtr::new(std::ptr::null_mut());
 
 /// Returns the scheduling policy and the priority of a thread. The priority is 0 unless it is a real-time one.
 fn of(thread: Pid) -> (i32, i32) {
@@ -47,9 +43,6 @@ fn set(thread: Pid, (policy, priority): (i32, i32)) -> nix::Result<()> {
 /// Notes the policy and the priority of the calling thread as those of the program. Returns the highest real-time priority of
 /// its threads, or 0 if none has one.
 pub fn remember() -> i32 {
-    // SAFETY: the name is a string.
-    let flag = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) };
-    SINGLE_THREADED.store(flag.cast(), Relaxed);
     let (policy, priority) = of(THIS);
     POLICY.store(policy, Relaxed);
     PRIORITY.store(priority, Relaxed);
@@ -64,11 +57,8 @@ pub fn risen() -> Option<i32> {
 }
 
 fn highest() -> i32 {
-    // SAFETY: the flag is a byte of the C library, which is never unloaded, and changes only while there is one thread.
-    let flag = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() };
-    let is_alone = flag.is_some_and(|flag| flag.load(Relaxed) != 0);
     // The first look of a process at /proc would slow each restart down.
-    let threads = if is_alone {
+    let threads = if thread::has_always_been_alone() {
         Vec::new()
     } else {
         proc::threads()

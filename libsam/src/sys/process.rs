@@ -18,6 +18,7 @@ use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, sigaction};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::write;
 
+use super::fork::{HelperNeeds, fork_for_helper};
 pub use super::fork::{fork, own_pid, parent};
 use super::{clock, priority, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
@@ -25,24 +26,35 @@ use crate::time::MonotonicTime;
 
 /// Forks a process called `name` for the library's own work. The process runs `body` and exits, with 1 if `body`
 /// panics. It has no descriptors of the application but those in `kept`, and runs no exit handlers. The caller has
-/// blocked all signals.
+/// blocked all signals, and `body` uses no more of the C library than it `needs`.
 ///
 /// # Errors
 /// The errors of fork(2).
-pub fn fork_helper<const N: usize>(
+pub(super) fn fork_helper<const N: usize>(
     name: &CStr,
+    needs: HelperNeeds,
     kept: [RawFd; N],
     body: impl FnOnce(),
 ) -> nix::Result<Pid> {
-    // SAFETY: the child takes no lock of the application: it uses the allocator, which fork(3) keeps usable, its own copy
+    // SAFETY: the child takes no lock of the application: it uses what it `needs` of the C library, its own copy
     // of the library's memory, and the client libraries of corosync, which it opens itself.
-    if let Some(child) = unsafe { fork() }? {
+    if let Some(child) = unsafe { fork_for_helper(needs) }? {
         return Ok(child);
     }
     let _ = prctl::set_name(name);
     close_all_except(kept);
     let done = catch_unwind(AssertUnwindSafe(body));
     exit_now(done.is_err().into())
+}
+
+/// Forks the process that talks to corosync, see [`fork_helper`].
+pub fn fork_cluster_helper(kept: [RawFd; 2], body: impl FnOnce()) -> nix::Result<Pid> {
+    fork_helper(c"sam-corosync", HelperNeeds::Everything, kept, body)
+}
+
+/// Returns `true` unless `process` has exited and was reaped.
+pub fn exists(process: Pid) -> bool {
+    nix::sys::signal::kill(process, None) != Err(Errno::ESRCH)
 }
 
 /// Returns a descriptor that is readable once `process` has ended, see pidfd_open(2).
@@ -225,17 +237,6 @@ fn children_are_in_another(own: &Path, of_children: &Path) -> bool {
     let identity = |link: &Path| fs::metadata(link).map(|namespace| namespace.ino()).ok();
     // Until a new PID namespace has its first process, its link leads nowhere. Since Linux 7.3 it leads to the namespace.
     of_children.is_symlink() && identity(own).is_some_and(|own| identity(of_children) != Some(own))
-}
-
-/// Moves this process to a new process group of its own.
-pub fn leave_group() {
-    let _ = nix::unistd::setpgid(Pid::from_raw(0), Pid::from_raw(0));
-}
-
-pub fn join_group_of(process: Pid) {
-    if let Ok(group) = nix::unistd::getpgid(Some(process)) {
-        let _ = nix::unistd::setpgid(Pid::from_raw(0), group);
-    }
 }
 
 /// Ends this process at once, without exit handlers.

@@ -9,7 +9,8 @@ use std::sync::OnceLock;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::{large_file, process, signals};
+use super::fork::HelperNeeds;
+use super::{large_file, priority, process, signals};
 use crate::signal::{Pid, Signal};
 
 /// The device and the inode number of the file that was standard error when the library was loaded.
@@ -47,7 +48,9 @@ const LONGEST: usize = 4096;
 /// The errors of fork(2).
 pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
     let supervisor = process::own_pid();
-    process::fork_helper(c"sam-log", [libc::STDERR_FILENO, lines.as_raw_fd()], || {
+    let kept = [libc::STDERR_FILENO, lines.as_raw_fd()];
+    process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, || {
+        priority::restore();
         process::signal_on_death_of_parent(Some(Signal::KILL));
         // The supervisor may have ended before the line above.
         if process::parent().is_none_or(|parent| parent == supervisor) {

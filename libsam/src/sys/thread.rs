@@ -1,8 +1,12 @@
-//! The thread that the library starts in the application, and the cancellation of threads.
+//! Threads: whether the process has any, the one that the library starts, and cancellation.
 
 use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
+use std::mem::MaybeUninit;
 use std::ptr;
+use std::sync::atomic::{AtomicPtr, AtomicU8, Ordering::Relaxed};
+
+use super::proc;
 
 // SAFETY: the functions refuse an invalid number, and write only to `before`.
 unsafe extern "C-unwind" {
@@ -15,6 +19,33 @@ unsafe extern "C-unwind" {
 const CANCEL_ENABLE: c_int = 0;
 const CANCEL_DISABLE: c_int = 1;
 const CANCEL_DEFERRED: c_int = 0;
+
+/// The stack sizes to try if the default one, usually 8 MiB, is refused. After mlockall(2) with
+/// `MCL_FUTURE`, a whole stack counts against `RLIMIT_MEMLOCK`, which is usually 8 MiB, too.
+const SMALLER_STACKS: [usize; 2] = [256 * 1024, 32 * 1024];
+
+/// The flag by which glibc says that the process has never had a second thread
+/// (<sys/single_threaded.h>). Null in static programs, before glibc 2.32, and with musl.
+static SINGLE_THREADED: AtomicPtr<AtomicU8> = AtomicPtr::new(ptr::null_mut());
+
+/// Looks up the flag for [`has_always_been_alone`]. Must not be called in a signal handler.
+pub fn look_up_symbols() {
+    // SAFETY: the name is a C string.
+    let flag = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) };
+    SINGLE_THREADED.store(flag.cast(), Relaxed);
+}
+
+/// Returns `true` if the process is known never to have had a second thread. Makes no system call.
+pub fn has_always_been_alone() -> bool {
+    // SAFETY: the flag is a byte of the C library, which is never unloaded, and changes only while there is one thread.
+    let flag = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() };
+    flag.is_some_and(|flag| flag.load(Relaxed) != 0)
+}
+
+/// Returns `true` if the calling thread is known to be the only one of its process.
+pub fn is_alone() -> bool {
+    has_always_been_alone() || proc::threads().len() == 1
+}
 
 /// Keeps the calling thread from being cancelled (pthread_cancel(3)) until [`end`](Uncancelled::end) is called.
 #[derive(Debug)]
@@ -64,25 +95,53 @@ pub fn cancellable<T>(body: impl FnOnce() -> T) -> T {
 /// Starts a thread that runs `body`. The thread can be cancelled only in [`cancellable`]. Returns an `errno` if it
 /// fails.
 pub fn spawn_detached(body: fn()) -> Result<(), i32> {
+    let mut result = spawn_with_stack(body, None);
+    for size in SMALLER_STACKS {
+        if result == Err(libc::EAGAIN) {
+            result = spawn_with_stack(body, Some(size));
+        }
+    }
+    result
+}
+
+fn spawn_with_stack(body: fn(), stack_size: Option<usize>) -> Result<(), i32> {
     extern "C-unwind" fn run(body: *mut c_void) -> *mut c_void {
         pthread_setcancelstate(CANCEL_DISABLE, &mut 0);
-        // SAFETY: spawn_detached converted a fn() to this pointer. Both have the same size on Linux.
+        // SAFETY: spawn_with_stack converted a fn() to this pointer. Both have the same size on Linux.
         let body = unsafe { std::mem::transmute::<*mut c_void, fn()>(body) };
         body();
         ptr::null_mut()
     }
-    // SAFETY: the thread is detached once, and gets its only argument by value. The transmute changes the ABI from
-    // C-unwind to C, as the type in the libc crate demands. Both call in the same way, and the C library, which may
-    // unwind the function when the thread ends, calls it as C code.
-    unsafe {
-        let run = std::mem::transmute::<
+
+    // SAFETY: this changes the ABI from C-unwind to C, as the type in the libc crate demands. Both call in the same
+    // way, and the C library, which may unwind the function when the thread exits, calls it as C code.
+    let run = unsafe {
+        std::mem::transmute::<
             extern "C-unwind" fn(*mut c_void) -> *mut c_void,
             extern "C" fn(*mut c_void) -> *mut c_void,
-        >(run);
-        let mut thread = 0;
-        let failed = libc::pthread_create(&mut thread, ptr::null(), run, body as *mut c_void);
-        (failed == 0)
-            .then(|| _ = libc::pthread_detach(thread))
-            .ok_or(failed)
+        >(run)
+    };
+
+    let mut attributes = MaybeUninit::uninit();
+    let mut thread = MaybeUninit::uninit();
+    // SAFETY: the attributes are initialised before their use, and destroyed after it. The thread gets its only
+    // argument by value, and is detached once, after pthread_create has stored its id.
+    unsafe {
+        let mut chosen = ptr::null();
+        if let Some(size) = stack_size {
+            libc::pthread_attr_init(attributes.as_mut_ptr());
+            libc::pthread_attr_setstacksize(attributes.as_mut_ptr(), size);
+            chosen = attributes.as_ptr();
+        }
+        let errno = libc::pthread_create(thread.as_mut_ptr(), chosen, run, body as *mut c_void);
+        if stack_size.is_some() {
+            libc::pthread_attr_destroy(attributes.as_mut_ptr());
+        }
+
+        if errno != 0 {
+            return Err(errno);
+        }
+        libc::pthread_detach(thread.assume_init());
     }
+    Ok(())
 }

@@ -66,6 +66,7 @@ pub enum Word {
     Adopted = 17,
     ExitReport = 18,
     Delivered = 19,
+    ForkStartsThreads = 20,
 }
 
 /// The values that an instance has stored on its control page, read by the supervisor or sam-status. A hostile instance
@@ -92,6 +93,8 @@ pub struct View {
     /// The time at which a wrapper last asked to put off the kill of its program.
     pub postponed: Option<MonotonicTime>,
     pub exit_report: ExitReport,
+    /// `true` if a fork handler may have started a thread in the instance.
+    pub fork_starts_threads: bool,
     /// The pid of the program, if a descendant of the instance runs it. A hostile instance may name any process.
     pub program: Option<i32>,
 }
@@ -116,11 +119,12 @@ impl View {
         held: false,
         postponed: None,
         exit_report: ExitReport::NONE,
+        fork_starts_threads: false,
         program: None,
     };
 
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
-    pub const WORDS: usize = 19;
+    pub const WORDS: usize = 21;
 
     /// Reads the memory file of a control page.
     pub fn read(file: &File) -> Option<View> {
@@ -146,6 +150,7 @@ impl View {
             held: word(Word::Condition) == Condition::Held as u64,
             postponed: time(Word::Postponed),
             exit_report: ExitReport::from_bits(word(Word::ExitReport) as u8),
+            fork_starts_threads: word(Word::ForkStartsThreads) != 0,
             program: i32::try_from(word(Word::Program))
                 .ok()
                 .filter(|&pid| pid > 0),

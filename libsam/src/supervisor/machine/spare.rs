@@ -32,6 +32,11 @@ impl Machine {
 
     /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
     pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut EventContext) {
+        if cx.view.fork_starts_threads {
+            // Such a thread would run in the spare, too, and take requests away from the instance.
+            self.rules.settings.standby.get_or_insert(false);
+        }
+
         match event {
             _ if self.has_released => return,
             Event::SpareMade => self.spare_retry = Backoff::default(),
