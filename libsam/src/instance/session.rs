@@ -3,6 +3,7 @@
 //! A call that changes more than one word holds the session's lock and blocks all signals. So a signal handler may
 //! call the library, whatever it interrupts. A heartbeat takes no lock, and the data store has a lock of its own.
 
+mod adoption;
 mod callback_thread;
 
 use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU32, Ordering};
@@ -24,7 +25,7 @@ use crate::supervisor::{cluster_helper, log_event};
 use crate::sys::ffi_buf::{HealthCheck, InBuf};
 pub use crate::sys::fork::is_forked;
 use crate::sys::lock::{Lock, Locked};
-use crate::sys::wake::EventCount;
+use crate::sys::wake::{EventCount, SocketWaker};
 use crate::sys::{clock, fork, priority, process, program, signals, thread};
 use crate::time::MonotonicTime;
 
@@ -140,6 +141,28 @@ pub fn open_log() -> Log {
     } else {
         Log::of_program(target)
     }
+}
+
+/// Makes the supervisor look at the control page after `sam_finalize`. Returns `false` if it cannot be reached.
+fn wake_supervisor(instance: &InstanceStartupData) -> bool {
+    if instance.control_page.supervisor_is_gone() {
+        return false;
+    }
+
+    // The socket fails if the application has closed it. The signal fails after setuid(2), and another thread in the
+    // supervisor can take it.
+    let by_socket = instance.waker.is_some_and(SocketWaker::wake);
+    let by_signal = signal_supervisor(instance);
+    by_socket || by_signal
+}
+
+/// Interrupts the supervisor's poll with a harmless SIGCHLD. Returns whether it was sent.
+fn signal_supervisor(instance: &InstanceStartupData) -> bool {
+    // Only while the supervisor is our parent is its pid certain to be its own.
+    if process::parent() != Some(instance.supervisor) {
+        return false;
+    }
+    signals::kill(instance.supervisor, Signal::CHLD).is_ok()
 }
 
 impl Session {
@@ -307,14 +330,8 @@ impl Session {
 
     fn prepare_start(&self) -> Result<&InstanceSide> {
         let control_page = self.control_page_in(&[Registered, Stopped])?;
-        /// The longest wait of a daemonized child for the exit of its parent.
-        const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
         if fork::is_forked() {
-            // Only an orphan gets the SIGTERM that tells of the end of the supervisor. The program may
-            // call no further function at which that could be made up for.
-            clock::poll_until(DAEMON_EXIT_TIMEOUT, || {
-                process::parent().is_none() || fork::is_orphan()
-            });
+            adoption::wait_until_orphaned();
             self.request_adoption(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
@@ -327,18 +344,6 @@ impl Session {
         }
     }
 
-    /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
-    /// supervisor has put it in the place of the instance.
-    fn is_instance(&self) -> bool {
-        let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
-        !fork::is_forked() || self.page().is_some_and(is_adopted)
-    }
-
-    /// Returns `true` in a process that was forked from the instance, and cannot take its place because its parent lives.
-    fn is_mere_child(&self) -> bool {
-        !self.is_instance() && !fork::is_orphan()
-    }
-
     fn has_thread(&self) -> bool {
         self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
@@ -348,21 +353,6 @@ impl Session {
     fn arm_parent_death_signal(&self) {
         if !self.has_thread() {
             process::signal_on_death_of_parent(Some(Signal::TERM));
-        }
-    }
-
-    /// Asks the supervisor to adopt this forked process as a daemonized child, or becomes the instance if it has.
-    fn request_adoption(&self, control_page: &InstanceSide) {
-        let own = process::own_pid();
-        let is_adopted = control_page.is_adopted(own.as_raw());
-        if is_adopted || fork::is_orphan() {
-            // While the parent is the process that forked this one, its end is not that of the supervisor.
-            self.arm_parent_death_signal();
-        }
-        if is_adopted {
-            fork::become_instance();
-        } else {
-            control_page.claim(own.as_raw());
         }
     }
 
@@ -432,30 +422,36 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session. Returns when the supervisor has let go of the listening sockets, so that the program can open them
+    /// Ends the session. Returns when the supervisor has released the program's sockets, so that the program can bind them
     /// again, also after it has executed a new version of itself.
     pub fn finalize(&self) -> Result<()> {
         let locked = self.lock()?;
         self.set_call_state(Finalized);
-        let now = clock::now();
         // Before sam_register, there is nobody to tell.
-        let Some(control_page) = self.page() else {
+        let Some(instance) = self.instance.get() else {
             return Ok(());
         };
-        // A mere child only stops health checking. The instance may start again, and a restart needs the listeners.
-        let has_changed = if self.is_mere_child() {
-            control_page.stop_if_started(now)
-        } else {
+        let control_page = &instance.control_page;
+
+        if !self.is_instance() && fork::is_orphan() {
+            adoption::wait_for_adoption(instance);
+        }
+
+        let now = clock::now();
+        let needs_answer = if self.is_instance() {
+            // The callback thread exits now, and execve(2) would kill it. Its parent-death signal goes with it.
+            process::signal_on_death_of_parent(Some(Signal::TERM));
             control_page.enter(Phase::Finalized, now);
-            true
+            wake_supervisor(instance) || self.rules.policy.cmap
+        } else {
+            // Any other process only stops health checking. The instance may start it again, and a restart needs the
+            // listeners.
+            control_page.stop_if_started(now) && self.rules.policy.cmap
         };
-        let is_published = has_changed && self.rules.policy.cmap;
         self.announce_phase();
         drop(locked);
-        let supervisor =
-            process::parent().filter(|_| !control_page.supervisor_is_gone() && !is_forked());
-        // SIGCHLD wakes the supervisor, and has no other effect on it.
-        if is_published || supervisor.is_some_and(|pid| signals::kill(pid, Signal::CHLD).is_ok()) {
+
+        if needs_answer {
             self.wait_until_published(control_page, now);
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The children of the supervisor that run the program: the instance, and the spare that may become the next one.
 
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -34,6 +35,21 @@ pub struct Child {
     pub born: Duration,
     /// The real user id of the process and the time of its end since boot. `None` while the process lives.
     exited: Option<(u32, Duration)>,
+    /// `true` once the pidfd was readable.
+    is_zombie: bool,
+    /// The exit status of a process that had claimed the place of this one, and failed before it was adopted.
+    claimant_failure: Option<ExitStatus>,
+}
+
+impl Child {
+    /// Returns a descriptor that becomes readable when the process exits. `None` if it has already:
+    /// a traced process cannot be reaped before its debugger lets go, so polling would spin.
+    pub fn exit_notifier(&self) -> Option<BorrowedFd<'_>> {
+        if self.is_zombie {
+            return None;
+        }
+        self.process.pidfd.as_ref().map(AsFd::as_fd)
+    }
 }
 
 pub struct Children {
@@ -51,6 +67,8 @@ pub struct Children {
     processor_time: Duration,
     /// `true` if the instances run in another PID namespace. Their orphans do not become children of the supervisor.
     are_apart: bool,
+    /// `true` if the program had children before `sam_register`. Without /proc, `left_alone` lacks them.
+    had_children: bool,
     /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.
     pub namespace_has_ended: bool,
     pub oom_score: OomScore,
@@ -59,12 +77,14 @@ pub struct Children {
 
 impl Children {
     pub fn new() -> nix::Result<Children> {
+        let had_children = wait::has_children();
         Ok(Children {
             _reaping: (ChildSignal::reset_to_default()?, Subreaper::become_one()?),
             instance: None,
             spare: None,
             killed_spare: None,
-            left_alone: if wait::has_children() {
+            had_children,
+            left_alone: if had_children {
                 proc::children()
             } else {
                 Vec::new()
@@ -171,6 +191,8 @@ impl Children {
             control_page,
             born,
             exited: None,
+            is_zombie: false,
+            claimant_failure: None,
         });
         Ok(ForkResult::Parent(pid))
     }
@@ -208,8 +230,22 @@ impl Children {
         }
     }
 
+    /// Notes that the pidfd of the instance is readable.
+    pub fn note_zombie(&mut self) {
+        if let Some(instance) = &mut self.instance {
+            instance.is_zombie = true;
+        }
+    }
+
     /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
     pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
+        if let (Some(instance), ChildChange::Ended(status)) = (&mut self.instance, change) {
+            let is_claimant = instance.control_page.claimant() == Some(pid.as_raw());
+            if is_claimant && instance.exited.is_some() && status != ExitStatus::Exited(0) {
+                instance.claimant_failure = Some(status);
+            }
+        }
+
         let instance = self
             .instance
             .as_mut()
@@ -245,29 +281,55 @@ impl Children {
             control_page,
             born,
             exited: Some((user, ended)),
+            claimant_failure,
             ..
         }) = &self.instance
         else {
             return DaemonizedChild::None;
         };
-        let were_apart = self.are_apart && !control_page.is_of_process_1();
-        let orphans = orphans::list(control_page, *born, others).filter(|_| !were_apart);
-        let claimant = control_page.claimant().map(Pid::from_raw);
+        if let Some(status) = claimant_failure {
+            return DaemonizedChild::Failed(*status);
+        }
+        if self.are_apart && !control_page.is_of_process_1() {
+            return DaemonizedChild::OutOfReach;
+        }
+        if !wait::has_children() {
+            return DaemonizedChild::None;
+        }
+
         let exited = ExitedInstance {
             user: *user,
             ended: *ended,
-            claimant,
+            claimant: control_page.claimant().map(Pid::from_raw),
         };
-        orphans.map_or(DaemonizedChild::OutOfReach, |orphans| {
-            exited.choose(&orphans)
-        })
+        match orphans::list(control_page, *born, others) {
+            Some(orphans) => exited.choose(&orphans),
+            None => self.choose_without_proc(exited, others),
+        }
+    }
+
+    /// Accepts the claimant after chroot(2), if it must descend from an instance, and if the supervisor has no
+    /// privileges that the instance lacked. Otherwise an instance could have it signal a foreign process.
+    fn choose_without_proc(&self, exited: ExitedInstance, others: &[Pid]) -> DaemonizedChild {
+        let is_trusted =
+            !self.had_children && (exited.user == 0 || process::runs_only_as(exited.user));
+        match exited.claimant {
+            Some(pid) if is_trusted && !others.contains(&pid) && wait::is_alive(pid) => {
+                DaemonizedChild::Caller(pid)
+            }
+            // Some child exists, and it is none of ours.
+            _ if is_trusted && others.is_empty() => DaemonizedChild::Silent(None),
+            _ => DaemonizedChild::OutOfReach,
+        }
     }
 
     /// Watches `pid` in the place of the instance.
     pub fn adopt(&mut self, pid: Pid) {
         if let Some(instance) = &mut self.instance {
             instance.control_page.set_adopted(pid.as_raw());
-            (instance.process, instance.exited) = (ProcessHandle::open(pid), None);
+            instance.process = ProcessHandle::open(pid);
+            instance.exited = None;
+            instance.is_zombie = false;
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::iter;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::SigSet;
 
-use super::children::{Children, ForkResult};
+use super::children::{Child, Children, ForkResult};
 use super::cluster_helper::ClusterHelper;
 use super::log_event::{self, LogEvent, LogKind};
-use super::machine::{self, Effect, Event, EventContext, Machine};
+use super::machine::{self, DaemonizedChild, Effect, Event, EventContext, Machine};
 use super::reporter::Reporter;
 use super::{forwarding, orphans, upgrade};
 use crate::cluster::Doorbell;
@@ -27,7 +27,8 @@ use crate::sys::process::{self};
 use crate::sys::robust_futex::RobustList;
 use crate::sys::signals::{self, SignalQueue};
 use crate::sys::wait::{self, ChildChange};
-use crate::sys::{clock, heap, listeners, priority, proc};
+use crate::sys::wake::SocketWaker;
+use crate::sys::{clock, heap, listeners, priority, proc, thread};
 use crate::time::MonotonicTime;
 
 /// The most signals or ended children that the supervisor takes from one of the kernel's queues before it checks its
@@ -41,7 +42,7 @@ const MAX_EVENTS: usize = 3 * BATCH + machine::MAX_EFFECTS;
 const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 
 /// The pause between two looks at an instance that has no pidfd, because the kernel refused one or another thread had already
-/// reaped the instance. Such a thread can also take the SIGCHLD.
+/// reaped the instance. Such a thread can also take the SIGCHLD. Also used while a debugger holds the dead instance.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
 /// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
@@ -91,6 +92,9 @@ pub fn supervise(
             supervisor.children.oom_score.restore();
             if let Some(helper) = supervisor.helper.take() {
                 helper.withdraw();
+            }
+            if let Some(waker) = supervisor.waker {
+                waker.close();
             }
             return Err(Error::System(errno as i32));
         }
@@ -145,6 +149,8 @@ pub struct InstanceStartupData {
     pub id: Option<u32>,
     pub control_page: InstanceSide,
     pub doorbell: Option<Doorbell>,
+    /// Wakes the supervisor at `sam_finalize`. `None` if the process had no descriptors to spare.
+    pub waker: Option<SocketWaker>,
 }
 
 struct Supervisor {
@@ -154,8 +160,13 @@ struct Supervisor {
     children: Children,
     reporter: Reporter,
     helper: Option<ClusterHelper>,
+    waker: Option<SocketWaker>,
+    /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so a
+    /// hostile instance gains nothing by writing to it.
+    finalize_socket: Option<OwnedFd>,
     /// `true` if there may be more ended children to reap. The supervisor does not sleep then.
     is_behind: bool,
+    was_woken_by_socket: bool,
 }
 
 impl Supervisor {
@@ -184,6 +195,7 @@ impl Supervisor {
         let helper = needs_helper
             .then(|| ClusterHelper::new(rules))
             .transpose()?;
+        let (waker, finalize_socket) = SocketWaker::pair().ok().unzip();
         let pid = process::own_pid();
         Ok(Supervisor {
             pid,
@@ -192,7 +204,10 @@ impl Supervisor {
             children,
             reporter,
             helper,
+            waker,
+            finalize_socket,
             is_behind: false,
+            was_woken_by_socket: false,
         })
     }
 
@@ -266,14 +281,9 @@ impl Supervisor {
             }),
             (Effect::DropSpare, _) => self.children.kill_spare(),
             (Effect::ReleaseListeners, _) => self.release_listeners(),
+            (Effect::ReleaseAll, _) => self.release_all(),
             (Effect::FindDaemonizedChild, _) => {
-                if self.reporter.log.writer.pid.is_some() && proc::children().is_empty() {
-                    // Without /proc the supervisor sees only that it has a child, which must not be the writer.
-                    self.reporter.log.writer.make_room();
-                }
-                events.push_front(Event::Searched(
-                    self.children.find_daemonized_child(&self.other_children()),
-                ));
+                events.push_front(Event::Searched(self.find_daemonized_child()));
             }
             (Effect::Adopt(pid), _) => self.children.adopt(pid),
             (Effect::Send(signal), _) => {
@@ -344,6 +354,7 @@ impl Supervisor {
             id,
             control_page,
             doorbell,
+            waker: self.waker,
         })
     }
 
@@ -354,17 +365,35 @@ impl Supervisor {
         }
     }
 
-    /// Ends what only a restart needs. After `sam_finalize`, also the process that writes log lines: the next one is that about
-    /// the end of the program.
+    fn find_daemonized_child(&mut self) -> DaemonizedChild {
+        let has_own_children =
+            self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
+        if has_own_children && proc::children().is_empty() {
+            // Without /proc the supervisor sees only that it has some child, which must not be one of its own.
+            self.reporter.log.writer.make_room();
+            self.children.kill_spare();
+            self.children.reap_killed_spare();
+        }
+        self.children.find_daemonized_child(&self.other_children())
+    }
+
     fn release_listeners(&mut self) {
         self.children.kill_spare();
-        listeners::release();
-        if self.children.view().phase == Phase::Finalized {
-            // sam_finalize returns next, and the program may bind the address again. Its next version reads the status page.
-            self.reporter.report(&self.machine, &self.children);
-            self.children.reap_killed_spare();
-            self.reporter.log.finish();
+        if thread::is_alone() {
+            listeners::release();
         }
+    }
+
+    /// Prepares for the return of `sam_finalize`, after which the program may bind its addresses
+    /// again and execute its next version.
+    fn release_all(&mut self) {
+        listeners::release();
+        listeners::release_udp_ports();
+
+        // The next version reads the status page. The spare and a new log writer have the sockets, too.
+        self.reporter.report(&self.machine, &self.children);
+        self.children.reap_killed_spare();
+        self.reporter.log.finish();
     }
 
     /// Completes an event by what only the control page tells, and hands it to the reporter.
@@ -428,48 +457,67 @@ impl Supervisor {
             .takes_signals_from(&self.children.living()?.control_page.view())
     }
 
-    /// Sleeps until a signal arrives, a child ends, the cluster helper has a report, or a deadline is reached. Returns
+    /// Returns the time until the next deadline, or `None` if there is none.
+    fn timeout(
+        &self,
+        now: MonotonicTime,
+        takes_signals_from: Option<MonotonicTime>,
+    ) -> Option<Duration> {
+        if self.is_behind {
+            return Some(Duration::ZERO);
+        }
+
+        let lacks_pidfd = self
+            .children
+            .living()
+            .is_some_and(|instance| instance.exit_notifier().is_none());
+        let deadlines = [
+            self.machine.wake_at(),
+            self.helper.as_ref().and_then(|helper| helper.wake_at),
+            self.reporter.due(now),
+            lacks_pidfd.then_some(now + NO_PIDFD_PAUSE),
+            takes_signals_from.filter(|&from| from > now),
+        ];
+        let earliest = deadlines.into_iter().flatten().min()?;
+        Some(earliest.saturating_since(now))
+    }
+
+    /// Sleeps until a signal arrives, a child exits, another process has news, or a deadline is reached. Returns
     /// `false` in the last case.
-    fn wait(&self) -> bool {
+    fn wait(&mut self) -> bool {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
-        let helper = self.helper.as_ref().and_then(|helper| helper.wake_at);
-        let service_manager = self.reporter.due(now);
-        let instance = self.children.living();
-        let pidfd = instance.and_then(|instance| instance.process.pidfd.as_ref());
-        let look = (instance.is_some() && pidfd.is_none()).then_some(now + NO_PIDFD_PAUSE);
-        let wake_at = self
-            .machine
-            .wake_at()
-            .into_iter()
-            .chain(helper)
-            .chain(service_manager)
-            .chain(look);
-        let wake_at = wake_at
-            .chain(takes_signals_from.filter(|from| *from > now))
-            .min();
-        let timeout = if self.is_behind {
-            Some(Duration::ZERO)
-        } else {
-            wake_at.map(|at| at.saturating_since(now))
-        };
+        let timeout = self.timeout(now, takes_signals_from);
 
-        let urgent = self.signals.urgent.as_fd();
-        let others = takes_signals_from
-            .filter(|from| *from <= now)
-            .map(|_| self.signals.others.as_fd());
-        let ending = pidfd.map(AsFd::as_fd);
-        let helper = self
-            .helper
-            .as_ref()
-            .map(|helper| helper.mailbox.supervisor_waker.0.as_fd());
+        let takes_signals = takes_signals_from.is_some_and(|from| from <= now);
+        let finalize_socket = self.finalize_socket.as_ref().map(AsFd::as_fd);
+        let sources = [
+            takes_signals.then_some(self.signals.others.as_fd()),
+            self.helper
+                .as_ref()
+                .map(|helper| helper.mailbox.supervisor_waker.0.as_fd()),
+            self.children.living().and_then(Child::exit_notifier),
+            finalize_socket.filter(|_| !self.was_woken_by_socket),
+        ];
+
         // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
-        let mut fds = [Some(urgent), others, ending, helper]
-            .map(|fd| PollFd::new(fd.unwrap_or(urgent), PollFlags::POLLIN));
+        let urgent = self.signals.urgent.as_fd();
+        let mut fds = [urgent; 5].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+        for (slot, source) in fds.iter_mut().zip(sources) {
+            *slot = PollFd::new(source.unwrap_or(urgent), PollFlags::POLLIN);
+        }
+
         let ready = ppoll(&mut fds, timeout.map(clock::time_spec), None);
         if ready.is_err() {
             // The limit of descriptors (RLIMIT_NOFILE) was lowered below the number that poll(2) is given.
             std::thread::sleep(timeout.unwrap_or(NO_POLL_PAUSE).min(NO_POLL_PAUSE));
+        }
+
+        let [_, _, has_exited, was_woken] =
+            std::array::from_fn(|index| sources[index].is_some() && fds[index].any() == Some(true));
+        self.was_woken_by_socket |= was_woken;
+        if has_exited {
+            self.children.note_zombie();
         }
         ready != Ok(0)
     }

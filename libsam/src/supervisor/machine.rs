@@ -86,8 +86,11 @@ pub enum Effect {
     /// Fork a spare: a process that waits until it becomes the next instance.
     MakeSpare,
     DropSpare,
-    /// Hold no listening socket and no spare from now on, because no restart can follow.
+    /// No restart can follow. Drop the spare, and release the listening sockets unless a thread of
+    /// the application may still use them.
     ReleaseListeners,
+    /// The instance has called `sam_finalize`. Release everything that its next version may need.
+    ReleaseAll,
     /// Look for the process that continues in the place of the instance. The answer is [`Event::Searched`].
     FindDaemonizedChild,
     /// Supervise this process as the instance, in the place of one that exited with 0.
@@ -148,6 +151,7 @@ pub struct Machine {
     /// The time from which a spare may be forked. `None` if there is one, or if no other may follow.
     spare_from: Option<MonotonicTime>,
     has_released: bool,
+    has_finalized: bool,
     spare_retry: Backoff,
     /// The durations of the last fork and of the one before it.
     fork_times: [Duration; 2],

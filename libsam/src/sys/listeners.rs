@@ -1,10 +1,16 @@
-//! The listening sockets of this process, see listen(2).
+//! Releases the server sockets that the supervisor has inherited from the application.
+//!
+//! A socket is replaced under the same number, so that the application's exit handlers cannot close
+//! or write to a file of somebody else. All other descriptors stay: closing a file would release the
+//! locks that the program has on it (fcntl(2)).
 
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
-use nix::fcntl::{OFlag, open};
+use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::memfd::{MFdFlags, memfd_create};
-use nix::sys::socket::{getsockopt, sockopt::AcceptConn};
+use nix::sys::socket::{
+    self, AddressFamily, SockFlag, SockType, SockaddrStorage, getsockopt, sockopt,
+};
 use nix::sys::stat::Mode;
 
 use super::proc;
@@ -12,20 +18,64 @@ use super::proc;
 /// The descriptors that are looked at if /proc does not list them. A program that has few others has these.
 const WITHOUT_PROC: RawFd = 1024;
 
-/// Replaces the listening sockets of this process by /dev/null, under the same numbers. Once all other processes have closed
+/// Replaces the listening sockets of this process by /dev/null. Once all other processes have closed
 /// them, too, the kernel refuses new clients.
-///
-/// All other descriptors stay. To close a file would release the locks that the program has on it (fcntl(2)).
 pub fn release() {
     let Ok(nothing) = open_dev_null() else { return };
+    for fd in descriptors() {
+        if is_listening(fd) {
+            replace(fd, &nothing);
+        }
+    }
+}
+
+/// Replaces the bound UDP sockets of this process by unbound ones, so that their ports become free,
+/// and exit handlers can still send datagrams.
+pub fn release_udp_ports() {
+    for fd in descriptors() {
+        if let Some(unbound) = unbound_twin(fd) {
+            replace(fd, &unbound);
+        }
+    }
+}
+
+fn descriptors() -> Vec<RawFd> {
     let mut descriptors = proc::descriptors();
     if descriptors.is_empty() {
         descriptors.extend(0..WITHOUT_PROC);
     }
-    for fd in descriptors.into_iter().filter(|&fd| is_listening(fd)) {
-        // SAFETY: this process never uses a listening socket of the application, so it may become another file.
-        unsafe { libc::dup3(nothing.as_raw_fd(), fd, libc::O_CLOEXEC) };
+    descriptors
+}
+
+fn replace(fd: RawFd, replacement: &OwnedFd) {
+    // SAFETY: the number stays open, so its owner in the application can neither close it twice nor reach an unrelated
+    // file. That owner does see a different file from now on. The supervisor therefore calls this only if no thread of
+    // the application is left in it, or if the application has called sam_finalize.
+    unsafe { libc::dup3(replacement.as_raw_fd(), fd, libc::O_CLOEXEC) };
+}
+
+/// Returns a new socket of the same kind and with the same peer, if `fd` is a bound UDP socket.
+fn unbound_twin(fd: RawFd) -> Option<OwnedFd> {
+    let address: SockaddrStorage = socket::getsockname(fd).ok()?;
+    let (family, port) = match (address.as_sockaddr_in(), address.as_sockaddr_in6()) {
+        (Some(address), _) => (AddressFamily::Inet, address.port()),
+        (_, Some(address)) => (AddressFamily::Inet6, address.port()),
+        _ => return None,
+    };
+
+    // SAFETY: the number was an open socket just now, and goes only to calls that read its attributes.
+    let old = unsafe { BorrowedFd::borrow_raw(fd) };
+    if port == 0 || getsockopt(&old, sockopt::SockType) != Ok(SockType::Datagram) {
+        return None;
     }
+
+    let mode = SockFlag::from_bits_truncate(fcntl(old, FcntlArg::F_GETFL).ok()?);
+    let flags = SockFlag::SOCK_CLOEXEC | (mode & SockFlag::SOCK_NONBLOCK);
+    let twin = socket::socket(family, SockType::Datagram, flags, None).ok()?;
+    if let Ok(peer) = socket::getpeername::<SockaddrStorage>(fd) {
+        socket::connect(twin.as_raw_fd(), &peer).ok()?;
+    }
+    Some(twin)
 }
 
 /// Opens /dev/null, or a file in memory if the root directory has no devices.
@@ -40,7 +90,7 @@ pub fn open_dev_null() -> nix::Result<OwnedFd> {
 
 fn is_listening(fd: RawFd) -> bool {
     // SAFETY: the number is not -1, and goes to one call, which refuses anything but an open socket.
-    fd >= 0 && getsockopt(&unsafe { BorrowedFd::borrow_raw(fd) }, AcceptConn) == Ok(true)
+    fd >= 0 && getsockopt(&unsafe { BorrowedFd::borrow_raw(fd) }, sockopt::AcceptConn) == Ok(true)
 }
 
 #[cfg(test)]

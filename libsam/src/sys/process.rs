@@ -245,6 +245,12 @@ pub fn exit_now(code: i32) -> ! {
     unsafe { libc::_exit(code) }
 }
 
+/// Returns `true` if `user` is both the real and the effective user id of this process.
+pub fn runs_only_as(user: u32) -> bool {
+    // SAFETY: the functions have no arguments and always succeed.
+    unsafe { libc::getuid() == user && libc::geteuid() == user }
+}
+
 pub fn leads_session() -> bool {
     nix::unistd::getsid(None) == Ok(own_pid())
 }

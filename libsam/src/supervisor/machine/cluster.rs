@@ -80,8 +80,10 @@ impl Machine {
             },
             cx,
         );
-        if is_over {
+        if is_over && !self.has_finalized {
+            self.has_finalized = true;
             self.release_listeners(cx);
+            cx.effects.push(Effect::ReleaseAll);
         }
         let is_done = if self.rules.policy.cmap {
             self.cmap.is_done()

@@ -33,6 +33,8 @@ pub enum DaemonizedChild {
     Caller(Pid),
     /// No process has called the library yet, but some may still do so. The pid is given if there is only one.
     Silent(Option<Pid>),
+    /// The daemonized child has called the library, and failed before it could be adopted.
+    Failed(ExitStatus),
     /// The daemonized child cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
     OutOfReach,
 }
@@ -75,12 +77,16 @@ impl ExitedInstance {
 
 impl Machine {
     /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
-    /// instance was warned before or had stopped health checking.
+    /// instance was warned before or has clearly finished.
     pub(super) fn begin_search(&mut self, cx: &mut EventContext) {
         let phase = self.watch.phase(cx.view);
         self.catch_up_quietly(cx);
-        let has_finished =
-            matches!(phase, Phase::Stopped | Phase::Finalized) || cx.view.marked_failed;
+        let has_finished = match phase {
+            Phase::Finalized => true,
+            // A program may call sam_stop, daemon(3), and then sam_start again.
+            Phase::Stopped => self.termination.is_some() || self.rules.settings.wrapper.is_some(),
+            _ => false,
+        } || cx.view.marked_failed;
         if has_finished || self.watch.reason.is_some() || self.watch.health != Health::Healthy {
             return self.died(ExitStatus::Exited(0), cx);
         }
@@ -92,7 +98,8 @@ impl Machine {
     /// Handles the result of a look for the daemonized child, the process that continues in the place of the instance.
     ///
     /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
-    /// still call it, because nobody else would pass signals on to that process.
+    /// still call it, because nobody else would pass signals on to that process. After `sam_stop`, such a process is
+    /// more likely a worker that is about to exit, so the supervisor only waits for it.
     pub(super) fn searched(
         &mut self,
         since: MonotonicTime,
@@ -104,14 +111,21 @@ impl Machine {
             .rules
             .interval
             .filter(|_| cx.view.phase == Phase::Started);
+        let is_stopped = cx.view.phase == Phase::Stopped;
+        let adopts_silent = !is_stopped && cx.now >= since + SETTLE_TIME;
         let limit = match (daemon, due_interval) {
             (DaemonizedChild::Caller(pid), _) => return self.adopt(pid, cx),
-            (DaemonizedChild::Silent(Some(pid)), None) if cx.now >= since + SETTLE_TIME => {
+            (DaemonizedChild::Silent(Some(pid)), None) if adopts_silent => {
                 return self.adopt(pid, cx);
             }
+            (DaemonizedChild::Failed(status), _) => return self.died(status, cx),
             (DaemonizedChild::None, _) => Some(Duration::ZERO),
+            (DaemonizedChild::OutOfReach, _) if is_stopped => Some(Duration::ZERO),
             (_, Some(interval)) => Some(interval),
             (DaemonizedChild::OutOfReach, None) => Some(SEARCH_LIMIT),
+            (DaemonizedChild::Silent(_), None) if is_stopped && self.rules.settings.kill_group => {
+                Some(SEARCH_LIMIT)
+            }
             (DaemonizedChild::Silent(_), None) => None,
         };
         let limit = limit
@@ -128,7 +142,7 @@ impl Machine {
                 .into_iter()
                 .chain([cx.now + self.retry.advance(RETRY_PAUSES)])
                 .min();
-        } else if daemon == DaemonizedChild::OutOfReach && may_live_on {
+        } else if daemon == DaemonizedChild::OutOfReach && may_live_on && !is_stopped {
             // A restart would run the program twice.
             self.watch.pid = None;
             self.log(LogKind::OutOfReach, cx);

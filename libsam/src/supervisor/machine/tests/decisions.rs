@@ -117,7 +117,7 @@ impl Machine {
             },
         );
         // It has a test of its own.
-        effects.retain(|effect| *effect != Effect::ReleaseListeners);
+        effects.retain(|effect| !matches!(effect, Effect::ReleaseListeners | Effect::ReleaseAll));
         effects
     }
 

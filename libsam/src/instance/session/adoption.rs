@@ -1,0 +1,77 @@
+//! How a process that the instance has forked takes its place, as after daemon(3).
+//!
+//! The process claims the place on the control page. The supervisor grants the claim once the
+//! instance has exited with 0, see `supervisor/machine/daemonized.rs`.
+
+use std::time::Duration;
+
+use super::{Session, signal_supervisor};
+use crate::shared::control_page::InstanceSide;
+use crate::supervisor::event_loop::InstanceStartupData;
+use crate::sys::{clock, fork, process};
+
+/// The longest wait of a daemonized child for the exit of the processes that forked it.
+const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The longest wait for the supervisor, which looks for a daemonized child at least once a second.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Gives the parent of a daemonized child time to exit.
+///
+/// The parent-death signal only tracks the supervisor once we have been reparented to it. The
+/// application may never call us again, so this could be our last chance to arm it.
+pub(super) fn wait_until_orphaned() {
+    clock::poll_until(DAEMON_EXIT_TIMEOUT, || {
+        process::parent().is_none() || fork::is_orphan()
+    });
+}
+
+/// Asks the supervisor to adopt this orphan, and waits for the result. Does nothing if the instance
+/// is still running, because the orphan is then just a background job.
+pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
+    let page = &instance.control_page;
+    let own = process::own_pid().as_raw();
+    let is_decided = || page.is_adopted(own) || page.supervisor_is_gone();
+    let is_vacant = || !process::exists(page.instance_pid());
+
+    clock::poll_until(DAEMON_EXIT_TIMEOUT, || is_decided() || is_vacant());
+    if is_decided() || !is_vacant() {
+        return;
+    }
+
+    page.claim(own);
+    // No heartbeats are sent during the wait.
+    page.stop_if_started(clock::now());
+    signal_supervisor(instance);
+    clock::poll_until(ADOPTION_TIMEOUT, || is_decided() || !is_vacant());
+}
+
+impl Session {
+    /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
+    /// supervisor has adopted it.
+    pub(super) fn is_instance(&self) -> bool {
+        let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
+        !fork::is_forked() || self.page().is_some_and(is_adopted)
+    }
+
+    /// Returns `true` in a process that was forked from the instance, and cannot take its place because its parent lives.
+    pub(super) fn is_mere_child(&self) -> bool {
+        !self.is_instance() && !fork::is_orphan()
+    }
+
+    /// Asks the supervisor to adopt this forked process as a daemonized child, or becomes the instance if it has.
+    pub(super) fn request_adoption(&self, control_page: &InstanceSide) {
+        let own = process::own_pid().as_raw();
+        let is_adopted = control_page.is_adopted(own);
+        if is_adopted || fork::is_orphan() {
+            // Before that, the signal would report the exit of the process that forked this one.
+            self.arm_parent_death_signal();
+        }
+
+        if is_adopted {
+            fork::become_instance();
+        } else {
+            control_page.claim(own);
+        }
+    }
+}
