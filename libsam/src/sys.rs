@@ -43,6 +43,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 /// Initialises the library. Runs when the library is loaded, which is before `main` for a program that links it.
 extern "C" fn at_load() {
     stderr::remember();
+    program::remember_name();
     let _ = fork::install_handler();
 }
 

@@ -40,7 +40,7 @@ FACTORS = {
 
 PLAIN = {factor: values[0] for factor, values in FACTORS.items()}
 
-# Pairs with which the daemon cannot work, whichever library it uses.
+# Habits with which the daemon cannot work, whichever library it uses.
 CONFLICTS = [
     # It has given up the privilege that it needs later.
     ("setuid=before", "chroot=after"),
@@ -51,13 +51,16 @@ CONFLICTS = [
     ("chroot=after", "scenario=upgrade"),
     ("chroot=before", "cluster=quorum"),
     ("chroot=before", "cluster=cmap"),
+    # The buffers of corosync's client libraries exceed RLIMIT_MEMLOCK.
+    ("setuid=before", "mlockall=before", "cluster=quorum"),
+    ("setuid=before", "mlockall=before", "cluster=cmap"),
     # SIGHUP for the process group would kill the main process.
     ("scenario=reload", "signals=default"),
     ("scenario=reload", "signals=caught-after"),
     ("scenario=reload", "signals=ignored-after"),
     ("scenario=reload", "signals=blocked-after"),
 ]
-CONFLICTING = {frozenset(tuple(word.split("=")) for word in pair) for pair in CONFLICTS}
+CONFLICTING = [{tuple(word.split("=")) for word in words} for words in CONFLICTS]
 
 
 def parse(words: str) -> Combination:
@@ -76,7 +79,8 @@ def describe(combination: Combination) -> str:
 
 
 def fits(choice: Choice, others: Iterable[Choice]) -> bool:
-    return all(frozenset([choice, other]) not in CONFLICTING for other in others)
+    together = {choice, *others}
+    return not any(conflict <= together for conflict in CONFLICTING)
 
 
 def possible_values(factor: str, chosen: Combination) -> list[str]:

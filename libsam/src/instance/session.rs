@@ -20,8 +20,9 @@ use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, remar
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
-use crate::supervisor::event_loop::{self, InstanceStartupData, RegisterOutcome};
-use crate::supervisor::{cluster_helper, log_event};
+use crate::supervisor::cluster_helper;
+use crate::supervisor::priority::PriorityKeeper;
+use crate::supervisor::startup::{self, Caller, InstanceStartupData, RegisterOutcome};
 use crate::sys::ffi_buf::{HealthCheck, InBuf};
 pub use crate::sys::fork::is_forked;
 use crate::sys::lock::{Lock, Locked};
@@ -63,14 +64,17 @@ pub struct Session {
     /// The [`fork::generation`] of the process that has the callback thread, which a fork does not copy.
     thread_generation: AtomicU32,
     data: DataStore,
-    lock: Lock<CallbackSlot>,
+    lock: Lock<LockedState>,
 }
 
+/// The part of the session that its lock protects.
 #[derive(Debug, Default)]
-struct CallbackSlot {
+struct LockedState {
     callback: Option<Callback>,
     /// Until then a call that removes the callback is refused, as in corosync's libsam.
     was_ever_set: bool,
+    /// `None` before `sam_register`.
+    priorities: Option<PriorityKeeper>,
 }
 
 pub fn current() -> Option<&'static Session> {
@@ -175,7 +179,7 @@ impl Session {
     /// # Errors
     /// `WrongState` once the session is over. In a supervisor the session is over and the lock is closed, so a thread
     /// that the application started before `sam_register` does not wait there.
-    fn lock(&self) -> Result<Locked<'_, CallbackSlot>> {
+    fn lock(&self) -> Result<Locked<'_, LockedState>> {
         let locked = self.lock.lock().ok_or(Error::WrongState)?;
         if self.is_over() {
             Err(Error::WrongState)
@@ -237,7 +241,7 @@ impl Session {
     /// Like [`register`](Self::register), but the supervisor calls `cleanup` before it exits, also
     /// if it runs no exit handlers.
     pub(crate) fn register_with_cleanup(&self, cleanup: &dyn Fn()) -> Result<u32> {
-        let locked = self.lock()?;
+        let mut locked = self.lock()?;
         if self.is_registered() {
             return Err(Error::WrongState);
         }
@@ -256,13 +260,15 @@ impl Session {
             self.set_call_state(Finalized);
             slots.clear();
         };
-        let warn_signal = Signal::from_number(self.warn_signal.load(Ordering::Relaxed));
-        match event_loop::supervise(
-            self.rules,
-            warn_signal,
-            &locked.blocked.before,
-            &become_supervisor,
-        )? {
+
+        let priorities = PriorityKeeper::new(&self.rules.settings);
+        let caller = Caller {
+            warn_signal: Signal::from_number(self.warn_signal.load(Ordering::Relaxed)),
+            mask: &locked.blocked.before,
+            priorities: &priorities,
+            become_supervisor: &become_supervisor,
+        };
+        match startup::supervise(&self.rules, &caller)? {
             RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
                 fork::become_instance();
@@ -270,6 +276,7 @@ impl Session {
                     .set(Box::new(forked))
                     .map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
+                locked.priorities = Some(priorities);
                 self.set_call_state(Registered);
                 Ok(id)
             }
@@ -296,7 +303,9 @@ impl Session {
         }
         let locked = self.lock()?;
         let control_page = self.prepare_start()?;
-        self.raise_supervisor(control_page);
+        if let Some(priorities) = &locked.priorities {
+            self.raise_supervisor(priorities);
+        }
         if locked.callback.is_some() {
             // A process that was forked from the instance has no callback thread yet.
             self.ensure_callback_thread()?;
@@ -310,21 +319,34 @@ impl Session {
         Ok(())
     }
 
-    /// Gives the supervisor a higher real-time priority than this program has by now. The supervisor cannot do that itself when
-    /// it gets no processor any more.
-    fn raise_supervisor(&self, control_page: &InstanceSide) {
-        let Some(priority) = priority::risen() else {
+    /// Keeps the supervisor above this program, which may have become real-time since `sam_register`.
+    fn raise_supervisor(&self, priorities: &PriorityKeeper) {
+        // Looking at every thread takes too long for programs that stop and start around each long step.
+        let program = if self.call_state() == Registered {
+            priority::highest()
+        } else {
+            priority::of(priority::THIS_THREAD)
+        };
+        let Some(instance) = self.instance.get() else {
             return;
         };
-        // In another PID namespace, the id of the thread is that of another one.
-        let supervisor = control_page
-            .supervisor_thread()
-            .filter(|_| process::parent().is_some());
-        if let Some(refused) =
-            supervisor.and_then(|thread| priority::raise_above(priority, thread).err())
-        {
-            let entry = log_event::below_program(priority, refused as i32);
-            Log::of_program(self.rules.settings.log).say(entry.priority, entry.id, &entry.text);
+        // Across PID namespaces the supervisor's TID could name an unrelated thread, so don't use it.
+        if !priorities.has_risen(program) || process::parent().is_none() {
+            return;
+        }
+        let Some(supervisor) = instance.control_page.supervisor_thread() else {
+            return;
+        };
+
+        if let Some(warning) = priorities.outrank(program, supervisor) {
+            Log::of_program(self.rules.settings.log).say(
+                Priority::Warning,
+                LogId::Priority,
+                &warning,
+            );
+        } else if instance.doorbell.is_some() {
+            // The supervisor passes its new priority on to the cluster helper.
+            signal_supervisor(instance);
         }
     }
 
@@ -478,10 +500,8 @@ impl Session {
         self.ensure_callback_thread()?;
         let mask = locked.blocked.before;
         let callback = health_check.map(|health_check| Callback { health_check, mask });
-        *locked = CallbackSlot {
-            callback,
-            was_ever_set: true,
-        };
+        locked.callback = callback;
+        locked.was_ever_set = true;
         Ok(())
     }
 

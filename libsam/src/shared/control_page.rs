@@ -17,6 +17,7 @@ pub use self::worker_name::WorkerName;
 
 use crate::signal::{Pid, Signal};
 use crate::sys::atomic::Ordering;
+use crate::sys::robust_futex::RobustList;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
@@ -242,12 +243,14 @@ impl SupervisorSide {
     }
 
     /// Prepares the page for the next instance. `warn_signal` is the number of its warning signal, 0 for none.
-    ///
-    /// Has the kernel mark the page when the calling thread ends, so that the instance notices the end of its supervisor. The
-    /// kernel marks only one page: the page of the last call.
     pub fn prepare(&self, warn_signal: i32) {
         store(&self.0, Word::WarnSignal, warn_signal as u64);
-        self.0.robust_futex().hold();
+    }
+
+    /// Has the kernel mark the page when the thread of `list` exits, so that the instance notices the exit of its
+    /// supervisor. The kernel marks only one page: the page of the last call.
+    pub fn mark_at_exit(&self, list: &RobustList) {
+        list.hold(self.0.robust_futex());
     }
 
     /// Makes the waiting spare the instance `id`.
@@ -313,9 +316,6 @@ impl SupervisorSide {
 mod tests {
     use super::*;
 
-    /// A process holds one robust futex at a time, and the tests are threads.
-    static ROBUST_LIST: std::sync::Mutex<()> = std::sync::Mutex::new(());
-
     fn both_sides() -> (InstanceSide, SupervisorSide) {
         let (instance, supervisor) = SharedPage::mapped_twice();
         (InstanceSide(instance), SupervisorSide::on(supervisor))
@@ -368,10 +368,13 @@ mod tests {
 
     #[test]
     fn page_that_is_held_before_the_fork_is_marked_when_the_thread_ends() {
-        let _alone = ROBUST_LIST.lock();
         let page = std::thread::spawn(|| {
             let page = SupervisorSide::on(SharedPage::new().unwrap());
             page.prepare(15);
+            let list = RobustList::current();
+            page.mark_at_exit(&list);
+            // As in a supervisor that is killed.
+            std::mem::forget(list);
             let instance = page.into_instance_side();
             assert_eq!(
                 (instance.supervisor_is_gone(), instance.warn_signal()),
@@ -387,7 +390,6 @@ mod tests {
 
     #[test]
     fn spare_waits_for_its_id_and_warning_signal_and_confirms() {
-        let _alone = ROBUST_LIST.lock();
         let (instance, supervisor) = both_sides();
         std::thread::scope(|scope| {
             let spare = scope.spawn(|| instance.wait_for_release());
@@ -477,7 +479,6 @@ mod tests {
 
     #[test]
     fn closed_page_tells_processes_left_behind_that_no_supervisor_is_there() {
-        let _alone = ROBUST_LIST.lock();
         let (instance, supervisor) = both_sides();
 
         supervisor.prepare(0);

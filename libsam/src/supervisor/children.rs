@@ -10,6 +10,7 @@ use super::orphans;
 use crate::shared::control_page::{self, InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper};
+use crate::sys::robust_futex::RobustList;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
 use crate::sys::{clock, proc, signals};
@@ -72,6 +73,7 @@ pub struct Children {
     /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.
     pub namespace_has_ended: bool,
     pub oom_score: OomScore,
+    robust_list: RobustList,
     _reaping: (ChildSignal, Subreaper),
 }
 
@@ -95,6 +97,7 @@ impl Children {
             are_apart: process::children_are_apart(),
             namespace_has_ended: false,
             oom_score: OomScore::current(),
+            robust_list: RobustList::current(),
         })
     }
 
@@ -137,6 +140,7 @@ impl Children {
         {
             spare.born = clock::since_boot();
             spare.control_page.prepare(warn_number);
+            spare.control_page.mark_at_exit(&self.robust_list);
             spare.control_page.release(id);
             if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
                 let pid = spare.process.pid;
@@ -146,9 +150,10 @@ impl Children {
         }
         self.kill_spare();
         let control_page = self.take_control_page()?;
+        control_page.prepare(warn_number);
 
         // Before the fork, so that the instance notices a supervisor that is killed right after it.
-        control_page.prepare(warn_number);
+        control_page.mark_at_exit(&self.robust_list);
         self.fork(control_page, false)
     }
 
@@ -194,6 +199,11 @@ impl Children {
             is_zombie: false,
             claimant_failure: None,
         });
+
+        // A fork handler that locks a robust mutex undoes this.
+        if let Some(instance) = &self.instance {
+            instance.control_page.mark_at_exit(&self.robust_list);
+        }
         Ok(ForkResult::Parent(pid))
     }
 

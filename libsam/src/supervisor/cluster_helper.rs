@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::log_event::LogKind;
+use super::priority;
 use crate::cluster::helper;
 use crate::cluster::mailbox::{ClusterReport, Mailbox, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
@@ -148,6 +149,14 @@ impl ClusterHelper {
             clock::poll_until(WITHDRAW_TIMEOUT, || !self.mailbox.owes_final_state());
         }
         self.pid.into_iter().for_each(end);
+    }
+
+    /// Lets the helper keep up with the priority of the supervisor. A helper that a real-time program starves
+    /// could not report the loss of quorum.
+    pub fn share_priority(&self) {
+        if let Some(pid) = self.pid {
+            priority::share_with(pid);
+        }
     }
 
     pub fn report(&self) -> ClusterReport {

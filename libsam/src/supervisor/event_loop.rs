@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::iter;
 use std::os::fd::{AsFd, OwnedFd};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -13,22 +12,19 @@ use nix::sys::signal::SigSet;
 
 use super::children::{Child, Children, ForkResult};
 use super::cluster_helper::ClusterHelper;
-use super::log_event::{self, LogEvent, LogKind};
+use super::log_event::{LogEvent, LogKind};
 use super::machine::{self, DaemonizedChild, Effect, Event, EventContext, Machine};
 use super::reporter::Reporter;
+use super::startup::{InstanceStartupData, RegisterOutcome};
 use super::{forwarding, orphans, upgrade};
-use crate::cluster::Doorbell;
 use crate::error::{Error, Result};
-use crate::log::{self, LogId, Priority};
 use crate::settings::Rules;
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::sys::process::{self};
-use crate::sys::robust_futex::RobustList;
 use crate::sys::signals::{self, SignalQueue};
 use crate::sys::wait::{self, ChildChange};
 use crate::sys::wake::SocketWaker;
-use crate::sys::{clock, heap, listeners, priority, proc, thread};
+use crate::sys::{clock, heap, listeners, proc, process, thread};
 use crate::time::MonotonicTime;
 
 /// The most signals or ended children that the supervisor takes from one of the kernel's queues before it checks its
@@ -45,122 +41,14 @@ const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 /// reaped the instance. Such a thread can also take the SIGCHLD. Also used while a debugger holds the dead instance.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
-/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
-#[derive(Debug)]
-pub enum RegisterOutcome {
-    /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
-    Child(InstanceStartupData),
-    /// The supervisor, after its program has exited. The caller has to exit with the same status.
-    Supervisor {
-        status: ExitStatus,
-        runs_exit_handlers: bool,
-    },
-}
-
-/// Forks the first instance, and supervises the program until it has ended. Returns in each forked process, and at the
-/// end in the supervisor. Calls `become_supervisor` in the supervisor once the first instance exists. The caller has
-/// blocked all signals, and `program_mask` is the mask from before that.
-///
-/// # Errors
-/// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.
-pub fn supervise(
-    rules: Rules,
-    warn_signal: Option<Signal>,
-    program_mask: &SigSet,
-    become_supervisor: &dyn Fn(),
-) -> Result<RegisterOutcome> {
-    // Borrowed, because a move would leave a second copy on the stack.
-    let mut made = Supervisor::new(rules, warn_signal, program_mask);
-    let supervisor = made.as_mut().map_err(|error| *error)?;
-    upgrade::end_needless_supervisor();
-    let robust_list = RobustList::current();
-    // A thread may end as soon as the instance runs.
-    let threads = proc::threads().len();
-    // Before the fork: with the same priority, the instance could keep the supervisor from ever running again.
-    let program = priority::remember();
-    let refused = (program > 0)
-        .then(|| priority::raise_above(program, Pid::from_raw(0)).err())
-        .flatten();
-    let first = match supervisor.children.launch(1, warn_signal) {
-        Ok(ForkResult::Child(control_page)) => {
-            return Ok(supervisor.child_outcome(Some(1), control_page));
-        }
-        Ok(ForkResult::Parent(pid)) => pid,
-        Err(errno) => {
-            robust_list.restore();
-            priority::restore();
-            supervisor.children.oom_score.restore();
-            if let Some(helper) = supervisor.helper.take() {
-                helper.withdraw();
-            }
-            if let Some(waker) = supervisor.waker {
-                waker.close();
-            }
-            return Err(Error::System(errno as i32));
-        }
-    };
-    become_supervisor();
-    let outcome = catch_unwind(AssertUnwindSafe(|| {
-        supervisor.reporter.log_start(&rules, first);
-        if threads > 1 {
-            supervisor
-                .reporter
-                .log
-                .write(&log_event::threads_left(threads - 1));
-        }
-        if let Some(errno) = refused {
-            supervisor
-                .reporter
-                .log
-                .write(&log_event::below_program(program, errno as i32));
-        }
-        supervisor.run(first, threads == 1)
-    }));
-    outcome.or_else(|panic| {
-        if process::own_pid() != supervisor.pid {
-            return Err(Error::Internal);
-        }
-        // No error may reach the caller in the supervisor: the application must not go on in this process.
-        let _ = supervisor
-            .children
-            .living()
-            .map(|child| child.process.send(Signal::KILL));
-        let text = format!(
-            "supervisor failed, program killed: {}",
-            log::text_of_panic(&*panic)
-        );
-        supervisor
-            .reporter
-            .log
-            .say(Priority::Error, LogId::Internal, &text);
-        supervisor.reporter.log.finish();
-        Ok(supervisor.exit_outcome(ExitStatus::Killed {
-            signal: Signal::ABRT,
-            core: false,
-        }))
-    })
-}
-
-/// The facts and the memory that a newly forked process needs to become an instance.
-#[derive(Debug)]
-pub struct InstanceStartupData {
-    pub supervisor: Pid,
-    /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
-    pub id: Option<u32>,
-    pub control_page: InstanceSide,
-    pub doorbell: Option<Doorbell>,
-    /// Wakes the supervisor at `sam_finalize`. `None` if the process had no descriptors to spare.
-    pub waker: Option<SocketWaker>,
-}
-
-struct Supervisor {
-    pid: Pid,
-    machine: Machine,
+pub(super) struct Supervisor {
+    pub(super) pid: Pid,
+    pub(super) machine: Machine,
     signals: SignalQueue,
-    children: Children,
-    reporter: Reporter,
-    helper: Option<ClusterHelper>,
-    waker: Option<SocketWaker>,
+    pub(super) children: Children,
+    pub(super) reporter: Reporter,
+    pub(super) helper: Option<ClusterHelper>,
+    pub(super) waker: Option<SocketWaker>,
     /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so a
     /// hostile instance gains nothing by writing to it.
     finalize_socket: Option<OwnedFd>,
@@ -171,7 +59,7 @@ struct Supervisor {
 
 impl Supervisor {
     #[inline(never)] // its frame would stay on the stack, whose pages each fork copies
-    fn new(
+    pub(super) fn new(
         mut rules: Rules,
         warn_signal: Option<Signal>,
         program_mask: &SigSet,
@@ -181,10 +69,10 @@ impl Supervisor {
             rules.settings.standby = Some(false);
         }
         let refused = |errno: Errno| Error::System(errno as i32);
-        let (signals, children) = (
-            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(refused)?,
-            Children::new().map_err(refused)?,
-        );
+        let signals =
+            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(refused)?;
+        let children = Children::new().map_err(refused)?;
+
         let mut machine = Machine::new(rules, warn_signal);
         machine
             .restarts
@@ -212,7 +100,7 @@ impl Supervisor {
     }
 
     /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
-    fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
+    pub(super) fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
         let (Ok(events), Ok(mut effects)) = (
@@ -347,7 +235,11 @@ impl Supervisor {
         }
     }
 
-    fn child_outcome(&mut self, id: Option<u32>, control_page: InstanceSide) -> RegisterOutcome {
+    pub(super) fn child_outcome(
+        &mut self,
+        id: Option<u32>,
+        control_page: InstanceSide,
+    ) -> RegisterOutcome {
         let doorbell = self.helper.take().map(|helper| helper.mailbox.doorbell);
         RegisterOutcome::Child(InstanceStartupData {
             supervisor: self.pid,
@@ -358,7 +250,7 @@ impl Supervisor {
         })
     }
 
-    fn exit_outcome(&self, status: ExitStatus) -> RegisterOutcome {
+    pub(super) fn exit_outcome(&self, status: ExitStatus) -> RegisterOutcome {
         RegisterOutcome::Supervisor {
             status,
             runs_exit_handlers: self.machine.runs_exit_handlers(clock::now()),
@@ -556,7 +448,10 @@ impl Supervisor {
             helper.ended(pid);
         }
         events.push_back(Event::Corosync(helper.report()));
-        if let Some(kind) = helper.check() {
+
+        let news = helper.check();
+        helper.share_priority();
+        if let Some(kind) = news {
             self.log(LogEvent::of_no_instance(kind));
         }
     }

@@ -560,22 +560,3 @@ pub fn threads_left(threads: usize) -> Entry {
         fields: vec![("THREADS", threads.to_string())],
     }
 }
-
-/// Returns the log line about a program whose real-time priority the supervisor cannot exceed.
-pub fn below_program(priority: i32, errno: i32) -> Entry {
-    let reason = if errno == libc::EINVAL {
-        "there is none"
-    } else {
-        describe(errno)
-    };
-    let text = format!(
-        "the program has the real-time priority {priority}, and the supervisor cannot have a higher one ({reason}): it may not \
-         notice a hang"
-    );
-    Entry {
-        priority: Warning,
-        id: LogId::Priority,
-        text,
-        fields: vec![],
-    }
-}

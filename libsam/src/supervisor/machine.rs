@@ -158,6 +158,8 @@ pub struct Machine {
     /// The id of the latest instance, or of the next one once a restart is decided.
     pub id: u32,
     pub restarted: u64,
+    /// `true` once any instance has returned from `sam_start`.
+    pub has_started: bool,
     warn_signal: Option<Signal>,
     /// The last termination signal for the program, such as SIGTERM.
     termination: Option<Received>,
@@ -232,6 +234,9 @@ impl Machine {
 
     /// Handles an event: changes the state, and adds the effects to `cx`.
     pub fn handle(&mut self, event: Event, mut cx: EventContext) {
+        // sam_start stores the first heartbeat, which stays on the page whatever the instance does next.
+        self.has_started |= cx.view.heartbeat.is_some();
+
         self.supervise(event, &mut cx);
         if self.state == State::Watching {
             self.answer_instance(&mut cx);

@@ -172,6 +172,8 @@ impl Reporter {
         let (instance, view, now) = (children.living(), children.view(), clock::now());
         let stage = match (machine.activity().0, instance.map(|_| view.phase)) {
             (Activity::Over, _) => ProgramStage::IsOver,
+            // The next version has a supervisor of its own, whose messages the service manager may ignore.
+            (_, Some(Phase::Finalized)) if machine.has_started => ProgramStage::HasStarted,
             (_, None | Some(Phase::Registered | Phase::Finalized)) => ProgramStage::Prepares,
             (_, Some(Phase::Waiting)) => ProgramStage::WaitsForQuorum,
             (_, Some(Phase::Started | Phase::Stopped)) => ProgramStage::HasStarted,
@@ -191,6 +193,7 @@ impl Reporter {
             &ServiceStatus {
                 status,
                 stage,
+                has_started: machine.has_started,
                 last_heartbeat,
             },
         ) {

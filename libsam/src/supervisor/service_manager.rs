@@ -33,7 +33,7 @@ const SHORTEST_WATCHDOG: u64 = 1000;
 /// The stage that the program has reached, from its preparations to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProgramStage {
-    /// There is no instance, it has not called `sam_start` yet, or it has called `sam_finalize`.
+    /// There is no instance, or it has not called `sam_start` yet.
     Prepares,
     WaitsForQuorum,
     HasStarted,
@@ -92,11 +92,14 @@ impl SdNotifyState {
             message += &format!("EXTEND_TIMEOUT_USEC={}\n", EXTENSION.as_micros());
             self.extended_at = Some(now);
         }
+
+        // An instance may have come and gone between two checks.
+        let has_started = current.has_started || current.stage == ProgramStage::HasStarted;
+        if self.state == Readiness::StartsUp && has_started {
+            message += "READY=1\n";
+            self.state = Readiness::Runs;
+        }
         match (self.state, current.stage) {
-            (Readiness::StartsUp, ProgramStage::HasStarted) => {
-                message += "READY=1\n";
-                self.state = Readiness::Runs;
-            }
             (Readiness::IsToReload(at), ProgramStage::HasStarted) => {
                 message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
                 self.state = Readiness::Reloads(at);
@@ -146,6 +149,8 @@ pub struct ServiceStatus {
     /// The line that `systemctl status` shows.
     pub status: String,
     pub stage: ProgramStage,
+    /// `true` once any instance has returned from `sam_start`.
+    pub has_started: bool,
     /// The time of the last heartbeat, or the present time if no heartbeat is due.
     pub last_heartbeat: Option<MonotonicTime>,
 }
@@ -312,7 +317,20 @@ mod tests {
         ServiceStatus {
             status: String::new(),
             stage,
+            has_started: false,
             last_heartbeat,
+        }
+    }
+
+    #[test]
+    fn program_that_started_between_two_checks_is_reported_as_ready() {
+        for (stage, expected) in [(Prepares, "READY=1\n"), (IsOver, "READY=1\nSTOPPING=1\n")] {
+            let status = ServiceStatus {
+                has_started: true,
+                ..current(stage, None)
+            };
+            let mut state = manager(Notify::Readiness, "").last_sent;
+            assert_eq!(state.next(ms(1), &status), expected);
         }
     }
 

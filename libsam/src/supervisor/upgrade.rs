@@ -3,6 +3,9 @@
 //! Such a program registers again, and becomes a supervisor itself. The first supervisor only waits for its end: it has the
 //! pid that the service manager knows. With the next upgrade there is a second one that only waits, between the two. The new
 //! supervisor kills it, and the first one goes on with the new supervisor, which is its child then.
+//!
+//! If the first supervisor failed to recognise its new child, it would take the kill for the end of the program. So in
+//! any doubt the supervisor in the middle stays, as it does with corosync's libsam.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -19,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Kills the parent of this process, a new supervisor, if the parent and its own parent are supervisors that only wait. Called
 /// before the first instance exists, which may execute the next version soon.
-pub fn end_needless_supervisor() {
+pub fn remove_middle_supervisor() {
     let Some((first, between)) = waiting_supervisors() else {
         return;
     };
@@ -35,14 +38,32 @@ pub fn end_needless_supervisor() {
 }
 
 /// Returns the supervisor of the supervisor of this process, and the supervisor of this process. `None` unless both only
-/// wait, and the first one can go on with this process.
+/// wait, the one in the middle has nothing to clean up, and the first one can go on with this process.
 fn waiting_supervisors() -> Option<(Pid, Pid)> {
     let between = process::parent().filter(|&parent| is_supervisor(parent))?;
     let first = proc::parent_of(between)?;
-    finalized(between, process::own_pid())?;
-    finalized(first, between)?
-        .takes_successor?
-        .then_some((first, between))
+
+    // Only the supervisor in the middle would remove its keys from cmap.
+    let policy = finalized(between, process::own_pid())?.policy?;
+    if policy.contains("cmap") {
+        return None;
+    }
+
+    let takes_successor = finalized(first, between)?.takes_successor?;
+    (takes_successor && is_visible_to(first)).then_some((first, between))
+}
+
+/// Returns `true` if `observer` is certain to be allowed to read the mappings of this process, by which
+/// [`find_successor`] recognises it. See "Ptrace access mode checking" in ptrace(2).
+fn is_visible_to(observer: Pid) -> bool {
+    let own = proc::read(process::own_pid(), "status");
+    let theirs = proc::read(observer, "status");
+    let is_same = |name| {
+        let value = proc::values_of(&own, name).next();
+        value.is_some() && value == proc::values_of(&theirs, name).next()
+    };
+
+    process::is_dumpable() && ["Uid", "Gid", "CapPrm", "CapEff"].into_iter().all(is_same)
 }
 
 /// Returns the child of this supervisor that is a supervisor itself and goes on after the end of the instance. `others` are

@@ -55,8 +55,8 @@ pub fn install_handler() -> Result<()> {
     if IS_INSTALLED.swap(true, Relaxed) {
         return Ok(());
     }
-    // SAFETY: the handler stays valid, for the library is never unloaded (-z nodelete); it makes no call but
-    // getpid(2).
+    // SAFETY: the handler stays valid, for the library is never unloaded (-z nodelete); it makes only
+    // system calls.
     let failed = unsafe { libc::pthread_atfork(None, None, Some(in_child)) } != 0;
     IS_INSTALLED.store(!failed, Relaxed);
     if failed { Err(Error::NoMemory) } else { Ok(()) }
@@ -66,8 +66,11 @@ extern "C" fn in_child() {
     PARENT.store(OWN.load(Relaxed), Relaxed);
     OWN.store(own_pid().as_raw(), Relaxed);
     IS_INSTANCE.store(false, Relaxed);
-    // After fork() the generation begins when all handlers have run.
-    if FORKING.load(Relaxed) != this_thread() {
+    if FORKING.load(Relaxed) == this_thread() {
+        // Before the handlers of the application, whose threads would inherit the supervisor's priority. The new
+        // generation begins when all handlers have run.
+        priority::restore_in_instance();
+    } else {
         GENERATION.fetch_add(1, Relaxed);
     }
 }
@@ -96,7 +99,6 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
     FORKING.store(usize::MAX, Relaxed);
     if child == Ok(0) {
         GENERATION.fetch_add(1, Relaxed);
-        priority::restore();
         return Ok(None);
     }
     // A handler of the application may have changed the signal mask.

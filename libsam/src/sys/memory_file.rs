@@ -257,16 +257,15 @@ impl Drop for MemoryFile {
 }
 
 fn map(file: Option<BorrowedFd<'_>>, length: usize) -> Result<NonNull<c_void>> {
-    let private = MapFlags::MAP_PRIVATE | MapFlags::MAP_POPULATE;
-    Ok(large_file::map(
-        file,
-        length,
-        if file.is_some() {
-            MapFlags::MAP_SHARED
-        } else {
-            private
-        },
-    )?)
+    let flags = match file {
+        Some(_) => MapFlags::MAP_SHARED,
+        None => MapFlags::MAP_PRIVATE | MapFlags::MAP_POPULATE,
+    };
+    large_file::map(file, length, flags).map_err(|errno| match errno {
+        // After mlockall(2) with MCL_FUTURE, the mapping would exceed RLIMIT_MEMLOCK.
+        Errno::EAGAIN => Error::NoMemory,
+        errno => errno.into(),
+    })
 }
 
 fn unmap(mapping: *mut c_void, length: usize) {

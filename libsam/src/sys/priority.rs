@@ -1,7 +1,6 @@
-//! Real-time priorities, see sched(7). A program that has one and never sleeps keeps all processes with a lower priority off
-//! its processor. So the supervisor has a higher one than the program.
+//! Real-time priorities, see sched(7). `supervisor/priority.rs` decides when to change them.
 
-use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::Relaxed};
 
 use nix::errno::Errno;
 
@@ -9,84 +8,112 @@ use super::{proc, thread};
 use crate::signal::Pid;
 
 /// The calling thread, for the functions that take a [`Pid`].
-const THIS: Pid = Pid::from_raw(0);
+pub const THIS_THREAD: Pid = Pid::from_raw(0);
 
-/// The scheduling policy and the priority of the program at `sam_register`. The policy is -1 before that.
+/// SCHED_DEADLINE, which older C libraries do not define.
+const DEADLINE_POLICY: i32 = 6;
+
+/// The scheduling policy and the priority of the program at `sam_register`. The policy is -1 while
+/// there is nothing to restore.
 static POLICY: AtomicI32 = AtomicI32::new(-1);
 static PRIORITY: AtomicI32 = AtomicI32::new(0);
 
-/// The highest real-time priority that a thread of the program has had, as far as is known.
-static HIGHEST: AtomicI32 = AtomicI32::new(0);
+/// `true` if new instances keep the priority of the supervisor.
+static IS_INHERITED: AtomicBool = AtomicBool::new(false);
 
-/// Returns the scheduling policy and the priority of a thread. The priority is 0 unless it is a real-time one.
-fn of(thread: Pid) -> (i32, i32) {
-    let mut parameters = libc::sched_param { sched_priority: 0 };
-    // SAFETY: the kernel writes to the structure during the call.
-    unsafe {
-        libc::sched_getparam(thread.as_raw(), &mut parameters);
-        (
-            libc::sched_getscheduler(thread.as_raw()),
-            parameters.sched_priority,
+/// Returns the real-time priority of a thread, or 0 if it has none.
+pub fn of(thread: Pid) -> i32 {
+    let mut priority = 0;
+    // SAFETY: the kernel's struct sched_param is one int, which it writes during the call. musl's wrappers of these
+    // system calls always fail, so they are not used.
+    unsafe { libc::syscall(libc::SYS_sched_getparam, thread.as_raw(), &raw mut priority) };
+    priority
+}
+
+fn policy_of(thread: Pid) -> i32 {
+    // SAFETY: the call takes a number.
+    unsafe { libc::syscall(libc::SYS_sched_getscheduler, thread.as_raw()) as i32 }
+}
+
+fn set(thread: Pid, policy: i32, priority: i32) -> nix::Result<()> {
+    // SAFETY: the kernel's struct sched_param is one int, which it reads during the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_sched_setscheduler,
+            thread.as_raw(),
+            policy,
+            &raw const priority,
         )
-    }
-}
-
-fn set(thread: Pid, (policy, priority): (i32, i32)) -> nix::Result<()> {
-    let parameters = libc::sched_param {
-        sched_priority: priority,
     };
-    // SAFETY: the kernel reads the structure during the call.
-    Errno::result(unsafe { libc::sched_setscheduler(thread.as_raw(), policy, &parameters) })
-        .map(drop)
+    Errno::result(result).map(drop)
 }
 
-/// Notes the policy and the priority of the calling thread as those of the program. Returns the highest real-time priority of
-/// its threads, or 0 if none has one.
-pub fn remember() -> i32 {
-    let (policy, priority) = of(THIS);
-    POLICY.store(policy, Relaxed);
-    PRIORITY.store(priority, Relaxed);
-    HIGHEST.store(highest(), Relaxed);
-    HIGHEST.load(Relaxed)
-}
-
-/// Returns the highest real-time priority of the threads of this process. `None` if it is not higher than before.
-pub fn risen() -> Option<i32> {
-    let highest = highest();
-    (highest > 0 && highest > HIGHEST.fetch_max(highest, Relaxed)).then_some(highest)
-}
-
-fn highest() -> i32 {
-    // The first look of a process at /proc would slow each restart down.
-    let threads = if thread::has_always_been_alone() {
-        Vec::new()
-    } else {
-        proc::threads()
-    };
-    threads
-        .into_iter()
-        .chain([THIS])
-        .map(|thread| of(thread).1)
-        .max()
-        .unwrap_or(0)
-}
-
-/// Gives the calling thread the policy and the priority of the program back, after it has inherited those of the supervisor.
-pub fn restore() {
-    let program = (POLICY.load(Relaxed), PRIORITY.load(Relaxed));
-    if program.0 >= 0 && of(THIS) != program {
-        let _ = set(THIS, program);
-    }
-}
-
-/// Gives a thread of the supervisor a higher priority than `program`, unless it has one.
+/// Gives a thread the policy SCHED_FIFO with this priority.
 ///
 /// # Errors
-/// `EPERM` without the right to do so, `EINVAL` if no priority is higher.
-pub fn raise_above(program: i32, supervisor: Pid) -> nix::Result<()> {
-    if of(supervisor).1 > program {
-        Ok(())
-    } else {
-        set(supervisor, (libc::SCHED_FIFO, program + 1))
+/// `EPERM` without the privilege, `EINVAL` if there is no such priority.
+pub fn set_real_time(thread: Pid, priority: i32) -> nix::Result<()> {
+    set(thread, libc::SCHED_FIFO, priority)
+}
+
+/// Returns the highest real-time priority among the threads of this process.
+pub fn highest() -> i32 {
+    let own = of(THIS_THREAD);
+    // The first access of a process to /proc would slow each restart down.
+    if thread::has_always_been_alone() {
+        return own;
+    }
+    proc::threads().into_iter().map(of).fold(own, i32::max)
+}
+
+pub fn has_deadline_policy() -> bool {
+    policy_of(THIS_THREAD) & !libc::SCHED_RESET_ON_FORK == DEADLINE_POLICY
+}
+
+/// Returns `true` if the calling thread has a seccomp filter.
+pub fn is_filtered() -> bool {
+    // SAFETY: the call takes numbers.
+    unsafe { libc::prctl(libc::PR_GET_SECCOMP, 0, 0, 0, 0) > 0 }
+}
+
+/// Returns `true` if the kernel kills this process when a real-time thread computes for too long.
+pub fn has_time_budget() -> bool {
+    let mut limit = libc::rlimit {
+        rlim_cur: libc::RLIM_INFINITY,
+        rlim_max: libc::RLIM_INFINITY,
+    };
+    // SAFETY: the kernel writes to the structure during the call.
+    unsafe { libc::getrlimit(libc::RLIMIT_RTTIME, &mut limit) };
+    limit.rlim_cur != libc::RLIM_INFINITY
+}
+
+/// Notes the policy and the priority of the calling thread for [`restore`]. With `is_inherited`, a
+/// new instance does not restore them by itself.
+pub fn remember(is_inherited: bool) {
+    POLICY.store(policy_of(THIS_THREAD), Relaxed);
+    PRIORITY.store(of(THIS_THREAD), Relaxed);
+    IS_INHERITED.store(is_inherited, Relaxed);
+}
+
+/// Returns the priority of the calling thread if it is higher than the remembered one.
+pub fn raised() -> Option<i32> {
+    let priority = of(THIS_THREAD);
+    (POLICY.load(Relaxed) >= 0 && priority > PRIORITY.load(Relaxed)).then_some(priority)
+}
+
+/// Gives the calling thread the policy and the priority that the program had at `sam_register`.
+///
+/// Makes only system calls, so it may be called between fork(2) and execve(2).
+pub fn restore() {
+    let (policy, priority) = (POLICY.load(Relaxed), PRIORITY.load(Relaxed));
+    if policy >= 0 && (of(THIS_THREAD), policy_of(THIS_THREAD)) != (priority, policy) {
+        let _ = set(THIS_THREAD, policy, priority);
+    }
+}
+
+/// Calls [`restore`] in a process that the supervisor has just forked, unless it keeps the priority.
+pub(super) fn restore_in_instance() {
+    if !IS_INHERITED.load(Relaxed) {
+        restore();
     }
 }

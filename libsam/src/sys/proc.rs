@@ -1,7 +1,7 @@
 //! Facts about processes, read from /proc. Where /proc cannot be read, or shows another PID namespace, the results are
 //! empty.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::mem::offset_of;
@@ -15,6 +15,7 @@ use nix::sys::stat::Mode;
 
 use super::{heap, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
+use crate::time;
 
 /// The flag in /proc/PID/stat of a process that is ending (PF_EXITING in Linux).
 const EXITING: u64 = 0x4;
@@ -172,7 +173,7 @@ impl ChildInfo {
             pid,
             leads_session: stat_field(stat, 6)? == u64::try_from(pid.as_raw()).ok()?,
             is_as_forked: stat_field(stat, 9)? & FORKED_WITHOUT_EXEC != 0,
-            started: tick().saturating_mul(stat_field(stat, 22)?.try_into().ok()?),
+            started: duration_of_ticks(stat_field(stat, 22)?),
             users: [user(0)?, user(2)?],
         })
     }
@@ -183,6 +184,10 @@ pub fn tick() -> Duration {
     // SAFETY: sysconf takes a number.
     let per_second = unsafe { libc::sysconf(libc::_SC_CLK_TCK) };
     Duration::from_secs(1) / u32::try_from(per_second).unwrap_or(100).max(1)
+}
+
+fn duration_of_ticks(ticks: u64) -> Duration {
+    Duration::from_nanos(time::ns(tick()).saturating_mul(ticks))
 }
 
 /// Returns the pids of all children that are not reaped yet. If memory is short, some are missing.
@@ -207,6 +212,14 @@ pub fn children() -> Vec<Pid> {
 /// Returns the ids of all threads of this process. If memory is short, some are missing.
 pub fn threads() -> Vec<Pid> {
     heap::gather(numbers(c"/proc/self/task").into_iter().map(Pid::from_raw))
+}
+
+/// Returns the ids of all threads of `process`. If memory is short, some are missing.
+pub fn threads_of(process: Pid) -> Vec<Pid> {
+    match CString::new(format!("/proc/{process}/task")) {
+        Ok(path) if shows_our_pids() => heap::gather(numbers(&path).into_iter().map(Pid::from_raw)),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the open descriptors of this process. If memory is short, some are missing.
@@ -354,5 +367,12 @@ mod tests {
             (true, true, [1, 3])
         );
         assert_eq!(info.started, tick() * 500);
+    }
+
+    #[test]
+    fn start_time_beyond_32_bits_of_ticks_is_exact() {
+        let stat = format!("7 (a) S 1 2 7 0 0 64{} {} 0", " 0".repeat(12), 1_u64 << 33);
+        let info = ChildInfo::in_text(Pid::from_raw(7), &stat, "Uid:\t1\t2\t3\t4\n").unwrap();
+        assert_eq!(info.started, tick() * (1 << 30) * 8);
     }
 }

@@ -251,6 +251,12 @@ pub fn runs_only_as(user: u32) -> bool {
     unsafe { libc::getuid() == user && libc::geteuid() == user }
 }
 
+/// Returns `true` if other processes of the same user may inspect this one (PR_SET_DUMPABLE in prctl(2)).
+pub fn is_dumpable() -> bool {
+    // SAFETY: the call takes numbers. nix's function would also accept the value 2, which means "only root".
+    unsafe { libc::prctl(libc::PR_GET_DUMPABLE, 0, 0, 0, 0) == 1 }
+}
+
 pub fn leads_session() -> bool {
     nix::unistd::getsid(None) == Ok(own_pid())
 }

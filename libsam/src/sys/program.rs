@@ -5,6 +5,7 @@ pub mod script;
 use std::ffi::{CStr, CString, c_char};
 use std::fs::File;
 use std::io::Read;
+use std::sync::OnceLock;
 
 unsafe extern "C" {
     static program_invocation_short_name: *const c_char;
@@ -15,16 +16,54 @@ unsafe extern "C" {
 /// The length, in bytes, at which names and values are cut off. The user who starts the program chooses their length.
 const MAX_BYTES: usize = 1024;
 
+/// The name of the program when the library was loaded.
+static NAME_AT_LOAD: OnceLock<SavedName> = OnceLock::new();
+
+/// A copy of `program_invocation_short_name`, which points into the middle of `argv[0]`. Servers overwrite that with
+/// a title for ps(1).
+struct SavedName {
+    address: usize,
+    length: usize,
+    /// Enough for a file name (NAME_MAX).
+    bytes: [u8; 255],
+}
+
+pub(super) fn remember_name() {
+    let name = short_name();
+    let mut bytes = [0; 255];
+    let Some(room) = bytes.get_mut(..name.len()) else {
+        return;
+    };
+
+    room.copy_from_slice(name);
+    NAME_AT_LOAD.get_or_init(|| SavedName {
+        address: name.as_ptr().addr(),
+        length: name.len(),
+        bytes,
+    });
+}
+
 /// Returns the name by which the program was called, without directories, or that of its script.
 pub fn invocation_name() -> Vec<u8> {
     if let Some(script) = script() {
         return script.into_bytes();
     }
 
-    // SAFETY: the C library sets the pointer to a C string before main (program_invocation_name(3)). A program that
-    // changes the pointer must set it to a C string as well, because error(3) and others print it.
-    let name = unsafe { beginning(program_invocation_short_name) };
-    name.unwrap_or_default().to_vec()
+    // A program that has changed the pointer has chosen another name.
+    let name = short_name();
+    match NAME_AT_LOAD.get() {
+        Some(saved) if saved.address == name.as_ptr().addr() => {
+            saved.bytes[..saved.length].to_vec()
+        }
+        _ => name.to_vec(),
+    }
+}
+
+fn short_name() -> &'static [u8] {
+    // SAFETY: the C library sets the pointer to a C string before it runs constructors (program_invocation_name(3)). A
+    // program that changes the pointer must set it to a C string as well, because error(3) and others print it. The
+    // callers copy the text at once.
+    unsafe { beginning(program_invocation_short_name) }.unwrap_or_default()
 }
 
 /// Returns the name of the script that the process runs, if it is an interpreter.

@@ -3,34 +3,32 @@
 //! The supervisor's thread holds the futex from before the fork. When that thread ends for any reason, also by SIGKILL,
 //! the kernel marks the futex word with `FUTEX_OWNER_DIED`, see set_robust_list(2). The instance reads the word.
 
-use std::ptr;
+use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 
 use crate::signal::Pid;
 
-/// A futex that the kernel marks when the supervisor ends. The layout is that of the kernel's `struct robust_list`,
-/// with the futex word behind it. The word contains the id of the supervisor's thread, its holder. In a marked word the
-/// id is 0.
+/// A futex that the kernel marks when the supervisor exits. The word contains the id of the supervisor's thread, its
+/// holder. In a marked word the id is 0.
 #[derive(Debug, Default)]
-#[repr(C)]
 pub struct RobustFutex {
-    next: AtomicPtr<RobustFutex>,
     holder: AtomicU32,
 }
 
 /// The head of a thread's list of robust futexes, the kernel's `struct robust_list_head` (set_robust_list(2)).
 #[repr(C)]
 struct Head {
-    next: AtomicPtr<RobustFutex>,
+    next: AtomicPtr<Head>,
     futex_offset: libc::c_long,
-    pending: AtomicPtr<RobustFutex>,
+    /// An entry that the kernel treats like those in the list. The C library needs it only while the thread is locking
+    /// or unlocking a robust mutex.
+    pending: AtomicPtr<u8>,
 }
 
-/// The list of robust futexes that the kernel marks at the end of the supervisor. It contains the [`RobustFutex`] of the
-/// present instance, or nothing.
-static HELD: Head = Head {
-    next: AtomicPtr::new(ptr::null_mut()),
-    futex_offset: std::mem::offset_of!(RobustFutex, holder) as libc::c_long,
+/// An empty list, for a thread that has none from its C library.
+static OWN_HEAD: Head = Head {
+    next: AtomicPtr::new((&raw const OWN_HEAD).cast_mut()),
+    futex_offset: 0,
     pending: AtomicPtr::new(ptr::null_mut()),
 };
 
@@ -52,36 +50,6 @@ impl RobustFutex {
             .map(Pid::from_raw)
     }
 
-    /// Makes the kernel mark this futex, and no other one, when the calling thread ends.
-    ///
-    /// This replaces the thread's list of robust mutexes, which the supervisor does not use. [`RobustList`] can restore
-    /// the list.
-    pub fn hold(&self) {
-        let end = end_of_list();
-        self.next.store(end, Ordering::Relaxed);
-        HELD.next
-            .store(ptr::from_ref(self).cast_mut(), Ordering::Release);
-        // SAFETY: the head is static and has the layout of the kernel's structure. The list goes through memory that is
-        // shared with an untrusted instance, which may write anything there. That is safe: at the end of this thread
-        // the kernel copies each link with checks, follows at most 2048 links (ROBUST_LIST_LIMIT), and marks only words
-        // that hold the id of this thread. If the call fails, the instance still gets the parent-death signal.
-        unsafe {
-            libc::syscall(
-                libc::SYS_set_robust_list,
-                &raw const HELD,
-                size_of::<Head>(),
-            )
-        };
-    }
-
-    /// Removes the futex from the list, so that the kernel does not mark it. Called before its memory is unmapped.
-    pub(super) fn release(&self) {
-        let this = ptr::from_ref(self).cast_mut();
-        let _ =
-            HELD.next
-                .compare_exchange(this, end_of_list(), Ordering::AcqRel, Ordering::Relaxed);
-    }
-
     /// Marks the futex as the kernel does. Called when an instance has ended, so that the processes which it left
     /// behind notice that nobody supervises them.
     pub fn mark(&self) {
@@ -94,40 +62,58 @@ impl RobustFutex {
     }
 }
 
-/// The list of robust mutexes that the C library has registered for a thread. [`RobustFutex::hold`] replaces it, and a
-/// `sam_register` that fails restores it.
+/// The list of robust futexes of the supervisor's thread.
+///
+/// A thread has only one such list, and the application may hold a robust mutex in it from before `sam_register`. So
+/// the supervisor leaves the list as it is, and borrows the slot for a pending entry. That also keeps the links out of
+/// the memory that an instance can write.
 #[derive(Debug)]
-pub struct RobustList {
-    head: *mut libc::c_void,
-    size: usize,
-}
+pub struct RobustList(NonNull<Head>);
 
 impl RobustList {
+    /// Returns the list of the calling thread. The type is not `Send`, so it cannot outlive the thread.
     pub fn current() -> RobustList {
-        let mut list = RobustList {
-            head: ptr::null_mut(),
-            size: 0,
-        };
+        let mut head = ptr::null_mut::<Head>();
+        let mut size = 0_usize;
         // SAFETY: both pointers are valid during the call, and the kernel writes one word to each (get_robust_list(2)).
+        unsafe { libc::syscall(libc::SYS_get_robust_list, 0, &raw mut head, &raw mut size) };
+        if let Some(head) = NonNull::new(head) {
+            return RobustList(head);
+        }
+
+        // SAFETY: the head is static and has the layout of the kernel's structure. If the call fails, the instance
+        // still gets the parent-death signal.
         unsafe {
             libc::syscall(
-                libc::SYS_get_robust_list,
-                0,
-                &raw mut list.head,
-                &raw mut list.size,
+                libc::SYS_set_robust_list,
+                &raw const OWN_HEAD,
+                size_of::<Head>(),
             )
         };
-        list
+        RobustList(NonNull::from(&OWN_HEAD))
     }
 
-    /// Registers the list with the kernel again. Called by the thread that called [`current`](RobustList::current).
-    pub fn restore(&self) {
-        // SAFETY: the C library registered this list for the same thread, so it stays valid while the thread lives.
-        unsafe { libc::syscall(libc::SYS_set_robust_list, self.head, self.size) };
+    /// Makes the kernel mark `futex`, instead of the previous one, when this thread exits. If the futex is unmapped by
+    /// then, the kernel ignores it.
+    pub fn hold(&self, futex: &RobustFutex) {
+        let head = self.head();
+        let word = futex.holder.as_ptr().cast::<u8>();
+        let entry = word.wrapping_offset((head.futex_offset as isize).wrapping_neg());
+        head.pending.store(entry, Ordering::Release);
+    }
+
+    fn head(&self) -> &Head {
+        // SAFETY: a registered head stays valid while its thread lives, and a forked process has a copy of it. Only
+        // that thread accesses it.
+        unsafe { self.0.as_ref() }
     }
 }
 
-/// Returns the last link of the list, which points to the head because the list is circular.
-fn end_of_list() -> *mut RobustFutex {
-    (&raw const HELD).cast_mut().cast()
+impl Drop for RobustList {
+    /// Returns the slot to the C library: in a new instance, after a failed `sam_register`, and before exit handlers.
+    fn drop(&mut self) {
+        self.head()
+            .pending
+            .store(ptr::null_mut(), Ordering::Release);
+    }
 }

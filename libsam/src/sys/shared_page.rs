@@ -136,10 +136,8 @@ impl Drop for SharedPage {
         {
             return;
         }
-        self.robust_futex().release();
         // SAFETY: the constructors made the mapping with this address and length, and no reference into it outlives
-        // `self`. The kernel does not read it any more, because the robust futex was removed from its list. If the call
-        // fails, the page only stays mapped.
+        // `self`. If the call fails, the page only stays mapped.
         let _ = unsafe { munmap(self.layout.cast(), size_of::<Layout>()) };
     }
 }

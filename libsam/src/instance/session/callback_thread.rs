@@ -59,11 +59,11 @@ impl Session {
         let interval = self.rules.interval.unwrap_or_default();
         let pause = (interval / HEARTBEATS_PER_INTERVAL).max(Duration::from_nanos(1));
         let mut due = clock::now() + pause;
-        for heartbeat in 1.. {
+        for heartbeat in (1..=HEARTBEATS_PER_INTERVAL).cycle() {
             if EventCount(&self.changes).wait(seen, Some(due)) {
                 break;
             }
-            if heartbeat % HEARTBEATS_PER_INTERVAL == 0 {
+            if heartbeat == HEARTBEATS_PER_INTERVAL {
                 self.rearm(was_delivered);
                 let own_mask = signals::set_mask(&callback.mask);
                 let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());

@@ -1,0 +1,144 @@
+//! Turns the caller of `sam_register` into the supervisor, or leaves it as it was.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use nix::sys::signal::SigSet;
+
+use super::children::ForkResult;
+use super::event_loop::Supervisor;
+use super::priority::{PriorityKeeper, Warning};
+use super::{log_event, upgrade};
+use crate::cluster::Doorbell;
+use crate::error::{Error, Result};
+use crate::log::{self, LogId, Priority};
+use crate::settings::Rules;
+use crate::shared::control_page::InstanceSide;
+use crate::signal::{ExitStatus, Pid, Signal};
+use crate::sys::wake::SocketWaker;
+use crate::sys::{priority, proc, process};
+
+/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
+#[derive(Debug)]
+pub enum RegisterOutcome {
+    /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
+    Child(InstanceStartupData),
+    /// The supervisor, after its program has exited. The caller has to exit with the same status.
+    Supervisor {
+        status: ExitStatus,
+        runs_exit_handlers: bool,
+    },
+}
+
+/// The facts and the memory that a newly forked process needs to become an instance.
+#[derive(Debug)]
+pub struct InstanceStartupData {
+    pub supervisor: Pid,
+    /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
+    pub id: Option<u32>,
+    pub control_page: InstanceSide,
+    pub doorbell: Option<Doorbell>,
+    /// Wakes the supervisor at `sam_finalize`. `None` if the process had no descriptors to spare.
+    pub waker: Option<SocketWaker>,
+}
+
+/// The caller of `sam_register`.
+pub struct Caller<'a> {
+    pub warn_signal: Option<Signal>,
+    /// The signal mask from before the call.
+    pub mask: &'a SigSet,
+    pub priorities: &'a PriorityKeeper,
+    /// Called in the supervisor once the first instance exists.
+    pub become_supervisor: &'a dyn Fn(),
+}
+
+/// Forks the first instance, and supervises the program until it has exited. Returns in each forked process, and at the
+/// end in the supervisor. The caller has blocked all signals.
+///
+/// # Errors
+/// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.
+pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
+    // Borrowed, because a move would leave a second copy on the stack.
+    let mut made = Supervisor::new(*rules, caller.warn_signal, caller.mask);
+    let supervisor = made.as_mut().map_err(|error| *error)?;
+    upgrade::remove_middle_supervisor();
+
+    // Both before the fork: a thread may exit as soon as the instance runs, and an instance with the same priority
+    // could keep the supervisor from ever running again.
+    let threads = proc::threads().len();
+    let warnings = caller.priorities.raise_self();
+    if let Some(helper) = &supervisor.helper {
+        helper.share_priority();
+    }
+
+    let first = match supervisor.children.launch(1, caller.warn_signal) {
+        Ok(ForkResult::Child(control_page)) => {
+            return Ok(supervisor.child_outcome(Some(1), control_page));
+        }
+        Ok(ForkResult::Parent(pid)) => pid,
+        Err(errno) => {
+            undo(supervisor);
+            return Err(Error::System(errno as i32));
+        }
+    };
+    (caller.become_supervisor)();
+
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        log_start(supervisor, first, threads, warnings);
+        supervisor.run(first, threads == 1)
+    }));
+    outcome.or_else(|panic| handle_panic(supervisor, &*panic))
+}
+
+/// Reverts the changes to the process that dropping the supervisor does not.
+fn undo(supervisor: &mut Supervisor) {
+    priority::restore();
+    supervisor.children.oom_score.restore();
+    if let Some(helper) = supervisor.helper.take() {
+        helper.withdraw();
+    }
+    if let Some(waker) = supervisor.waker {
+        waker.close();
+    }
+}
+
+#[inline(never)] // its frame would stay on the stack, whose pages each fork copies
+fn log_start(
+    supervisor: &mut Supervisor,
+    first: Pid,
+    threads: usize,
+    warnings: [Option<Warning>; 2],
+) {
+    let reporter = &mut supervisor.reporter;
+    reporter.log_start(&supervisor.machine.rules, first);
+    if threads > 1 {
+        reporter.log.write(&log_event::threads_left(threads - 1));
+    }
+    for warning in warnings.into_iter().flatten() {
+        reporter.log.write(&warning.entry());
+    }
+}
+
+/// Kills the program. No error may reach the caller in the supervisor, where the application must not go on.
+fn handle_panic(supervisor: &mut Supervisor, panic: &(dyn Any + Send)) -> Result<RegisterOutcome> {
+    if process::own_pid() != supervisor.pid {
+        return Err(Error::Internal);
+    }
+
+    if let Some(instance) = supervisor.children.living() {
+        let _ = instance.process.send(Signal::KILL);
+    }
+
+    let text = format!(
+        "supervisor failed, program killed: {}",
+        log::text_of_panic(panic)
+    );
+    let log = &mut supervisor.reporter.log;
+    log.say(Priority::Error, LogId::Internal, &text);
+    log.finish();
+
+    Ok(supervisor.exit_outcome(ExitStatus::Killed {
+        signal: Signal::ABRT,
+        core: false,
+    }))
+}
