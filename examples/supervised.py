@@ -16,7 +16,6 @@ OK = 1
 
 sam = ctypes.CDLL("libsam.so.4", use_errno=True)
 sam.sam_initialize.argtypes = [ctypes.c_int, ctypes.c_uint]
-sam.sam_register.argtypes = [ctypes.POINTER(ctypes.c_uint)]
 sam.sam_data_store.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 sam.sam_data_restore.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 sam.sam_data_getsize.argtypes = [ctypes.POINTER(ctypes.c_size_t)]
@@ -25,6 +24,24 @@ sam.sam_data_getsize.argtypes = [ctypes.POINTER(ctypes.c_size_t)]
 def check(code):
     if code != OK:
         raise OSError(f"libsam: error {code}")
+
+
+def register():
+    """Forks as os.fork() does: reseeds `random`, and runs the hooks of os.register_at_fork()."""
+    python = ctypes.pythonapi
+    sam_register = ctypes.PyDLL("libsam.so.4").sam_register  # PyDLL keeps the interpreter lock
+    instance = ctypes.c_uint()
+
+    sys.stdout.flush()  # or each instance prints it again
+    python.PyOS_BeforeFork()
+    code = sam_register(ctypes.byref(instance))
+    if code == OK:
+        python.PyOS_AfterFork_Child()
+    else:
+        python.PyOS_AfterFork_Parent()  # there was no fork
+
+    check(code)
+    return instance.value
 
 
 def store(state):
@@ -44,9 +61,7 @@ def restore():
 
 def main():
     check(sam.sam_initialize(1000, RESTART))
-    instance = ctypes.c_uint()
-    sys.stdout.flush()  # or each instance prints it again
-    check(sam.sam_register(ctypes.byref(instance)))
+    instance = register()
 
     state = restore()
     check(sam.sam_start())
@@ -57,7 +72,7 @@ def main():
         if line == "two":
             os.kill(os.getpid(), signal.SIGKILL)
     check(sam.sam_stop())
-    print(f"instance {instance.value} has {' '.join(state['lines'])}")
+    print(f"instance {instance} has {' '.join(state['lines'])}")
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -245,6 +246,8 @@ int main(int argc, char **argv)
 	(void)argc;
 	choose_habits(argv + 1);
 	journal_open("journal");
+	if (has("title", "yes"))
+		memset(argv[0], '-', strlen(argv[0]));
 	prepare(version);
 	become_instance();
 

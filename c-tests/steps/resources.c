@@ -55,3 +55,12 @@ COMMAND(priority_of, "<process>")
 	sched_getparam(target, &parameters);
 	observe("%s %d", names[sched_getscheduler(target) % 3], parameters.sched_priority);
 }
+
+/* Locks all future mappings, with a limit of 1 MiB that applies to an unprivileged user. */
+COMMAND(lock_memory, "")
+{
+	set_limit(getpid(), RLIMIT_MEMLOCK, 1 << 20);
+	NEED(mlockall(MCL_FUTURE) == 0, "lock memory");
+}
+
+BRIEF(undumpable, "", prctl(PR_SET_DUMPABLE, 0))

@@ -50,6 +50,20 @@ COMMAND(kill, "<process> <signal> [<value>]")
 	}
 }
 
+/* The supervisor does not echo a handled signal that comes from the instance, so a child sends it. */
+COMMAND(send, "<signal>")
+{
+	int signal = signal_number(&at);
+	pid_t sender = fork();
+
+	NEED(sender >= 0, "fork");
+	if (sender == 0) {
+		_exit(kill(shared->supervisor, signal) != 0);
+	}
+	while (waitpid(sender, NULL, 0) < 0 && errno == EINTR) {
+	}
+}
+
 BRIEF(note, "", do_on("TERM say warned"))
 BRIEF(leave, "", do_on("TERM exit 0"))
 BRIEF(ignore, "<signal>", EXPECT(signal(signal_number(&at), SIG_IGN) != SIG_ERR))

@@ -13,6 +13,7 @@ extern struct shared {
 	volatile pid_t child; /* the last process that `fork` made */
 	unsigned int registers, instances[16]; /* the calls of sam_register, and the instances of each */
 	volatile int set[128]; /* by each letter, how often `set` was executed and not awaited yet */
+	pthread_mutex_t robust_mutex;
 	long long marked_ms, used_ms;
 	uint64_t stored, storing; /* versions of the data of `fill` */
 	size_t sizes[2];          /* the sizes of these versions, odd and even */

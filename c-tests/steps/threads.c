@@ -57,3 +57,22 @@ BRIEF(end_thread, "", pthread_exit(NULL))
 BRIEF(cancel, "", pthread_cancel(pthread_self()))
 BRIEF(testcancel, "", pthread_testcancel())
 BRIEF(asynchronous, "", pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, NULL))
+
+/* Locks a robust mutex that all processes of the program share, and keeps it. */
+COMMAND(lock_robust, "")
+{
+	pthread_mutexattr_t attributes;
+
+	pthread_mutexattr_init(&attributes);
+	pthread_mutexattr_setpshared(&attributes, PTHREAD_PROCESS_SHARED);
+	pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
+	EXPECT(pthread_mutex_init(&shared->robust_mutex, &attributes) == 0);
+	EXPECT(pthread_mutex_lock(&shared->robust_mutex) == 0);
+}
+
+COMMAND(try_robust, "")
+{
+	int is_free = pthread_mutex_trylock(&shared->robust_mutex) == EOWNERDEAD;
+
+	observe("the mutex is %s", is_free ? "free" : "still locked");
+}

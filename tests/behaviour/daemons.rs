@@ -35,7 +35,7 @@ pub fn rows() -> Vec<Row> {
     // The process that goes on has called nothing yet when the signal arrives.
     let early_signal = |signal: &str, then: &str| {
         let program = format!("on {signal} {{ say SIG{signal}; set A }}; initialize 0; register");
-        let instance = format!("go_on; orphan; kill supervisor {signal}; {then}; exit 6");
+        let instance = format!("go_on; orphan; send {signal}; {then}; exit 6");
         row(format!("SIG{signal} after the exit of daemon(3)'s caller"))
             .steps(&[&program, &instance, ""])
     };
@@ -80,6 +80,12 @@ pub fn rows() -> Vec<Row> {
             crash,
         )
         .theirs_goes_wrong(), // it starts a second instance beside the daemon
+        row("daemon(3) between sam_stop and sam_start, then a crash")
+            .steps(&["initialize 0; register", "start; stop; daemon; sleep 500; start; raise KILL", ""])
+            .both(Exit(0), "instance 1, instance 2"),
+        row("a worker that has sent heartbeats fails after sam_stop and exit 0")
+            .steps(&["initialize 0; register; start; fork { heartbeat; set A; orphan; sleep 500; exit 1 }; await A; stop"])
+            .both(Exit(0), "instance 1"),
         after("fork and _exit(0) by hand, then a crash", "go_on", crash),
         before(
             "two forks by hand, then a crash",

@@ -109,5 +109,8 @@ fn large_data() -> Vec<Row> {
             .steps(&["initialize 0; fill 2097152; register quietly; whole; at 25 exit 0; start; \
                       timer KILL 5000 0; repeat 100000 fill 2097152"])
             .ours(Exit(0), ""), // theirs may die of SIGPIPE if an instance dies between the end of a store and the answer
+        row("a store beyond the limit of locked memory")
+            .steps(&["initialize 0; register; user 65534; lock_memory; store old; try store_size 2000000; restore 8"])
+            .ours(Exit(0), "instance 1, sam_data_store: 8, old-----"),
     ]
 }

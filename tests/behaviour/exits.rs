@@ -32,7 +32,28 @@ fn final_exits() -> Vec<Row> {
 }
 
 fn exit_handlers() -> Vec<Row> {
+    let handled_late = |signal: &str| {
+        let instance = format!(
+            "on {signal} set A; start; kill supervisor {signal}; await A; any stop; exit 4"
+        );
+        row(format!(
+            "exit handlers after a SIG{signal} that only the instance handles"
+        ))
+        .steps(&["atexit who; initialize 0; register", &instance])
+        .ours(Exit(4), "instance 1, in the instance")
+    };
     vec![
+        handled_late("TERM"),
+        handled_late("HUP"),
+        row("exit handlers after a SIGTERM that was blocked at sam_register")
+            .steps(&[
+                "atexit who; block TERM; initialize 0; register",
+                "on TERM set A; block; start; kill supervisor TERM; await A; exit 4",
+            ])
+            .ours(Exit(4), "instance 1, in the instance, in the supervisor"),
+        row("a robust mutex from before sam_register is free after the exit")
+            .steps(&["fork { lock_robust; initialize 0; register; exit 0 }; wait; try_robust"])
+            .both(Exit(0), "instance 1, the mutex is free"),
         row("exit_handlers_run_in_each_instance_and_once_in_supervisor")
             .steps(&[
                 "atexit who; initialize 0; register",

@@ -1,7 +1,9 @@
 //! A program closes its listening socket and finishes its work. The supervisor holds the socket for
 //! as long as a restart may follow.
 
-use crate::common::Ended::{Exit, Never};
+use nix::sys::signal::Signal::SIGKILL;
+
+use crate::common::Ended::{By, Exit, Never};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -53,10 +55,36 @@ pub fn rows() -> Vec<Row> {
         row("a child calls sam_finalize, and the instance starts again and crashes")
             .steps(&[
                 &format!("on USR1 set A; {listens}; register"),
-                "start; fork finalize; wait; kill supervisor USR1; await A; stop; start; raise SEGV",
+                "start; fork finalize; wait; send USR1; await A; stop; start; raise SEGV",
                 "connect",
             ])
             .ours(Exit(0), "instance 1, instance 2, a client is accepted"),
+        row("an orphaned job calls sam_finalize, and the instance starts again and crashes")
+            .steps(&[
+                &format!("{listens}; register"),
+                "start; fork fork { orphan; finalize; set B }; wait; await B; send CONT; \
+                 settle; stop; start; raise SEGV",
+                "connect",
+            ])
+            .ours(Exit(0), "instance 1, instance 2, a client is accepted"),
+        row("sam_finalize is the first call after daemon(3)")
+            .steps(&[&format!("{listens}; register; start; go_on; orphan; finalize; close_listener; refusal")])
+            .ours(Exit(0), "instance 1"),
+        row("a program that is not dumpable keeps all supervisors of its upgrades")
+            .steps(&["undumpable; initialize 0; register quietly; start; upgrade 2; supervisors; stop"])
+            .both(Exit(0), "3 supervisors"),
+        row("the first supervisor is killed after an upgrade with a callback")
+            .steps(&[
+                "on TERM set A; initialize 60000; register quietly; callback; start; upgrade 1; \
+                 kill first KILL; await A; say terminated; stop",
+            ])
+            .ours(By(SIGKILL), "terminated"),
+        row("a signal of an upgraded instance to its first supervisor is not echoed")
+            .steps(&[
+                "on HUP say echo; on WINCH set A; initialize 0; register quietly; start; upgrade 1; \
+                 kill first HUP; fork kill first WINCH; await A; wait; stop",
+            ])
+            .ours(Exit(0), ""),
         row("the listening socket is closed before a crash")
             .steps(&[&format!("{listens}; register"), &format!("start; {closes}; raise SEGV"), "connect"])
             .both(Exit(0), "instance 1, a client is accepted, instance 2, a client is accepted"),

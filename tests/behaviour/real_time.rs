@@ -24,5 +24,15 @@ pub fn rows() -> Vec<Row> {
             .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'real-time priority 99'"#, "sh"])
             .theirs(Exit(1), "0")
             .ours(Exit(0), "1"),
+        row("only the first sam_start looks at the priorities of other threads")
+            .steps(&[
+                "initialize 0; register; start; stop; thread { priority 20; set A; hang }; await A; \
+                 start; priority_of supervisor; stop; priority 30; start; priority_of supervisor; stop",
+            ])
+            .ours(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 31"),
+        row("a real-time program with a seccomp filter is told about SAM_PRIORITY")
+            .steps(&["without_pidfd; priority 10; initialize 0; register quietly; repeat 2 { start; stop }"])
+            .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'seccomp.*SAM_PRIORITY'"#, "sh"])
+            .ours(Exit(0), "1"),
     ]
 }

@@ -80,7 +80,7 @@ pub fn rows() -> Vec<Row> {
             .steps(&[
                 &format!("on USR1 {{ who; set A }}; {handlers}; initialize 0; store s; register"),
                 "start; raise SEGV",
-                "restore 8; start; settle; kill supervisor USR1; await A; stop",
+                "restore 8; start; settle; send USR1; await A; stop",
             ])
             .theirs_goes_wrong() // it carries the calls out in the supervisor, too
             .ours(Exit(0), "instance 1, instance 2, s-------, in the instance"),

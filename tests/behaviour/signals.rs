@@ -31,7 +31,7 @@ fn forwarding() -> Vec<Row> {
     // An end after a termination signal is final.
     let sent = |signal: &str, ended: i32, says: &str| {
         let program = format!("on {signal} {{ who; set A }}; initialize 0; register");
-        let instance = format!("start; kill supervisor {signal}; await A; exit 6");
+        let instance = format!("start; send {signal}; await A; exit 6");
         row(format!(
             "SIG{signal} to the supervisor, a handler installed"
         ))
@@ -112,7 +112,7 @@ fn forwarding() -> Vec<Row> {
             .steps(&["on ALRM set Z; on VTALRM set Z; on PROF set Z; on USR2 set Z; itimers; \
                       timer USR2 10000 10000; initialize 0 quit; register; reset ALRM; reset VTALRM; \
                       reset PROF; reset USR2; compute 500; on ALRM { say SIGALRM; set A }; \
-                      kill supervisor ALRM; await A"])
+                      send ALRM; await A"])
             .ours(Exit(0), "instance 1, SIGALRM"),
         row("signals sent to the warm spare, then a crash")
             .steps(&[

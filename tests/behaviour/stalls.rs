@@ -2,6 +2,7 @@
 //! have seen a heartbeat.
 
 use crate::common::Ended::Exit;
+use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -64,5 +65,13 @@ pub fn rows() -> Vec<Row> {
             ])
             .theirs(Exit(0), "instance 1, warned, instance 2")
             .ours(Exit(0), "instance 1, warned, warned, instance 2"),
+        row("a debugger holds an instance that was killed")
+            .steps(&[
+                "initialize 500; register",
+                "fork { mark; set A; hold instance 5000; idle; set B }; await A; sleep 500; start; hang",
+                "await B",
+            ])
+            .needs(Ability::Tracing)
+            .ours(Exit(0), "instance 1, the supervisor is idle, instance 2"),
     ]
 }

@@ -63,6 +63,21 @@ CONFLICTS = [
 CONFLICTING = [{tuple(word.split("=")) for word in words} for words in CONFLICTS]
 
 
+# Combinations of more than two habits that have caused a failure. They run in addition to the pairs.
+REGRESSIONS = [
+    "scenario=term-all signals=caught-after exit_handler=yes",
+    "scenario=crash fork_handler=yes heap=large",
+    "scenario=crash-loop fork_handler=yes real_time=before",
+    "scenario=term-all signals=caught-before thread=serving",
+    "scenario=crash setuid=after mlockall=after health=callback",
+    "scenario=crash daemon=after chroot=before recovery=quit",
+    "scenario=upgrade setuid=after tcp=yes udp=yes",
+    "scenario=upgrade close_all=after tcp=yes",
+    "scenario=upgrade daemon=after tcp=yes",
+    "scenario=upgrade cluster=cmap exit_handler=yes",
+]
+
+
 def parse(words: str) -> Combination:
     """Returns the plain daemon with the habits in a text such as "scenario=crash tcp=yes"."""
     chosen = dict(word.split("=") for word in words.replace(",", " ").split())

@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,7 @@ def with_descendants(pids: set[int]) -> set[int]:
 class Daemon:
     """One run of the daemon. The calling process must be a subreaper, so that it inherits every orphan."""
 
-    def __init__(self, program: Path, library: Path, habits: Combination) -> None:
+    def __init__(self, program: Path, library: Path, habits: Combination, launcher: Sequence[str] = ()) -> None:
         self.habits = habits
         self.directory = Path(tempfile.mkdtemp(dir="."))
         self.directory.chmod(0o777)
@@ -55,7 +55,7 @@ class Daemon:
         arguments = [f"{factor}={value}" for factor, value in habits.items()]
         environment = {"LD_LIBRARY_PATH": str(library), "HABITS_ADDRESS": self.address}
         with (self.directory / "log").open("w") as log:
-            self.process = subprocess.Popen([program, *arguments], cwd=self.directory, env=environment,
+            self.process = subprocess.Popen([*launcher, program, *arguments], cwd=self.directory, env=environment,
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def reap(self) -> set[int]:

@@ -4,15 +4,14 @@ DROP_IN_COUNT=2000 DROP_IN_SEED=7       that many random ones
 DROP_IN_HABITS='scenario=hang tcp=yes'  one, for example the id of a failed test
 """
 
-import contextlib
 import os
 import re
 
 import pytest
-from harness.basics import capture, require
+from harness.basics import require
 from harness.paths import REPOSITORY
 
-from drop_in.combinations import all_pairs, at_random, describe, pairs_in, pairwise, parse
+from drop_in.combinations import REGRESSIONS, all_pairs, at_random, describe, pairs_in, pairwise, parse
 from drop_in.daemon import Daemon
 from drop_in.differences import (
     DIFFERENCES,
@@ -21,17 +20,10 @@ from drop_in.differences import (
     finalize_releases_sockets,
     habits_for_corosync,
 )
+from drop_in.requirements import allowed
 from drop_in.scenarios import play
 
 SEED = int(os.environ.get("DROP_IN_SEED", "1"))
-
-# For each habit that needs a privilege: a command that succeeds if the tests have it.
-PRIVILEGE_CHECKS = {
-    "setuid": ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "true"],
-    "chroot": ["/usr/sbin/chroot", "/", "true"],
-    "real_time": ["chrt", "--fifo", "11", "true"],
-}
-FORBIDDEN = [habit for habit, check in PRIVILEGE_CHECKS.items() if capture(*check).returncode != 0]
 
 
 def chosen_combinations():
@@ -39,18 +31,12 @@ def chosen_combinations():
         return [parse(os.environ["DROP_IN_HABITS"])]
     if "DROP_IN_COUNT" in os.environ:
         return at_random(int(os.environ["DROP_IN_COUNT"]), SEED)
-    return pairwise(SEED)
+    return pairwise(SEED) + [parse(words) for words in REGRESSIONS]
 
 
 def run_both(build, corosync, habits):
     """Returns the observations with corosync's libsam and with libsam-rs, and the two journals."""
-    for habit in FORBIDDEN:
-        require(habits[habit] == "no", f"no privilege for the habit {habit}")
-
-    needs_corosync = habits["cluster"] != "no"
-    require(corosync or not needs_corosync, "corosync is not installed, or the tests cannot create namespaces")
-
-    with corosync.network() if needs_corosync else contextlib.nullcontext():
+    with allowed(habits, corosync):
         reference = Daemon(build / "habits", build / "theirs", habits_for_corosync(habits))
         theirs = play(reference)
 

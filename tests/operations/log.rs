@@ -244,12 +244,18 @@ pub fn instance_has_no_descriptor_of_the_log() {
     let folder = Scratch::new("descriptors");
     let _syslog = syslog(&folder);
     let program = chrooted(&folder, program(0, &["exit 3", "hang"])).start();
+    let mut others = Vec::new();
     for (_, file) in Process::of(program.instance(2)).descriptors() {
-        assert!(
-            file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null",
-            "{file}"
-        );
+        if !(file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null") {
+            others.push(file);
+        }
     }
+
+    // What remains is the one socket by which sam_finalize wakes the supervisor.
+    assert!(
+        matches!(&others[..], [file] if file.starts_with("socket:")),
+        "{others:?}"
+    );
 }
 
 /// Returns the records of a connection, each ended by a NUL byte.

@@ -103,6 +103,8 @@ crate::common::runner::tests![
     log::threads_that_stay_in_the_supervisor_are_counted_once,
     notify::every_change_is_notified_to_service_manager,
     notify::ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end,
+    notify::ready_is_sent_for_an_instance_that_exits_right_after_its_start,
+    notify::reload_that_upgrades_the_program_ends_with_ready,
     notify::stopping_is_not_sent_while_the_program_survives_its_signal,
     notify::program_that_ends_before_it_started_is_never_ready,
     notify::sigabrt_of_the_watchdog_ends_the_program_without_a_core_or_a_restart,

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal::{SIGABRT, SIGKILL, SIGSEGV, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2};
+use nix::sys::signal::Signal::{
+    SIGABRT, SIGHUP, SIGKILL, SIGSEGV, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2,
+};
 
 use super::{fails_at_once, program};
 use crate::common::Ended::{By, Exit};
@@ -85,6 +87,27 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end(
     signal(program.pid(), SIGTERM);
     let messages = manager.receive_until(program.pid(), "STOPPING=1");
     assert_only_status(&messages[..messages.len() - 1]);
+    assert_eq!(program.finish(PATIENCE).ended, Exit(0));
+}
+
+pub fn ready_is_sent_for_an_instance_that_exits_right_after_its_start() {
+    let program = Program::steps(&["initialize 0; register; settle; start; stop"]);
+    let (manager, program) = manage(program.with(&[("SAM_NOTIFY", "ready")]));
+    manager.receive_until(program.pid(), "READY=1");
+    assert_eq!(program.finish(PATIENCE).ended, Exit(0));
+}
+
+pub fn reload_that_upgrades_the_program_ends_with_ready() {
+    // Without heartbeats, only sam_finalize can end the reload.
+    let script = "on HUP set A; on TERM set B; initialize 600000; register; start; await A; finalize; await B";
+    let (manager, program) = manage(Program::steps(&[script]).with(&[("SAM_NOTIFY", "ready")]));
+    manager.receive_until(program.pid(), "READY=1");
+
+    signal(program.pid(), SIGHUP);
+    manager.receive_until(program.pid(), "RELOADING=1");
+    manager.receive_until(program.pid(), "READY=1");
+
+    signal(program.pid(), SIGTERM);
     assert_eq!(program.finish(PATIENCE).ended, Exit(0));
 }
 

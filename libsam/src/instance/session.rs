@@ -354,7 +354,7 @@ impl Session {
         let control_page = self.control_page_in(&[Registered, Stopped])?;
         if fork::is_forked() {
             adoption::wait_until_orphaned();
-            self.request_adoption(control_page);
+            self.request_adoption_as_heir(control_page);
         } else {
             // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
             self.arm_parent_death_signal();
@@ -434,7 +434,7 @@ impl Session {
         let locked = self.lock()?;
         let control_page = self.control_page_in(&[Started])?;
         if fork::is_forked() {
-            self.request_adoption(control_page);
+            self.request_adoption_as_heir(control_page);
         }
         let now = clock::now();
         self.set_call_state(Stopped);

@@ -192,6 +192,19 @@ impl InstanceSide {
         store(&self.0, Word::Claimant, pid as u64);
     }
 
+    /// Claims more firmly than [`claim`](Self::claim): `pid` is an orphan that controls health checking,
+    /// which a mere worker does not do.
+    pub fn claim_as_heir(&self, pid: i32) {
+        store(&self.0, Word::Heir, pid as u64);
+        self.claim(pid);
+    }
+
+    /// Returns `true` if health checking is stopped, and the orphan `pid` had no part in that.
+    pub fn was_stopped_without(&self, pid: i32) -> bool {
+        Phase::of(load(&self.0, Word::Phase)) == Phase::Stopped
+            && load(&self.0, Word::Heir) != pid as u64
+    }
+
     /// Returns the process that the supervisor regards as the instance.
     pub fn instance_pid(&self) -> Pid {
         let pid = match load(&self.0, Word::Adopted) {
@@ -297,10 +310,18 @@ impl SupervisorSide {
             .filter(|&pid| pid > 0)
     }
 
+    /// Returns the process of [`InstanceSide::claim_as_heir`]. A hostile instance may name any process.
+    pub fn heir(&self) -> Option<i32> {
+        i32::try_from(load(&self.0, Word::Heir))
+            .ok()
+            .filter(|&pid| pid > 0)
+    }
+
     /// Tells the process `pid` that it is the instance now, in the place of one that exited with 0.
     pub fn set_adopted(&self, pid: i32) {
         // When the claimant has ended, its pid may become another process's.
         store(&self.0, Word::Claimant, 0);
+        store(&self.0, Word::Heir, 0);
         store(&self.0, Word::Adopted, pid as u64);
     }
 

@@ -7,7 +7,7 @@ use nix::errno::Errno;
 
 use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
-use crate::shared::control_page::{self, InstanceSide, SupervisorSide, View};
+use crate::shared::control_page::{self, InstanceSide, Phase, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::robust_futex::RobustList;
@@ -39,7 +39,7 @@ pub struct Child {
     /// `true` once the pidfd was readable.
     is_zombie: bool,
     /// The exit status of a process that had claimed the place of this one, and failed before it was adopted.
-    claimant_failure: Option<ExitStatus>,
+    heir_failure: Option<ExitStatus>,
 }
 
 impl Child {
@@ -197,7 +197,7 @@ impl Children {
             born,
             exited: None,
             is_zombie: false,
-            claimant_failure: None,
+            heir_failure: None,
         });
 
         // A fork handler that locks a robust mutex undoes this.
@@ -250,9 +250,9 @@ impl Children {
     /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
     pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
         if let (Some(instance), ChildChange::Ended(status)) = (&mut self.instance, change) {
-            let is_claimant = instance.control_page.claimant() == Some(pid.as_raw());
-            if is_claimant && instance.exited.is_some() && status != ExitStatus::Exited(0) {
-                instance.claimant_failure = Some(status);
+            let is_heir = instance.control_page.heir() == Some(pid.as_raw());
+            if is_heir && instance.exited.is_some() && status != ExitStatus::Exited(0) {
+                instance.heir_failure = Some(status);
             }
         }
 
@@ -291,13 +291,13 @@ impl Children {
             control_page,
             born,
             exited: Some((user, ended)),
-            claimant_failure,
+            heir_failure,
             ..
         }) = &self.instance
         else {
             return DaemonizedChild::None;
         };
-        if let Some(status) = claimant_failure {
+        if let Some(status) = heir_failure {
             return DaemonizedChild::Failed(*status);
         }
         if self.are_apart && !control_page.is_of_process_1() {
@@ -307,10 +307,16 @@ impl Children {
             return DaemonizedChild::None;
         }
 
+        // After sam_stop, a worker that has merely sent heartbeats is probably about to exit.
+        let claimant = if control_page.view().phase == Phase::Stopped {
+            control_page.heir()
+        } else {
+            control_page.claimant()
+        };
         let exited = ExitedInstance {
             user: *user,
             ended: *ended,
-            claimant: control_page.claimant().map(Pid::from_raw),
+            claimant: claimant.map(Pid::from_raw),
         };
         match orphans::list(control_page, *born, others) {
             Some(orphans) => exited.choose(&orphans),

@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::socket::{
-    self, AddressFamily, SockFlag, SockType, SockaddrStorage, getsockopt, sockopt,
+    self, AddressFamily, SockFlag, SockType, SockaddrLike, SockaddrStorage, getsockopt, sockopt,
 };
 use nix::sys::stat::Mode;
 
@@ -57,11 +57,12 @@ fn replace(fd: RawFd, replacement: &OwnedFd) {
 /// Returns a new socket of the same kind and with the same peer, if `fd` is a bound UDP socket.
 fn unbound_twin(fd: RawFd) -> Option<OwnedFd> {
     let address: SockaddrStorage = socket::getsockname(fd).ok()?;
-    let (family, port) = match (address.as_sockaddr_in(), address.as_sockaddr_in6()) {
-        (Some(address), _) => (AddressFamily::Inet, address.port()),
-        (_, Some(address)) => (AddressFamily::Inet6, address.port()),
-        _ => return None,
-    };
+    let family = address.family()?;
+    if ![AddressFamily::Inet, AddressFamily::Inet6].contains(&family) {
+        return None;
+    }
+    // SAFETY: the storage is large enough for every address, and both families have the port at the same offset.
+    let port = unsafe { (*address.as_ptr().cast::<libc::sockaddr_in>()).sin_port };
 
     // SAFETY: the number was an open socket just now, and goes only to calls that read its attributes.
     let old = unsafe { BorrowedFd::borrow_raw(fd) };
@@ -95,6 +96,8 @@ fn is_listening(fd: RawFd) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
+    use std::net::{TcpListener, UdpSocket};
     use std::os::unix::net::{UnixDatagram, UnixStream};
 
     use nix::sys::socket::{
@@ -102,6 +105,30 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn bound_udp_socket_is_replaced_by_one_with_the_same_peer_and_mode() {
+        // Packages may be built without a network.
+        let Ok(server) = UdpSocket::bind("127.0.0.1:0") else {
+            return;
+        };
+        let client = UdpSocket::bind("127.0.0.1:0").unwrap();
+        client.connect(server.local_addr().unwrap()).unwrap();
+        client.set_nonblocking(true).unwrap();
+
+        let twin = UdpSocket::from(unbound_twin(client.as_raw_fd()).unwrap());
+        assert_ne!(twin.local_addr().unwrap(), client.local_addr().unwrap());
+        assert_eq!(twin.peer_addr().unwrap(), server.local_addr().unwrap());
+        assert_eq!(
+            twin.recv(&mut [0]).unwrap_err().kind(),
+            ErrorKind::WouldBlock
+        );
+
+        let unbound = unbound_twin(server.as_raw_fd()).unwrap();
+        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert!(unbound_twin(unbound.as_raw_fd()).is_none());
+        assert!(unbound_twin(tcp.as_raw_fd()).is_none());
+    }
 
     /// Packages are built without a network, so no TCP socket connects.
     #[test]

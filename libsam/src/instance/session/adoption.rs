@@ -27,19 +27,22 @@ pub(super) fn wait_until_orphaned() {
 }
 
 /// Asks the supervisor to adopt this orphan, and waits for the result. Does nothing if the instance
-/// is still running, because the orphan is then just a background job.
+/// is still running or has shut down, because the orphan is then just a background job or a worker.
 pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
     let page = &instance.control_page;
     let own = process::own_pid().as_raw();
     let is_decided = || page.is_adopted(own) || page.supervisor_is_gone();
     let is_vacant = || !process::exists(page.instance_pid());
 
+    if page.was_stopped_without(own) {
+        return;
+    }
     clock::poll_until(DAEMON_EXIT_TIMEOUT, || is_decided() || is_vacant());
     if is_decided() || !is_vacant() {
         return;
     }
 
-    page.claim(own);
+    page.claim_as_heir(own);
     // No heartbeats are sent during the wait.
     page.stop_if_started(clock::now());
     signal_supervisor(instance);
@@ -57,6 +60,14 @@ impl Session {
     /// Returns `true` in a process that was forked from the instance, and cannot take its place because its parent lives.
     pub(super) fn is_mere_child(&self) -> bool {
         !self.is_instance() && !fork::is_orphan()
+    }
+
+    /// Like [`request_adoption`](Self::request_adoption), for a process that starts or stops health checking.
+    pub(super) fn request_adoption_as_heir(&self, control_page: &InstanceSide) {
+        self.request_adoption(control_page);
+        if fork::is_forked() && fork::is_orphan() {
+            control_page.claim_as_heir(process::own_pid().as_raw());
+        }
     }
 
     /// Asks the supervisor to adopt this forked process as a daemonized child, or becomes the instance if it has.

@@ -67,6 +67,7 @@ pub enum Word {
     ExitReport = 18,
     Delivered = 19,
     ForkStartsThreads = 20,
+    Heir = 21,
 }
 
 /// The values that an instance has stored on its control page, read by the supervisor or sam-status. A hostile instance

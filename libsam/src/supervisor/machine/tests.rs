@@ -6,6 +6,8 @@ mod cluster;
 #[cfg(test)]
 mod decisions;
 #[cfg(test)]
+mod drop_in;
+#[cfg(test)]
 mod search;
 pub mod world;
 #[cfg(test)]

@@ -53,7 +53,7 @@ pub const fn signal(signal: Signal) -> Event {
         by_kernel: false,
         sender: None,
         ends_program: true,
-        is_default: true,
+        is_default: false,
     };
     Event::Signal {
         received,
@@ -220,7 +220,10 @@ fn end_is_planned_after_a_termination_signal_or_an_announced_exit_with_0() {
         if told {
             machine.step(1040, TERM, &started(1001));
         }
-        let effects = machine.step(1050, Event::Died(status), &page);
+        let mut effects = machine.step(1050, Event::Died(status), &page);
+        if effects == [Effect::FindDaemonizedChild] {
+            effects = machine.step(1050, Event::Searched(DaemonizedChild::None), &page);
+        }
         let restarts = !told && page.phase == Phase::Started;
         let lost = LogKind::Lost {
             status,

@@ -87,6 +87,7 @@ const DAEMONS: &[Act] = &[
     EXIT,
     Act::Leave(DaemonizedChild::Caller(Pid::from_raw(72))),
     Act::Leave(DaemonizedChild::Silent(Some(Pid::from_raw(72)))),
+    Act::Leave(DaemonizedChild::Failed(ExitStatus::Exited(1))),
     Act::Leave(DaemonizedChild::OutOfReach),
     Act::Leave(DaemonizedChild::None),
 ];

@@ -232,6 +232,7 @@ impl World {
                 self.enter(Stage::Well, self.now);
             }
             Event::Died(status) => (self.lives, self.ended) = (false, (status, false)),
+            Event::Searched(DaemonizedChild::Failed(status)) => self.ended.0 = status,
             Event::Signal { received, .. } => self.told_to_end |= received.ends_program,
             Event::Aborted => self.told_to_end = true,
             Event::SpareLost => self.has_spare = false,
