@@ -54,7 +54,7 @@ COMMAND(kill, "<process> <signal> [<value>]")
 COMMAND(send, "<signal>")
 {
 	int signal = signal_number(&at);
-	pid_t sender = fork();
+	pid_t sender = vfork(); /* runs no fork handlers */
 
 	NEED(sender >= 0, "fork");
 	if (sender == 0) {

@@ -86,6 +86,9 @@ pub fn rows() -> Vec<Row> {
         row("a worker that has sent heartbeats fails after sam_stop and exit 0")
             .steps(&["initialize 0; register; start; fork { heartbeat; set A; orphan; sleep 500; exit 1 }; await A; stop"])
             .both(Exit(0), "instance 1"),
+        row("a worker waits for the exit of the supervisor after sam_stop and exit 0")
+            .steps(&["subreaper; fork { initialize 0; register; start; fork await Z; stop }; wait; set Z; wait"])
+            .ours(Exit(0), "instance 1"),
         after("fork and _exit(0) by hand, then a crash", "go_on", crash),
         before(
             "two forks by hand, then a crash",

@@ -54,6 +54,11 @@ CONFLICTS = [
     # The buffers of corosync's client libraries exceed RLIMIT_MEMLOCK.
     ("setuid=before", "mlockall=before", "cluster=quorum"),
     ("setuid=before", "mlockall=before", "cluster=cmap"),
+    ("setuid=after", "scenario=upgrade", "mlockall=before", "cluster=quorum"),
+    ("setuid=after", "scenario=upgrade", "mlockall=before", "cluster=cmap"),
+    # A new version that calls daemon(3) races with the exit of the old supervisor, which holds the lock.
+    ("scenario=upgrade", "daemon=before", "pid_file=flock"),
+    ("scenario=upgrade", "daemon=before", "pid_file=fcntl"),
     # SIGHUP for the process group would kill the main process.
     ("scenario=reload", "signals=default"),
     ("scenario=reload", "signals=caught-after"),

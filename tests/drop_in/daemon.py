@@ -170,7 +170,10 @@ class Daemon:
         """Returns everything that was observed, without pids and times. The daemon has ended."""
         self.try_pid_file()
         roles, journal = self.roles(), self.journal
-        threads = [(roles.get(record.pid), record.text) for record in journal.records("fork-handler-thread")]
+        # A process that calls daemon(3) exits at once. Its child records the same thread again.
+        replaced = {record.pid for record in journal.records("daemonizes")}
+        threads = [(roles.get(record.pid), record.text) for record in journal.records("fork-handler-thread")
+                   if record.pid not in replaced]
 
         return self.observed | {
             "instances": journal.texts("ready"),

@@ -11,7 +11,15 @@ import pytest
 from harness.basics import require
 from harness.paths import REPOSITORY
 
-from drop_in.combinations import REGRESSIONS, all_pairs, at_random, describe, pairs_in, pairwise, parse
+from drop_in.combinations import (
+    REGRESSIONS,
+    all_pairs,
+    at_random,
+    describe,
+    pairs_in,
+    pairwise,
+    parse,
+)
 from drop_in.daemon import Daemon
 from drop_in.differences import (
     DIFFERENCES,

@@ -248,6 +248,7 @@ impl Session {
         if process::children_have_another_clock() {
             return Err(Error::NewNamespace("time"));
         }
+
         let mut slots = self.data.lock()?;
         let mut shared_slots = slots.share().map_err(|error| match error {
             Error::NoMemory => Error::System(libc::ENOMEM),
@@ -301,6 +302,7 @@ impl Session {
         if self.rules.policy.quorum {
             self.wait_for_quorum()?;
         }
+
         let locked = self.lock()?;
         let control_page = self.prepare_start()?;
         if let Some(priorities) = &locked.priorities {
@@ -310,6 +312,7 @@ impl Session {
             // A process that was forked from the instance has no callback thread yet.
             self.ensure_callback_thread()?;
         }
+
         let now = clock::now();
         control_page.heartbeat(now);
         self.enter(control_page, Phase::Started, now);
@@ -528,12 +531,16 @@ impl Session {
     /// Sets the warning signal, unless the administrator has set one by SAM_WARN_SIGNAL. `number` is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) -> Result<()> {
         let _locked = self.lock()?;
-        match self.control_page()? {
-            _ if number != 0 && Signal::from_number(number).is_none() => {
-                return Err(Error::InvalidArgument);
-            }
-            _ if self.rules.settings.warn_signal.is_some() => {}
-            Some(control_page) => control_page.set_warn_signal(number),
+        let page = self.control_page()?;
+        if number != 0 && Signal::from_number(number).is_none() {
+            return Err(Error::InvalidArgument);
+        }
+        if self.rules.settings.warn_signal.is_some() {
+            return Ok(());
+        }
+
+        match page {
+            Some(page) => page.set_warn_signal(number),
             None => self.warn_signal.store(number, Ordering::Relaxed),
         }
         Ok(())

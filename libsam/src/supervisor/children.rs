@@ -23,6 +23,9 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// ms, unless the kernel holds it.
 const SPARE_END_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The time that the child of daemon(3) has to leave the session after its parent has exited.
+const SETSID_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub enum ForkResult {
     Parent(Pid),
     Child(InstanceSide),
@@ -167,15 +170,22 @@ impl Children {
         mut control_page: SupervisorSide,
         is_spare: bool,
     ) -> nix::Result<ForkResult> {
-        let (began, born) = (clock::now(), clock::since_boot());
+        let began = clock::now();
+        let born = clock::since_boot();
         self.oom_score.restore();
         // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
         // which fork(3) keeps usable, and the session, whose lock this thread holds. All signals are blocked.
         #[allow(unsafe_code)]
         let forked = unsafe { process::fork() };
-        let Some(pid) = forked.inspect_err(|_| self.oom_score.lower())? else {
-            return Ok(ForkResult::Child(control_page.into_instance_side()));
+        let pid = match forked {
+            Ok(Some(pid)) => pid,
+            Ok(None) => return Ok(ForkResult::Child(control_page.into_instance_side())),
+            Err(errno) => {
+                self.oom_score.lower();
+                return Err(errno);
+            }
         };
+
         let took = clock::now().saturating_since(began);
         // The new process may wait for this processor, and the rest of the work here is less urgent.
         std::thread::yield_now();
@@ -184,6 +194,7 @@ impl Children {
         self.fork_time = Some(took.min(self.processor_time.saturating_sub(used_before)));
         // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
         self.oom_score.lower();
+
         let place = if is_spare {
             &mut self.spare
         } else {
@@ -308,7 +319,8 @@ impl Children {
         }
 
         // After sam_stop, a worker that has merely sent heartbeats is probably about to exit.
-        let claimant = if control_page.view().phase == Phase::Stopped {
+        let is_stopped = control_page.view().phase == Phase::Stopped;
+        let claimant = if is_stopped {
             control_page.heir()
         } else {
             control_page.claimant()
@@ -318,10 +330,17 @@ impl Children {
             ended: *ended,
             claimant: claimant.map(Pid::from_raw),
         };
-        match orphans::list(control_page, *born, others) {
-            Some(orphans) => exited.choose(&orphans),
-            None => self.choose_without_proc(exited, others),
+        let Some(mut orphans) = orphans::list(control_page, *born, others) else {
+            return self.choose_without_proc(exited, others);
+        };
+
+        // Nor does the supervisor wait long for a worker, which may in turn be waiting for getppid() to return 1.
+        if is_stopped && clock::since_boot() > *ended + SETSID_TIMEOUT {
+            let may_be_daemon =
+                |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);
+            orphans.retain(|orphan| orphan.is_none_or(|orphan| may_be_daemon(orphan.pid)));
         }
+        exited.choose(&orphans)
     }
 
     /// Accepts the claimant after chroot(2), if it must descend from an instance, and if the supervisor has no
@@ -329,12 +348,16 @@ impl Children {
     fn choose_without_proc(&self, exited: ExitedInstance, others: &[Pid]) -> DaemonizedChild {
         let is_trusted =
             !self.had_children && (exited.user == 0 || process::runs_only_as(exited.user));
+        if !is_trusted {
+            return DaemonizedChild::OutOfReach;
+        }
+
         match exited.claimant {
-            Some(pid) if is_trusted && !others.contains(&pid) && wait::is_alive(pid) => {
+            Some(pid) if !others.contains(&pid) && wait::is_alive(pid) => {
                 DaemonizedChild::Caller(pid)
             }
             // Some child exists, and it is none of ours.
-            _ if is_trusted && others.is_empty() => DaemonizedChild::Silent(None),
+            _ if others.is_empty() => DaemonizedChild::Silent(None),
             _ => DaemonizedChild::OutOfReach,
         }
     }

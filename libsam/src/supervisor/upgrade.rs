@@ -26,11 +26,14 @@ pub fn remove_middle_supervisor() {
     let Some((first, between)) = waiting_supervisors() else {
         return;
     };
-    // The end of the parent is not that of the program.
+
+    // The exit of the parent is not that of the program.
     process::signal_on_death_of_parent(None);
     if signals::kill(between, Signal::KILL).is_ok() {
         clock::poll_until(TIMEOUT, || finalized(first, process::own_pid()).is_some());
     }
+
+    // The first supervisor may have died while the signal was off.
     process::signal_on_death_of_parent(Some(Signal::TERM));
     if process::parent().is_none_or(|parent| ![first, between].contains(&parent)) {
         signals::send_to_self(Signal::TERM);
@@ -96,16 +99,21 @@ fn is_supervisor(process: Pid) -> bool {
 
 /// Returns the status of `supervisor` if its instance is `instance`, and has called `sam_finalize`.
 fn finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>> {
-    let folder = PathBuf::from(format!("/proc/{supervisor}/fd"));
-    let is_status_page = |path: &PathBuf| is_memory_file(path, status_page::FILE);
-    let page = fs::read_dir(&folder)
+    let directory = PathBuf::from(format!("/proc/{supervisor}/fd"));
+    let page = fs::read_dir(&directory)
         .ok()?
         .flatten()
         .map(|entry| entry.path())
-        .find(is_status_page)?;
+        .find(|path| is_memory_file(path, status_page::FILE))?;
     let status = Status::read(&fs::read(page).ok()?);
-    let link = folder.join(status.control_page_fd?.to_string());
-    let view = is_memory_file(&link, control_page::FILE)
-        .then(|| View::read(&File::open(&link).ok()?))??;
-    (status.pid == Some(instance.as_raw()) && view.phase == Phase::Finalized).then_some(status)
+    if status.pid != Some(instance.as_raw()) {
+        return None;
+    }
+
+    let link = directory.join(status.control_page_fd?.to_string());
+    if !is_memory_file(&link, control_page::FILE) {
+        return None;
+    }
+    let view = View::read(&File::open(&link).ok()?)?;
+    (view.phase == Phase::Finalized).then_some(status)
 }

@@ -261,6 +261,10 @@ pub fn leads_session() -> bool {
     nix::unistd::getsid(None) == Ok(own_pid())
 }
 
+pub fn shares_session_with(process: Pid) -> bool {
+    nix::unistd::getsid(Some(process)) == nix::unistd::getsid(None)
+}
+
 /// Returns `true` if `process` is in the process group of this process. Then a terminal signals both at once.
 pub fn shares_group_with(process: Pid) -> bool {
     nix::unistd::getpgid(Some(process)) == Ok(nix::unistd::getpgrp())

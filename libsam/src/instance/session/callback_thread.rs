@@ -47,10 +47,11 @@ pub fn run() {
 
 impl Session {
     fn callback_to_run(&self) -> Option<Callback> {
-        self.lock()
-            .ok()?
-            .callback
-            .filter(|_| self.call_state() == CallState::Started)
+        let locked = self.lock().ok()?;
+        if self.call_state() != CallState::Started {
+            return None;
+        }
+        locked.callback
     }
 
     /// Sends heartbeats, and calls the callback before every fourth, until health checking is stopped (`changes` is no

@@ -81,15 +81,20 @@ impl Machine {
     pub(super) fn begin_search(&mut self, cx: &mut EventContext) {
         let phase = self.watch.phase(cx.view);
         self.catch_up_quietly(cx);
+
         let has_finished = match phase {
             Phase::Finalized => true,
             // A program may call sam_stop, daemon(3), and then sam_start again.
             Phase::Stopped => self.termination.is_some() || self.rules.settings.wrapper.is_some(),
             _ => false,
-        } || cx.view.marked_failed;
-        if has_finished || self.watch.reason.is_some() || self.watch.health != Health::Healthy {
+        };
+        let has_failed = cx.view.marked_failed
+            || self.watch.reason.is_some()
+            || self.watch.health != Health::Healthy;
+        if has_finished || has_failed {
             return self.died(ExitStatus::Exited(0), cx);
         }
+
         self.retry = Backoff::default();
         self.enter(State::Searching(cx.now), None);
         cx.effects.push(Effect::FindDaemonizedChild);
@@ -107,31 +112,21 @@ impl Machine {
         cx: &mut EventContext,
     ) {
         self.watch.note_activity(self.watch.last_activity_in(cx));
-        let due_interval = self
-            .rules
-            .interval
-            .filter(|_| cx.view.phase == Phase::Started);
         let is_stopped = cx.view.phase == Phase::Stopped;
-        let adopts_silent = !is_stopped && cx.now >= since + SETTLE_TIME;
-        let limit = match (daemon, due_interval) {
-            (DaemonizedChild::Caller(pid), _) => return self.adopt(pid, cx),
-            (DaemonizedChild::Silent(Some(pid)), None) if adopts_silent => {
-                return self.adopt(pid, cx);
-            }
-            (DaemonizedChild::Failed(status), _) => return self.died(status, cx),
-            (DaemonizedChild::None, _) => Some(Duration::ZERO),
-            (DaemonizedChild::OutOfReach, _) if is_stopped => Some(Duration::ZERO),
-            (_, Some(interval)) => Some(interval),
-            (DaemonizedChild::OutOfReach, None) => Some(SEARCH_LIMIT),
-            (DaemonizedChild::Silent(_), None) if is_stopped && self.rules.settings.kill_group => {
-                Some(SEARCH_LIMIT)
-            }
-            (DaemonizedChild::Silent(_), None) => None,
+        let due_interval = match cx.view.phase {
+            Phase::Started => self.rules.interval,
+            _ => None,
         };
-        let limit = limit
-            .into_iter()
-            .chain(self.termination.map(|_| SEARCH_LIMIT))
-            .min();
+
+        let adopts_silent = due_interval.is_none() && !is_stopped && cx.now >= since + SETTLE_TIME;
+        match daemon {
+            DaemonizedChild::Caller(pid) => return self.adopt(pid, cx),
+            DaemonizedChild::Silent(Some(pid)) if adopts_silent => return self.adopt(pid, cx),
+            DaemonizedChild::Failed(status) => return self.died(status, cx),
+            _ => {}
+        }
+
+        let limit = self.search_limit(daemon, due_interval, is_stopped);
         let until = limit.map(|limit| since + limit);
         let may_live_on = due_interval.is_none() || past(cx.now, cx.view.heartbeat) > Some(since);
         if until.is_none_or(|until| cx.now < until) {
@@ -151,6 +146,28 @@ impl Machine {
         } else {
             self.died(ExitStatus::Exited(0), cx);
         }
+    }
+
+    /// Returns how long the search may take, or `None` if it lasts for as long as candidates exist.
+    fn search_limit(
+        &self,
+        daemon: DaemonizedChild,
+        due_interval: Option<Duration>,
+        is_stopped: bool,
+    ) -> Option<Duration> {
+        let limit = match daemon {
+            DaemonizedChild::None => Some(Duration::ZERO),
+            DaemonizedChild::OutOfReach if is_stopped => Some(Duration::ZERO),
+            DaemonizedChild::OutOfReach => due_interval.or(Some(SEARCH_LIMIT)),
+            _ => due_interval,
+        };
+
+        let is_shutting_down =
+            self.termination.is_some() || (is_stopped && self.rules.settings.kill_group);
+        if is_shutting_down {
+            return Some(limit.unwrap_or(SEARCH_LIMIT).min(SEARCH_LIMIT));
+        }
+        limit
     }
 
     fn adopt(&mut self, pid: Pid, cx: &mut EventContext) {
