@@ -53,6 +53,11 @@ pub mod policy {
     pub use crate::policy::{Policy, Recovery};
 }
 
+/// The real-time priority. A wrapper has the supervisor's, and gives its program the original one.
+pub mod priority {
+    pub use crate::sys::priority::restore;
+}
+
 /// Watching, reaping and terminating processes.
 pub mod process {
     pub use crate::signal::{ExitStatus, Pid};

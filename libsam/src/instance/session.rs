@@ -73,7 +73,7 @@ struct LockedState {
     callback: Option<Callback>,
     /// Until then a call that removes the callback is refused, as in corosync's libsam.
     was_ever_set: bool,
-    /// `None` before `sam_register`.
+    /// `None` before `sam_register`, and in a wrapper.
     priorities: Option<PriorityKeeper>,
 }
 
@@ -277,7 +277,10 @@ impl Session {
                     .set(Box::new(forked))
                     .map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
-                locked.priorities = Some(priorities);
+                // A wrapper has the supervisor's priority, which is no reason to raise that further.
+                if self.rules.settings.wrapper.is_none() {
+                    locked.priorities = Some(priorities);
+                }
                 self.set_call_state(Registered);
                 Ok(id)
             }

@@ -4,6 +4,9 @@
 //! the one that should kill it. The supervisor raises its priority before the first fork. If the
 //! program becomes real-time later, the instance raises it in `sam_start`, because by then the
 //! supervisor may no longer get to run.
+//!
+//! The cluster helper shares the supervisor's priority. So does a wrapper, which relays heartbeats
+//! and signals, and which restores the original priority for the programs that it executes.
 
 use std::fmt;
 use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
@@ -122,7 +125,7 @@ impl PriorityKeeper {
         // Under a filter, even restoring the priority may be fatal.
         let is_chosen = matches!(settings.priority, SupervisorPriority::Fixed(_));
         if is_chosen || obstacle != Some(Obstacle::Seccomp) {
-            priority::remember(false);
+            priority::remember(settings.wrapper.is_some());
         }
 
         PriorityKeeper {

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::process::Command;
 
+use libsam::engine::priority;
 use libsam::engine::settings::variables;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
@@ -98,6 +99,9 @@ pub fn start(setup: &'static Setup, notify_socket: &'static OsStr) -> Result<Pid
         if getppid() != agent {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
+
+        // sam-run stays above a real-time program, so that it can kill one that spins.
+        priority::restore();
 
         setup.sockets.pass_on()?;
         set_notify_variables(setup, notify_socket)

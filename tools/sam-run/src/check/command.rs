@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use libsam::engine::fd::open_dev_null;
+use libsam::engine::priority;
 use libsam::engine::process::{ExitStatus, is_alive};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::prctl;
@@ -91,7 +92,10 @@ fn spawn(
         .stdout(output.try_clone()?)
         .stderr(output.try_clone()?)
         .process_group(0);
-    signals.pass_on(&mut command, || Ok(()));
+    signals.pass_on(&mut command, || {
+        priority::restore();
+        Ok(())
+    });
     Ok(Pid::from_raw(command.spawn()?.id() as i32))
 }
 
