@@ -16,7 +16,7 @@ use crate::cluster::mailbox::{Mailbox, QuorumState};
 use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
-use crate::sys::process;
+use crate::sys::{priority, process};
 
 /// The longest sleep of the cluster helper, in ms. After each sleep the helper stores a sign of life. The supervisor
 /// kills a helper that has given none for five seconds.
@@ -37,6 +37,11 @@ pub fn probe(mailbox: &Mailbox) {
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
         let listener = thread::Builder::new().spawn_scoped(scope, || listen(mailbox));
+        // If the supervisor has raised our priority meanwhile, it may have missed the new thread.
+        if let Some(raised) = priority::raised() {
+            priority::set_all_threads(process::own_pid(), raised);
+        }
+
         let talk = || talk(mailbox, supervisor, rules);
         let done = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
         // The end of the scope would wait for the listener, which has none.

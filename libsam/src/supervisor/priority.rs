@@ -17,7 +17,6 @@ use crate::log::{Entry, LogId, Priority};
 use crate::settings::{Settings, SupervisorPriority};
 use crate::signal::Pid;
 use crate::sys::priority::{self, THIS_THREAD};
-use crate::sys::proc;
 
 /// A reason not to raise the priority unless SAM_PRIORITY asks for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,16 +181,8 @@ fn apply_chosen(chosen: i32) -> Option<Warning> {
 
 /// Gives all threads of `helper` the priority of the supervisor, if that has been raised.
 pub fn share_with(helper: Pid) {
-    let Some(raised) = priority::raised() else {
-        return;
-    };
-    if priority::of(helper) >= raised {
-        return;
-    }
-
-    // The first thread comes first, so that a thread which it starts meanwhile inherits the priority.
-    let _ = priority::set_real_time(helper, raised);
-    for thread in proc::threads_of(helper) {
-        let _ = priority::set_real_time(thread, raised);
+    match priority::raised() {
+        Some(raised) if priority::of(helper) < raised => priority::set_all_threads(helper, raised),
+        _ => {}
     }
 }

@@ -56,6 +56,14 @@ pub fn set_real_time(thread: Pid, priority: i32) -> nix::Result<()> {
     set(thread, libc::SCHED_FIFO, priority)
 }
 
+/// Calls [`set_real_time`] for each thread of `process`, beginning with the first one.
+pub fn set_all_threads(process: Pid, priority: i32) {
+    let _ = set_real_time(process, priority);
+    for thread in proc::threads_of(process) {
+        let _ = set_real_time(thread, priority);
+    }
+}
+
 /// Returns the highest real-time priority among the threads of this process.
 pub fn highest() -> i32 {
     let own = of(THIS_THREAD);
