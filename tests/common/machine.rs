@@ -62,7 +62,7 @@ pub enum Ability {
 }
 
 /// The programs that only some tests need, each with its Debian package.
-const OPTIONAL_PROGRAMS: [(&str, &str); 18] = [
+const OPTIONAL_PROGRAMS: [(&str, &str); 19] = [
     ("addr2line", "binutils"),
     ("clang", "clang"),
     ("clang++", "clang"),
@@ -70,6 +70,7 @@ const OPTIONAL_PROGRAMS: [(&str, &str); 18] = [
     ("g++", "g++"),
     ("gcc", "gcc"),
     ("groff", "groff-base"),
+    ("journalctl", "systemd"),
     ("man", "man-db"),
     ("mandoc", "mandoc"),
     ("nm", "binutils"),

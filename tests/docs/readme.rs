@@ -88,7 +88,7 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
 
 fn commands_of_quick_start_and_guides_work() {
     require(&[Ability::Loopback, Ability::Python]);
-    require_programs(&["pkg-config", "man"]);
+    require_programs(&["journalctl", "man", "pkg-config"]);
     let scratch = Scratch::new("readme");
     let readme = read("README.md");
     let clone = blocks(&readme)[0].replace("make ", "true ");
