@@ -107,6 +107,11 @@ impl InstanceSide {
         load(&self.0, Word::WarnSignal) as i32
     }
 
+    /// Sets [`View::end_is_conditional`]. Call this before entering [`Phase::Finalized`].
+    pub fn make_end_conditional(&self) {
+        store(&self.0, Word::EndIsConditional, 1);
+    }
+
     pub fn mark_failed(&self) {
         store(&self.0, Word::MarkedFailed, 1);
     }

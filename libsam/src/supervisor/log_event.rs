@@ -84,6 +84,11 @@ pub enum LogKind {
         grace: Duration,
     },
     KilledWhileDying,
+    EndedAfterWarning {
+        reason: WarnReason,
+        grace: Duration,
+    },
+    KilledAfterEnd,
     Aborted,
     KilledAfterAbort {
         grace: Duration,
@@ -252,6 +257,13 @@ impl LogEvent {
             "{it} {end}, its core file or memory keeps the kernel busy, SIGKILL follows in {} ms", ms(grace) },
             LogKind::KilledWhileDying => line! { Error Killed Some("signal"), Some(Signal::KILL),
             "{it} is still dying, sent SIGKILL, its core file is incomplete (SAM_CORE_GRACE)" },
+            LogKind::EndedAfterWarning { reason, grace } => {
+                line! { Warning Warned Some(cause(ExitStatus::Unknown, Some(reason))), None,
+                "{it} called end() after a warning and still counts as failed, SIGKILL follows in {} s unless it exits",
+                grace.as_secs() }
+            }
+            LogKind::KilledAfterEnd => line! { Error Killed None, Some(Signal::KILL),
+            "{it} did not exit after its warning and end(), sent SIGKILL" },
             LogKind::Aborted => line! { Error Aborted Some("aborted"), Some(Signal::TERM),
             "the service manager sent SIGABRT to the supervisor, which sent SIGTERM to {it} and ends with it" },
             LogKind::KilledAfterAbort { grace } => {

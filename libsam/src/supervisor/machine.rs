@@ -11,6 +11,7 @@ mod exit;
 mod health;
 mod signals;
 mod spare;
+mod warned_end;
 
 use std::time::Duration;
 

@@ -68,6 +68,7 @@ pub enum Word {
     Delivered = 19,
     ForkStartsThreads = 20,
     Heir = 21,
+    EndIsConditional = 22,
 }
 
 /// The values that an instance has stored on its control page, read by the supervisor or sam-status. A hostile instance
@@ -96,6 +97,8 @@ pub struct View {
     pub exit_report: ExitReport,
     /// `true` if a fork handler may have started a thread in the instance.
     pub fork_starts_threads: bool,
+    /// `true` if [`Phase::Finalized`] does not rule out a restart after a recent warning.
+    pub end_is_conditional: bool,
     /// The pid of the program, if a descendant of the instance runs it. A hostile instance may name any process.
     pub program: Option<i32>,
 }
@@ -121,11 +124,12 @@ impl View {
         postponed: None,
         exit_report: ExitReport::NONE,
         fork_starts_threads: false,
+        end_is_conditional: false,
         program: None,
     };
 
     /// The number of words at the start of a control page that contain these values. sam-status reads no others.
-    pub const WORDS: usize = 21;
+    pub const WORDS: usize = 23;
 
     /// Reads the memory file of a control page.
     pub fn read(file: &File) -> Option<View> {
@@ -152,6 +156,7 @@ impl View {
             postponed: time(Word::Postponed),
             exit_report: ExitReport::from_bits(word(Word::ExitReport) as u8),
             fork_starts_threads: word(Word::ForkStartsThreads) != 0,
+            end_is_conditional: word(Word::EndIsConditional) != 0,
             program: i32::try_from(word(Word::Program))
                 .ok()
                 .filter(|&pid| pid > 0),

@@ -53,6 +53,8 @@ impl Machine {
 
     /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
     pub(super) fn answer_instance(&mut self, cx: &mut EventContext) {
+        self.review_end(cx);
+
         let (view, watch) = (cx.view, &self.watch);
         let state = match watch.phase(view) {
             Phase::Started => CmapState::Running,
@@ -88,7 +90,7 @@ impl Machine {
         let is_done = if self.rules.policy.cmap {
             self.cmap.is_done()
         } else {
-            is_over
+            is_over || matches!(self.watch.health, Health::ShuttingDown { .. })
         };
         if is_done && self.acknowledged != view.since {
             self.acknowledged = view.since;

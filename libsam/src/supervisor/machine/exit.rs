@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::health::WatchedInstance;
+use super::health::{Health, WatchedInstance};
 use super::{Effect, EventContext, Machine};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
@@ -24,6 +24,8 @@ struct Exit {
     marked_failed: bool,
     /// `true` if the exit is the answer to a termination signal.
     on_request: bool,
+    /// `true` if the instance answered a warning with `Instance::end`.
+    ended_after_warning: bool,
     /// The time for which the instance was healthy.
     healthy_for: Duration,
 }
@@ -130,6 +132,7 @@ impl Machine {
             reason,
             marked_failed: cx.view.marked_failed,
             on_request: self.end_is_final() || answers_quit,
+            ended_after_warning: matches!(self.watch.health, Health::ShuttingDown { .. }),
             healthy_for: healthy_until.saturating_since(self.watch.born),
         }
     }
@@ -202,15 +205,15 @@ impl Machine {
     /// Returns the status with which the supervisor exits. That is the instance's, except where a
     /// clean exit would make a failure look like success.
     fn final_status(&self, exit: &Exit) -> ExitStatus {
-        let is_wrapped_success =
-            self.rules.settings.wrapper.is_some() && exit.status == ExitStatus::Exited(0);
+        let hides_failure = exit.status == ExitStatus::Exited(0)
+            && (self.rules.settings.wrapper.is_some() || exit.ended_after_warning);
         match exit.reason {
             Some(WarnReason::Aborted) => ExitStatus::Killed {
                 signal: Signal::ABRT,
                 core: false,
             },
             Some(WarnReason::Silent | WarnReason::Unhealthy)
-                if is_wrapped_success && !exit.on_request =>
+                if hides_failure && !exit.on_request =>
             {
                 ExitStatus::Exited(EXIT_AFTER_HANG)
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::warned_end::Warning;
 use super::{Effect, EventContext, Machine};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
@@ -47,8 +48,20 @@ pub(super) enum Health {
     Dying { until: MonotonicTime },
     /// The service manager aborts the program, and the instance was sent SIGTERM. SIGKILL follows at `until`.
     Aborted { until: MonotonicTime },
+    /// The instance has answered a warning with `Instance::end`. SIGKILL follows at `until`.
+    ShuttingDown { until: MonotonicTime },
     /// The instance was sent SIGKILL. If the kernel refused that, the supervisor tries again at `retry_at`.
     Killed { retry_at: Option<MonotonicTime> },
+}
+
+impl Health {
+    /// Returns `true` if nothing that the instance does now can save it.
+    pub(super) fn is_beyond_recovery(self) -> bool {
+        !matches!(
+            self,
+            Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }
+        )
+    }
 }
 
 /// The state of a living instance in the view of the supervisor: its health, and the signs of life that it has given.
@@ -77,6 +90,10 @@ pub(super) struct WatchedInstance {
     pub(super) extension_used: bool,
     /// The reason for which the instance was warned or killed, such as silence.
     pub(super) reason: Option<WarnReason>,
+    /// The last warning, even if the instance has recovered since.
+    pub(super) last_warning: Option<Warning>,
+    /// The time at which the supervisor last received a termination signal.
+    pub(super) stop_requested_at: Option<MonotonicTime>,
     /// The time at which the supervisor decided to end the instance. Later signs of life do not count.
     pub(super) end_decided_at: Option<MonotonicTime>,
     /// `true` if the kernel has refused to send a signal to the instance. Only the first refusal is logged.
@@ -108,6 +125,9 @@ impl WatchedInstance {
 
     fn warn(&mut self, health: Health, reason: WarnReason) {
         (self.health, self.reason) = (health, Some(reason));
+        if let Health::Warned { at, .. } | Health::QuorumLost { at } = health {
+            self.last_warning = Some(Warning { at, reason });
+        }
     }
 
     fn recover(&mut self) {
@@ -185,7 +205,9 @@ impl Machine {
             }
             Health::Healthy => (Activity::Watched, None),
             Health::Warned { .. } | Health::QuorumLost { .. } => (Activity::Warned, until),
-            Health::HangSignalSent { .. } | Health::Aborted { .. } => (Activity::Ending, until),
+            Health::HangSignalSent { .. }
+            | Health::Aborted { .. }
+            | Health::ShuttingDown { .. } => (Activity::Ending, until),
             Health::Dying { .. } => (Activity::Dying, until),
             Health::Killed { .. } => (Activity::Ending, None),
         }
@@ -200,6 +222,7 @@ impl Machine {
             Health::QuorumLost { at } => Some(at + self.quorum_grace()),
             Health::HangSignalSent { until }
             | Health::Dying { until }
+            | Health::ShuttingDown { until }
             | Health::Aborted { until } => Some(until),
             Health::Killed { retry_at } => retry_at,
         }
@@ -303,11 +326,8 @@ impl Machine {
     /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
     pub(super) fn catch_up(&mut self, cx: &mut EventContext) {
         let (now, view) = (cx.now, cx.view);
-        if !matches!(
-            self.watch.health,
-            Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }
-        ) {
-            // Nothing that the instance does now saves it.
+        self.review_end(cx);
+        if self.watch.health.is_beyond_recovery() {
             return;
         }
         let last_activity = self.watch.last_activity_in(cx);
@@ -467,6 +487,7 @@ impl Machine {
                 );
             }
             Health::Dying { .. } => self.log(LogKind::KilledWhileDying, cx),
+            Health::ShuttingDown { .. } => self.log(LogKind::KilledAfterEnd, cx),
             Health::Aborted { .. } => {
                 self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx)
             }

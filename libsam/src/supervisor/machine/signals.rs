@@ -146,6 +146,8 @@ impl Machine {
 
     /// Remembers a termination signal. Returns `true` if it changes what follows the next exit.
     fn note_termination(&mut self, received: Received, now: MonotonicTime) -> bool {
+        self.watch.stop_requested_at = Some(now);
+
         let was_final = self.end_is_final();
         if self.is_final(received.signal) {
             self.termination = Some(received);

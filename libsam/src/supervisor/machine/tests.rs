@@ -9,6 +9,8 @@ mod decisions;
 mod drop_in;
 #[cfg(test)]
 mod search;
+#[cfg(test)]
+mod warned_end;
 pub mod world;
 #[cfg(test)]
 mod wrapper;

@@ -16,6 +16,7 @@ use crate::supervisor::machine::{
     DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine,
 };
 use crate::time::MonotonicTime;
+use crate::wrapper::{EXIT_AFTER_HANG, SHUTDOWN_TIME};
 
 // The promises of sam_overview(3) and docs/migrating.md. A panic begins with the promise that is broken.
 const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
@@ -79,6 +80,8 @@ enum Stage {
     Warned,
     LostQuorum,
     Dying,
+    /// The instance has called `Instance::end` after a warning.
+    ShuttingDown,
     Aborted,
     Killed,
 }
@@ -101,6 +104,8 @@ pub struct World {
     /// `true` if the supervisor has postponed the next step, after lateness or SIGCONT. That is allowed once per step.
     is_excused: bool,
     told_to_end: bool,
+    /// `true` if the last exit followed an `Instance::end` that did not count.
+    ended_after_warning: bool,
     /// The end of the last instance, and whether the log said that it is restarted.
     ended: (ExitStatus, bool),
     pub is_over: bool,
@@ -174,7 +179,7 @@ impl World {
                 self.wake_up(None);
             }
             // The remaining acts are those of the instance, or of a process that may be its daemonized child.
-            _ if self.stage == Stage::Killed
+            _ if matches!(self.stage, Stage::Killed | Stage::ShuttingDown)
                 || self.is_dying
                 || !self.lives && self.daemon == DaemonizedChild::None => {}
             Act::Crash => self.is_dying = self.lives,
@@ -276,7 +281,7 @@ impl World {
             Stage::Well => is_alive || since != self.since,
             Stage::Warned => is_alive || is_traced || !is_started,
             Stage::LostQuorum => !is_started,
-            Stage::Dying | Stage::Aborted | Stage::Killed => false,
+            Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Killed => false,
         };
         if is_well {
             self.enter(Stage::Well, since);
@@ -304,10 +309,15 @@ impl World {
             Stage::Well | Stage::Warned => interval?,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
             Stage::Dying => CORE_GRACE,
+            Stage::ShuttingDown => SHUTDOWN_TIME,
             Stage::Aborted => ABORT_GRACE,
             Stage::Killed => return None,
         };
         Some(self.since + wait)
+    }
+
+    fn has_ended_conditionally(&self) -> bool {
+        self.page.phase == Phase::Finalized && self.page.end_is_conditional
     }
 
     fn lacks_quorum(&self) -> bool {
@@ -379,7 +389,7 @@ impl World {
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
             },
             Effect::Publish(record) => {
-                let failed = self.page.phase == Phase::Started
+                let failed = (self.page.phase == Phase::Started || self.ended_after_warning)
                     && !(self.told_to_end && self.stage == Stage::Well);
                 assert!(
                     record.state != CmapState::Failed || failed || self.page.marked_failed,
@@ -446,7 +456,12 @@ impl World {
             Effect::Finish(status) => {
                 let (last, restarts) = self.ended;
                 assert!(!self.lives && (!restarts || self.told_to_end), "{RESTART}");
-                assert!(status == last || self.told_to_end, "{END}: {status}");
+                let reports_hang =
+                    self.ended_after_warning && status == ExitStatus::Exited(EXIT_AFTER_HANG);
+                assert!(
+                    status == last || reports_hang || self.told_to_end,
+                    "{END}: {status}"
+                );
                 self.is_over = true;
             }
             _ => {}
@@ -482,8 +497,20 @@ impl World {
                 self.enter(Stage::LostQuorum, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),
-            LogKind::Lost { restarts, .. } => {
-                let failed = self.page.phase == Phase::Started
+            LogKind::EndedAfterWarning { .. } => {
+                assert!(self.has_ended_conditionally(), "{RESTART}: {event}");
+                self.enter(Stage::ShuttingDown, self.now);
+            }
+            LogKind::Lost {
+                restarts,
+                reason,
+                phase,
+                ..
+            } => {
+                // `tests/warned_end.rs` checks which warnings count.
+                self.ended_after_warning =
+                    self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
+                let failed = (self.page.phase == Phase::Started || self.ended_after_warning)
                     && !self.told_to_end
                     && !self.page.marked_failed;
                 let expected = failed && self.machine.rules.policy.recovery == Recovery::Restart;

@@ -1,0 +1,70 @@
+//! What follows when a Rust program calls `Instance::end` soon after a warning.
+//!
+//! A program with graceful shutdown cannot tell the warning, SIGTERM, from a request to stop. It
+//! shuts down and calls `end`, and one stall would stop the service for good. Only the supervisor
+//! knows whether anybody asked for that, so it decides. `sam_finalize` is always final.
+
+use super::health::{Health, past};
+use super::{EventContext, Machine};
+use crate::shared::control_page::Phase;
+use crate::supervisor::log_event::{LogKind, WarnReason};
+use crate::time::MonotonicTime;
+use crate::wrapper::SHUTDOWN_TIME;
+
+/// A warning that the instance has received.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct Warning {
+    pub(super) at: MonotonicTime,
+    pub(super) reason: WarnReason,
+}
+
+impl Machine {
+    /// Treats the instance as failed if it has called `end` in answer to a warning.
+    ///
+    /// This must run before anything else acts on [`Phase::Finalized`], because the listening
+    /// sockets cannot be taken back once they are released.
+    pub(super) fn review_end(&mut self, cx: &mut EventContext) {
+        let is_new_request =
+            cx.view.phase == Phase::Finalized && cx.view.end_is_conditional && !self.has_finalized;
+        if !is_new_request || self.watch.health.is_beyond_recovery() {
+            return;
+        }
+
+        let ended_at = cx.view.since.min(cx.now);
+        let is_recent = |at: MonotonicTime| ended_at <= at + SHUTDOWN_TIME;
+        if self.end_is_final() || self.watch.stop_requested_at.is_some_and(is_recent) {
+            return;
+        }
+        let Some(warning) = self.latest_warning(cx) else {
+            return;
+        };
+        if warning.at >= ended_at || !is_recent(warning.at) {
+            return;
+        }
+
+        // From here on, `WatchedInstance::phase` reports the instance as started.
+        self.watch.end_decided_at = Some(warning.at);
+        self.watch.reason = Some(warning.reason);
+        self.watch.health = Health::ShuttingDown {
+            until: cx.now + SHUTDOWN_TIME,
+        };
+
+        let kind = LogKind::EndedAfterWarning {
+            reason: warning.reason,
+            grace: SHUTDOWN_TIME,
+        };
+        self.log(kind, cx);
+    }
+
+    fn latest_warning(&self, cx: &EventContext) -> Option<Warning> {
+        // An instance whose health check fails warns itself, and may have shut down before the
+        // supervisor looks at the control page.
+        let own = past(cx.now, cx.view.unhealthy).map(|at| Warning {
+            at,
+            reason: WarnReason::Unhealthy,
+        });
+
+        let warnings = [self.watch.last_warning, own];
+        warnings.into_iter().flatten().max_by_key(|it| it.at)
+    }
+}
