@@ -1,4 +1,5 @@
-//! The safe interface for Rust programs. Like the C functions, it is a thin layer above [`crate::instance::session`].
+//! The safe interface for Rust programs. Like the C functions, it is a thin layer over
+//! [`crate::instance::session`].
 
 #![warn(
     missing_docs,
@@ -7,16 +8,26 @@
 )]
 
 mod error;
+mod health_check;
 mod instance;
+mod listener;
+mod store;
 mod supervisor;
+pub(crate) mod threads;
 mod wait;
 mod worker;
 
 pub use self::error::{Error, Result};
 pub use self::instance::{Instance, Started, Stopped};
+pub use self::listener::{Incoming, Listener, bind};
+pub use self::store::StoreHandle;
 pub use self::supervisor::Supervisor;
-pub use self::wait::{Incoming, Listener};
 pub use self::worker::Worker;
 pub use crate::policy::Recovery;
 pub use crate::settings::{LogTarget, Notify};
 pub use crate::signal::Signal;
+
+/// Compiles the example in the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

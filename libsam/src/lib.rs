@@ -1,15 +1,19 @@
-//! Restarts a program that crashes or hangs, with its data and its listening sockets. For Linux with glibc.
+//! Restarts a program that crashes or hangs, and keeps its data and its listening sockets. The
+//! crate needs Linux with glibc.
 //!
-//! The program supervises itself, and needs no daemon and no shared library. [`Supervisor::register`] turns the process
-//! into a *supervisor*, which forks an [`Instance`] to do the work. When the instance dies, or its heartbeats stop, the
-//! supervisor forks the next one, which returns from the same call.
+//! The program supervises itself, so it needs no daemon and no shared library.
+//! [`Supervisor::register`] turns the process into a *supervisor*, which forks an [`Instance`] to
+//! do the work. When the instance dies or its heartbeats stop, the supervisor forks the next one,
+//! which returns from the same call.
 //!
 //! # A server that survives
+//!
 //! ```no_run
 #![doc = include_str!("../examples/server.rs")]
 //! ```
 //!
-//! Its clients are never refused, and the count goes on:
+//! No client is refused, and the count survives each restart:
+//!
 //! ```text
 //! $ for line in hello crash hello hang hello quit; do echo $line | nc 127.0.0.1 7000; done
 //! visitor 1
@@ -17,7 +21,9 @@
 //! visitor 3
 //! ```
 //!
-//! The server prints this. With `SAM_LOG=stderr`, the supervisor adds the reason for each restart.
+//! The server prints the following. With `SAM_LOG=stderr`, the supervisor adds the reason for each
+//! restart.
+//!
 //! ```text
 //! listening on 127.0.0.1:7000
 //! instance 1 begins at 0
@@ -25,47 +31,94 @@
 //! instance 3 begins at 2
 //! ```
 //!
-//! # Where to go on
-//! | to | use |
+//! # Where to go next
+//!
+//! | To | Use |
 //! |---|---|
 //! | limit or delay restarts, or follow the quorum of a corosync cluster | [`Supervisor`] |
-//! | send heartbeats from a loop of your own | [`Instance::heartbeat`], [`Instance::sleep`], [`Instance::wait_readable`] |
-//! | have a function check the program's health | [`Instance::start_with`] |
+//! | send heartbeats from your own loop | [`Instance::heartbeat`], [`Instance::sleep`], [`Instance::wait_readable`] |
+//! | leave a loop when a shutdown flag is set | [`Incoming::until`], [`Instance::sleep_unless`] |
+//! | let a function check the program's health | [`Instance::start_with`] |
 //! | watch several threads | [`Worker`] |
-//! | keep data over a restart | [`Instance::store`], [`Instance::restore`] |
+//! | keep data across a restart | [`Instance::store`], [`Instance::restore`], [`StoreHandle`] |
+//! | keep clients waiting during a restart | [`bind`] |
 //!
 //! # Async programs
-//! A fork copies neither threads nor the state of epoll. So register first, and build the runtime in the instance, without
-//! `#[tokio::main]`. A task that sends the heartbeats proves that the runtime turns. `examples/tokio.rs` is a whole server.
+//!
+//! A fork copies no threads, and shares the state of epoll. Register first, and then build the
+//! runtime in the instance, without `#[tokio::main]`.
+//!
+//! A heartbeat from a timer shows only that the runtime is running, which it also is when every
+//! handler is deadlocked. Lock the shared state before each heartbeat. That catches a deadlock on
+//! either kind of mutex, and a poisoned `std::sync::Mutex`.
+//!
 //! ```no_run
-//! # use std::time::Duration;
-//! # async fn serve() {}
+//! use std::sync::Arc;
+//! use std::time::Duration;
+//!
+//! use libsam::{Instance, Signal, Started, Supervisor};
+//! use tokio::sync::Mutex;
+//!
+//! # type State = u64;
+//! # async fn serve_until_sigterm(_: std::net::TcpListener, _: Arc<Mutex<State>>) -> std::io::Result<()> { Ok(()) }
 //! fn main() -> libsam::Result<()> {
-//!     let alive = libsam::Supervisor::new(Duration::from_secs(2)).register()?.start()?;
-//!     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-//!     runtime.block_on(async {
-//!         let server = tokio::spawn(serve());
-//!         while !server.is_finished() {
-//!             alive.heartbeat()?;
-//!             tokio::time::sleep(Duration::from_millis(500)).await;
+//!     let listener = libsam::bind("127.0.0.1:7000")?;
+//!     listener.set_nonblocking(true)?;
+//!
+//!     let alive = Supervisor::new(Duration::from_secs(2))
+//!         .warn_signal(Signal::USR1)
+//!         .register()?
+//!         .start()?;
+//!
+//!     let state = Arc::new(Mutex::new(State::default()));
+//!     tokio::runtime::Runtime::new()?.block_on(async {
+//!         tokio::select! {
+//!             result = serve_until_sigterm(listener, Arc::clone(&state)) => Ok(result?),
+//!             result = send_heartbeats(&alive, &state) => result,
 //!         }
-//!         server.await.expect("the server has panicked");
-//!         alive.end()
-//!     })
+//!     })?;
+//!     alive.end()
+//! }
+//!
+//! async fn send_heartbeats(alive: &Instance<Started>, state: &Mutex<State>) -> libsam::Result<()> {
+//!     loop {
+//!         drop(state.lock().await); // with a std mutex: drop(state.lock().unwrap())
+//!         alive.heartbeat()?;
+//!         tokio::time::sleep(Duration::from_millis(500)).await;
+//!     }
 //! }
 //! ```
 //!
+//! Connections that an instance has accepted are closed when it dies, while clients in the backlog
+//! are served by the next instance. `examples/tokio.rs` is a complete server with graceful
+//! shutdown, which also stops accepting while its state is deadlocked.
+//!
 //! # What may surprise you
-//! - **A `main` that returns is restarted**, even with `Ok`, unless it has called [`Instance::end`]. From outside, end the
-//!   program with Ctrl-C, or with SIGTERM to the process that you started.
-//! - **Values made before `register` are dropped in every instance** that panics or returns, and never in the supervisor.
-//!   A temporary folder is gone in the second instance. Keep such a value in [`ManuallyDrop`](std::mem::ManuallyDrop).
-//! - **Each instance begins with the same memory.** Seed random number generators after `register`.
-//! - **The first `kill -SEGV` does not end a Rust program**, because Rust's own handler takes it. A real fault does, and a
-//!   restart follows. To try a crash, use `kill -ABRT`.
-//! - **A panic in another thread or task ends only that one.** Give it a [`Worker`], or build with `panic = "abort"`. This
-//!   crate installs no panic hook and no allocator.
-//! - **`#[test]` functions run in threads**, where `register` refuses. Test a supervised program as a child process.
+//!
+//! - **If you handle SIGTERM, set [`.warn_signal(Signal::USR1)`](Supervisor::warn_signal).** The
+//!   supervisor warns a stalled instance with SIGTERM by default. A server takes that for a request
+//!   to shut down and stops accepting, but its heartbeats resume, so the restart has to wait for
+//!   its longest request. An unhandled SIGUSR1 terminates the instance immediately.
+//! - **A `main` that returns is restarted**, even with `Ok`, unless it has called
+//!   [`Instance::end`]. To stop the program from outside, press Ctrl-C or send SIGTERM to the
+//!   process that you started.
+//! - **Values created before `register` are dropped in every instance** that panics or returns, and
+//!   never in the supervisor. A temporary directory, for example, is gone by the second instance.
+//!   Wrap such a value in [`ManuallyDrop`](std::mem::ManuallyDrop).
+//! - **Thread-locals are dropped in the supervisor too**, unless a signal has stopped the program.
+//!   They still have the values that they had at `register`, so do not save state from their
+//!   destructors.
+//! - **Each instance starts with the same memory.** Seed random number generators after `register`.
+//! - **Take sockets from systemd before `register`.** Crates such as listenfd compare `LISTEN_PID`
+//!   with the pid of the process, and find no sockets in an instance.
+//! - **Use [`Supervisor::notify`] instead of sd-notify.** By default, systemd ignores messages from
+//!   an instance, because the supervisor is the main process of the service.
+//! - **A panic in another thread or task stops only that thread or task.** Give it a [`Worker`], or
+//!   build with `panic = "abort"`. This crate installs no panic hook and no allocator.
+//! - **The first `kill -SEGV` does not terminate a Rust program**, because the standard library
+//!   handles it. A real fault does, and a restart follows. To simulate a crash, use `kill -ABRT`.
+//! - **`#[test]` functions run in threads**, so `register` fails in them. Test a supervised program
+//!   as a child process.
 
 #![deny(unsafe_code)]
 // Parts of the engine serve only the C library and the tools.

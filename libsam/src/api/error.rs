@@ -1,17 +1,21 @@
+//! The error type of the Rust interface.
+
 use std::os::fd::RawFd;
 use std::{error, fmt, io};
 
+use super::threads;
 use crate::error::Error as Engine;
 
-/// The result of a call of this crate.
+/// A specialized `Result` type for this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The reason why a call failed.
+/// The error type of this crate.
 ///
-/// `Debug` writes a sentence with its cause, because that is what a `main` that returns an error prints. `?` converts
-/// from and to [`io::Error`], so a function may return either type.
+/// `Debug` prints a readable message with its cause, because that is what users see when `main`
+/// returns an error. `?` converts from and to [`io::Error`], so a function may return either type.
 ///
 /// # Examples
+///
 /// ```no_run
 /// use libsam::{Error, Supervisor};
 ///
@@ -23,11 +27,15 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// ```
 #[non_exhaustive]
 pub enum Error {
-    /// The process has this number of threads. An instance would have only the one that registers.
+    /// The process has this many threads, but an instance would have only the one that registers.
+    ///
+    /// The message names the other threads. Without `/proc`, their names are unknown and the number
+    /// is always 2.
     Threads(usize),
-    /// The process holds this epoll descriptor, as an async runtime does. All instances would share it.
+    /// The process has this epoll descriptor, which all instances would share. An async runtime is
+    /// the usual owner.
     Epoll(RawFd),
-    /// The process has registered before, or has tried to with other settings.
+    /// The process has already registered, or has tried to with different settings.
     AlreadyRegistered,
     /// An environment variable has an invalid value.
     #[non_exhaustive]
@@ -39,30 +47,31 @@ pub enum Error {
         /// The accepted forms, such as `expected 0, 1 or ready`.
         expected: &'static str,
     },
-    /// The program has passed a value that is out of range, or made a call that its settings rule out.
+    /// The program passed a value that is out of range, or made a call that its settings rule out.
     InvalidArgument(String),
     /// corosync cannot be reached, or its client libraries are not installed.
     Corosync(String),
-    /// The program has called unshare(2) for a namespace of this kind, `time` or `PID`, and has not forked since.
+    /// The program has called unshare(2) for a namespace of this kind, `time` or `PID`, and has not
+    /// forked since.
     Namespace(&'static str),
-    /// The supervisor was killed. The instance gets SIGTERM, too.
+    /// The supervisor was killed. The instance also receives SIGTERM.
     SupervisorLost,
-    /// Another thread has called [`Instance::end`](crate::Instance::end).
+    /// The program has already called [`Instance::end`](crate::Instance::end).
     Ended,
-    /// The system has refused this crate something, such as memory or a process.
+    /// The system denied this crate a resource, such as memory or a process.
     #[non_exhaustive]
     System {
         /// The step that failed, such as `store the data`.
         action: &'static str,
-        /// The cause.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Input or output of the program has failed.
+    /// An I/O operation of the program failed.
     Io(io::Error),
 }
 
 impl Error {
-    /// Returns the conversion for an error that the engine reports during `action`.
+    /// Returns a function that converts an error which the engine reports during `action`.
     pub(crate) fn during(action: &'static str) -> impl Fn(Engine) -> Error {
         move |error| match error {
             // The types rule out every other wrong order of calls.
@@ -91,16 +100,12 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Threads(threads) => write!(
-                f,
-                "cannot register a process with {threads} threads, because a fork copies only one: register first in \
-                 main, then start threads and build the async runtime (without #[tokio::main]; a #[test] runs in a \
-                 thread, too)"
-            ),
+            Error::Threads(count) => threads::explain_refusal(*count, f),
             Error::Epoll(fd) => write!(
                 f,
-                "cannot register a process that holds an epoll descriptor ({fd}), because all instances would share it: \
-                 register first in main, then build the async runtime (without #[tokio::main])"
+                "cannot register a process that holds an epoll descriptor ({fd}), because all \
+                 instances would share it: register first in main, then build the async runtime \
+                 (without #[tokio::main])"
             ),
             Error::AlreadyRegistered => f.write_str("this process has called register before"),
             Error::Variable {
@@ -121,7 +126,10 @@ impl fmt::Display for Error {
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")?;
-        error::Error::source(self).map_or(Ok(()), |cause| write!(f, ": {cause}"))
+        if let Some(cause) = error::Error::source(self) {
+            write!(f, ": {cause}")?;
+        }
+        Ok(())
     }
 }
 

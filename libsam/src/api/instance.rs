@@ -1,57 +1,66 @@
+//! The calls that a supervised process makes.
+
 use std::convert::Infallible;
-use std::ffi::c_int;
 use std::fmt;
 use std::marker::PhantomData;
 use std::os::fd::AsFd;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use super::wait::{self, Heartbeat};
-use super::{Error, Incoming, Listener, Result, Worker, worker};
+use super::wait::{Heartbeat, Outcome, Wait};
+use super::{Error, Incoming, Listener, Result, StoreHandle, Worker, health_check, worker};
 use crate::instance::session::{self, Session};
-use crate::sys::application;
+use crate::sys::fork;
 
-/// One run of the program under its supervisor, as [`Supervisor::register`](crate::Supervisor::register) returns it.
+/// One run of the program under its supervisor.
 ///
-/// | type | heartbeats | when the process ends, in whatever way |
+/// [`Supervisor::register`](crate::Supervisor::register) returns one in each forked process.
+///
+/// | Type | Heartbeats | If the process exits or is killed |
 /// |---|---|---|
-/// | `Instance<Stopped>` | are not expected | the supervisor ends, too |
-/// | `Instance<Started>` | are due once per interval | the next instance follows |
+/// | `Instance<Stopped>` | are not expected | the supervisor exits too |
+/// | `Instance<Started>` | are due once per interval | the supervisor starts the next instance |
 ///
-/// Dropping the value changes nothing, so an error or a panic that leaves `main` is followed by a restart. So is a
-/// `main` that returns `Ok`, unless it has called [`end`](Self::end).
+/// Dropping the value has no effect, so the program is restarted if `main` returns an error or
+/// panics. It is also restarted if `main` returns `Ok` without having called [`end`](Self::end).
 ///
 /// Calls in the wrong order do not compile:
+///
 /// ```compile_fail,E0599
 /// let instance = libsam::Supervisor::without_interval().register()?;
 /// instance.heartbeat()?; // not started
 /// # libsam::Result::<()>::Ok(())
 /// ```
-#[must_use = "restarts begin with `start`, and go on until `end`"]
+#[must_use = "the program is restarted only between `start` and `end`"]
 pub struct Instance<State = Stopped> {
     session: &'static Session,
     id: u32,
+    /// The [`fork::generation`] of the process in which a health check is running. A forked child
+    /// does not inherit the thread of the check, so its own heartbeats have to count.
+    checked_generation: Option<u32>,
     state: PhantomData<State>,
 }
 
-/// The state of an [`Instance`] before [`start`](Instance::start) and after [`stop`](Instance::stop).
+/// The state of an [`Instance`] before [`start`](Instance::start) and after
+/// [`stop`](Instance::stop).
 #[derive(Debug)]
 pub enum Stopped {}
 
-/// The state of an [`Instance`] that is restarted when it dies or falls silent.
+/// The state of an [`Instance`] that is restarted if it dies or stops sending heartbeats.
 #[derive(Debug)]
 pub enum Started {}
 
 impl Instance<Stopped> {
-    /// Starts health checking: from now on, the end or the silence of this process is a failure.
+    /// Starts health checking. From now on, an exit or a missed heartbeat is a failure.
     ///
-    /// With [`quorum`](crate::Supervisor::quorum), waits until the node has it.
+    /// With [`quorum`](crate::Supervisor::quorum), this method blocks until the node has quorum.
     ///
     /// # Errors
-    /// [`Error::SupervisorLost`] if the supervisor was killed.
+    ///
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(instance: libsam::Instance) -> libsam::Result<()> {
     /// let alive = instance.start()?;
@@ -66,16 +75,23 @@ impl Instance<Stopped> {
         Ok(Instance::new(self.session, self.id))
     }
 
-    /// Starts health checking with a thread that sends the heartbeats, and calls `is_healthy` once per interval.
+    /// Starts health checking with a thread that calls `is_healthy` once per interval, and sends
+    /// the heartbeats for as long as it returns `true`.
     ///
-    /// The recovery begins at once when the function returns `false` or panics. A call that takes more than three
-    /// quarters of the interval counts as a hang. The function is used until [`stop`](Instance::stop).
+    /// Recovery begins as soon as the function returns `false` or panics, and the function is not
+    /// called again. A call that takes more than three quarters of the interval counts as a hang.
+    ///
+    /// Until [`stop`](Instance::stop), the check takes the place of the instance's own heartbeats:
+    /// [`heartbeat`](Instance::heartbeat) and waits such as [`incoming`](Instance::incoming) cannot
+    /// hide a check that has failed or hangs. Each [`Worker`] still has to send its heartbeats.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] without an interval, [`Error::System`] if the system refuses the thread, and the
-    /// errors of [`start`](Self::start).
+    ///
+    /// Returns [`Error::InvalidArgument`] if the supervisor has no interval, [`Error::System`] if
+    /// the thread cannot be created, and the errors of [`start`](Self::start).
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(instance: libsam::Instance) -> libsam::Result<()> {
     /// let alive = instance.start_with(|| std::fs::exists("/srv/shop/stock").unwrap_or(false))?;
@@ -85,44 +101,35 @@ impl Instance<Stopped> {
         self,
         is_healthy: impl FnMut() -> bool + Send + 'static,
     ) -> Result<Instance<Started>> {
-        if self.session.rules.interval.is_none() {
+        if self.interval().is_none() {
             return Err(Error::InvalidArgument(
                 "a health check needs an interval, see Supervisor::new".into(),
             ));
         }
-        *health_check() = Some(Box::new(is_healthy));
-        let check = application::health_check(run_health_check);
+
+        let callback = health_check::install(Box::new(is_healthy));
         self.session
-            .register_callback(Some(check))
+            .register_callback(Some(callback))
             .map_err(Error::during("start the health check thread"))?;
-        self.start()
+
+        let mut alive = self.start()?;
+        alive.checked_generation = Some(fork::generation());
+        Ok(alive)
     }
 }
 
-type HealthCheck = Box<dyn FnMut() -> bool + Send>;
-
-fn health_check() -> MutexGuard<'static, Option<HealthCheck>> {
-    static CURRENT: Mutex<Option<HealthCheck>> = Mutex::new(None);
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-extern "C-unwind" fn run_health_check() -> c_int {
-    // The check runs without the lock. If it hung with it, the next `start_with` would wait unsupervised.
-    let Some(mut check) = health_check().take() else {
-        return 0;
-    };
-    let is_healthy = catch_unwind(AssertUnwindSafe(&mut check)).unwrap_or(false);
-    health_check().get_or_insert(check);
-    c_int::from(!is_healthy)
-}
-
 impl Instance<Started> {
-    /// Tells the supervisor that the program works. Writes the time to shared memory, and never blocks.
+    /// Tells the supervisor that the program is making progress.
+    ///
+    /// This method writes the time to shared memory, and never blocks. After
+    /// [`start_with`](Instance::start_with), it only checks that the supervisor is still there.
     ///
     /// # Errors
-    /// [`Error::SupervisorLost`] if the supervisor was killed.
+    ///
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// for order in 1..=1000 {
@@ -133,28 +140,39 @@ impl Instance<Started> {
     /// ```
     #[inline]
     pub fn heartbeat(&self) -> Result<()> {
-        let sent = if session::is_forked() {
+        let result = if session::is_forked() {
             self.session.heartbeat_of_forked()
+        } else if self.has_health_check() {
+            self.session.control_page().map(drop)
         } else {
             self.session.heartbeat()
         };
-        sent.map_err(Error::during("send a heartbeat"))
+        result.map_err(Error::during("send a heartbeat"))
     }
 
-    /// Returns an iterator over the clients of `listener`, which sends heartbeats while it waits for the next one.
+    #[inline]
+    fn has_health_check(&self) -> bool {
+        self.checked_generation
+            .is_some_and(|generation| generation == fork::generation())
+    }
+
+    /// Returns an iterator over the clients of `listener`, which sends heartbeats while it waits.
     ///
-    /// The body of the loop has one interval for a client, so give reads and writes a shorter timeout. The listener
-    /// becomes non-blocking; the connections block as usual.
+    /// The body of the loop has one interval for each client, so give reads and writes a shorter
+    /// timeout. The listener is made non-blocking, but the connections block as usual. Use
+    /// [`Incoming::until`] to leave the loop when a shutdown flag is set.
     ///
     /// # Errors
-    /// An item is [`Error::Io`] if accept(2) fails. The iterator ends after any other error, such as
-    /// [`Error::SupervisorLost`].
+    ///
+    /// The iterator yields [`Error::Io`] if accept(2) fails. It yields any other error, such as
+    /// [`Error::SupervisorLost`], once and then returns `None`.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// # use std::io::Write;
-    /// # let listener = std::net::TcpListener::bind("127.0.0.1:7000")?;
+    /// # let listener = libsam::bind("127.0.0.1:7000")?;
     /// for client in alive.incoming(&listener) {
     ///     writeln!(client?, "hello")?;
     /// }
@@ -164,18 +182,22 @@ impl Instance<Started> {
         Incoming::new(self, listener)
     }
 
-    /// Waits until `source` can be read, and sends heartbeats meanwhile. Returns `false` after `timeout`.
+    /// Sends heartbeats until `source` is readable. Returns `false` if `timeout` expires first.
     ///
-    /// Data that is already in a buffer of the program, such as that of a `BufReader`, does not count.
+    /// Data that the program has already buffered, for example in a `BufReader`, does not count.
     ///
     /// # Errors
-    /// [`Error::Io`] if poll(2) fails, and [`Error::SupervisorLost`].
+    ///
+    /// Returns [`Error::Io`] if poll(2) fails, and [`Error::SupervisorLost`] if the supervisor was
+    /// killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// # use std::time::Duration;
-    /// # let (socket, mut packet) = (std::net::UdpSocket::bind("127.0.0.1:7000")?, [0; 512]);
+    /// # let socket = std::net::UdpSocket::bind("127.0.0.1:7000")?;
+    /// let mut packet = [0; 512];
     /// while alive.wait_readable(&socket, Duration::MAX)? {
     ///     let (length, sender) = socket.recv_from(&mut packet)?;
     ///     socket.send_to(&packet[..length], sender)?;
@@ -183,29 +205,49 @@ impl Instance<Started> {
     /// # Ok(()) }
     /// ```
     pub fn wait_readable(&self, source: impl AsFd, timeout: Duration) -> Result<bool> {
-        wait::readable(self, source.as_fd(), timeout)
+        Ok(Wait::new(self).readable(source.as_fd(), timeout)? == Outcome::Ready)
     }
 
     /// Sleeps for `time`, and sends heartbeats meanwhile.
     ///
     /// # Errors
-    /// [`Error::SupervisorLost`] if the supervisor was killed.
     ///
-    /// # Examples
-    /// ```
-    /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
-    /// alive.sleep(std::time::Duration::from_secs(3600))?;
-    /// # Ok(()) }
-    /// ```
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     pub fn sleep(&self, time: Duration) -> Result<()> {
-        wait::sleep(self, time)
+        Wait::new(self).sleep(time)?;
+        Ok(())
     }
 
-    /// Returns the handle for a thread or a task that has to send heartbeats, too. See [`Worker`].
+    /// Like [`sleep`](Self::sleep), but returns `false` within 100 ms once `shutdown` is set.
+    /// Returns `true` if it has slept for the whole time.
     ///
-    /// The log shows the first 32 bytes of `name`, with `?` for those that are not printable ASCII.
+    /// # Errors
+    ///
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
+    /// ```
+    /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
+    /// # use std::{sync::atomic::AtomicBool, time::Duration};
+    /// static SHUTDOWN: AtomicBool = AtomicBool::new(false);
+    ///
+    /// while alive.sleep_unless(Duration::from_secs(3600), &SHUTDOWN)? {
+    ///     println!("another hour has passed");
+    /// }
+    /// alive.end()
+    /// # }
+    /// ```
+    pub fn sleep_unless(&self, time: Duration, shutdown: &AtomicBool) -> Result<bool> {
+        Ok(Wait::new(self).unless(shutdown).sleep(time)? == Outcome::TimedOut)
+    }
+
+    /// Returns a [`Worker`] for a thread or task that has to send heartbeats of its own.
+    ///
+    /// The log shows the first 32 bytes of `name`, with `?` for any that are not printable ASCII.
+    ///
+    /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// let worker = alive.worker("mailer");
@@ -216,34 +258,33 @@ impl Instance<Started> {
         Worker::new(self.session, name.as_ref())
     }
 
-    /// Waits until each [`Worker`] has finished, and sends the heartbeats of the instance meanwhile.
+    /// Sends the instance's heartbeats until every [`Worker`] has finished.
     ///
-    /// Call it before `join`, or last in `thread::scope`: these send no heartbeats while they wait.
+    /// Call this method before `join`, or last in `thread::scope`, because those send no heartbeats
+    /// while they wait.
     ///
     /// # Errors
-    /// [`Error::SupervisorLost`] if the supervisor was killed.
     ///
-    /// # Examples
-    /// ```
-    /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
-    /// alive.wait_for_workers()?;
-    /// alive.end()?;
-    /// # Ok(()) }
-    /// ```
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     pub fn wait_for_workers(&self) -> Result<()> {
-        wait::until(self, Duration::MAX, |pause| Ok(worker::wait_for_all(pause))).map(drop)
+        Wait::new(self).until(Duration::MAX, |step| Ok(worker::wait_for_all(step)))?;
+        Ok(())
     }
 
-    /// Stops health checking until the next [`start`](Instance::start). If the process ends meanwhile, no restart follows.
+    /// Stops health checking until the next [`start`](Instance::start).
+    ///
+    /// If the process exits in the meantime, it is not restarted.
     ///
     /// # Errors
-    /// [`Error::SupervisorLost`] if the supervisor was killed.
+    ///
+    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// let instance = alive.stop()?;
-    /// std::fs::copy("stock.db", "stock.backup")?; // may take any time
+    /// std::fs::copy("stock.db", "stock.backup")?; // may take any amount of time
     /// let alive = instance.start()?;
     /// # Ok(()) }
     /// ```
@@ -251,7 +292,8 @@ impl Instance<Started> {
         self.session
             .stop()
             .map_err(Error::during("stop health checking"))?;
-        // Refused if there never was a health check.
+
+        // This fails harmlessly if there never was a health check.
         let _ = self.session.register_callback(None);
         Ok(Instance::new(self.session, self.id))
     }
@@ -262,6 +304,7 @@ impl<State> Instance<State> {
         Instance {
             session,
             id,
+            checked_generation: None,
             state: PhantomData,
         }
     }
@@ -269,29 +312,43 @@ impl<State> Instance<State> {
     /// Returns the number of this instance: 1 for the first, and one more after each restart.
     ///
     /// # Examples
+    ///
     /// ```
-    /// # fn example(instance: libsam::Instance) -> libsam::Result<()> {
+    /// # fn example(instance: libsam::Instance) {
     /// if instance.id() > 1 {
     ///     eprintln!("recovering from a failure");
     /// }
-    /// # Ok(()) }
+    /// # }
     /// ```
     pub fn id(&self) -> u32 {
         self.id
     }
 
-    /// Keeps a copy of `data` for later instances, in place of the earlier data. Empty data removes that.
+    /// Returns the time within which each heartbeat is due, or `None` if none are expected.
     ///
-    /// If the instance dies during the call, the next one gets the old or the new data, never a mix. The data is in
-    /// memory, and ends with the supervisor. Store a change before you confirm it to a client.
+    /// To leave room for delays, send about four heartbeats per interval.
+    pub fn interval(&self) -> Option<Duration> {
+        self.session.rules.interval
+    }
+
+    /// Keeps a copy of `data` for later instances, replacing any earlier data. Storing an empty
+    /// slice clears the store.
     ///
-    /// A call costs about a microsecond and one copy of the data, so the whole state can be stored after each change. Its
-    /// size is limited by memory alone, of which it takes twice its length.
+    /// If the instance dies during the call, the next one gets either the old or the new data,
+    /// never a mix. The data is held in memory, and is lost when the supervisor exits. Store a
+    /// change before you confirm it to a client.
+    ///
+    /// A call costs about a microsecond plus one copy of the data, so it is practical to store the
+    /// whole state after each change. The store needs twice as much memory as the data, and has no
+    /// other size limit.
     ///
     /// # Errors
-    /// [`Error::System`] if there is not enough memory, and [`Error::SupervisorLost`]. The earlier data is intact.
+    ///
+    /// Returns [`Error::System`] if there is not enough memory, and [`Error::SupervisorLost`] if
+    /// the supervisor was killed. In both cases the earlier data is intact.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// let visitors: u64 = 42;
@@ -299,17 +356,18 @@ impl<State> Instance<State> {
     /// # Ok(()) }
     /// ```
     pub fn store(&self, data: impl AsRef<[u8]>) -> Result<()> {
-        self.session
-            .store(data.as_ref().into())
-            .map_err(Error::during("store the data"))
+        self.store_handle().store(data)
     }
 
-    /// Returns the data that this or an earlier instance has [stored](Self::store) last, or `None` if there is none.
+    /// Returns the data that this or an earlier instance [stored](Self::store) last, or `None` if
+    /// there is none.
     ///
     /// # Errors
-    /// [`Error::System`] if there is not enough memory.
+    ///
+    /// Returns [`Error::System`] if there is not enough memory.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(instance: libsam::Instance) -> libsam::Result<()> {
     /// let stored = instance.restore()?.unwrap_or_default();
@@ -317,39 +375,77 @@ impl<State> Instance<State> {
     /// # Ok(()) }
     /// ```
     pub fn restore(&self) -> Result<Option<Vec<u8>>> {
-        let data = self
-            .session
-            .data()
-            .and_then(|data| data.to_vec())
-            .map_err(Error::during("restore the data"))?;
-        Ok(Some(data).filter(|data| !data.is_empty()))
+        self.store_handle().restore()
     }
 
-    /// Ends the supervision for good. The process goes on, and its exit status becomes that of the supervisor.
+    /// Returns a handle to the store that can be cloned and sent to other threads and tasks.
+    pub fn store_handle(&self) -> StoreHandle {
+        StoreHandle::new(self.session)
+    }
+
+    /// Ends supervision. The process keeps running, and the supervisor later exits with the same
+    /// status as the process.
+    ///
+    /// # Shutting down after a warning
+    ///
+    /// The default [warning signal](crate::Supervisor::warn_signal) is SIGTERM, so a program with
+    /// graceful shutdown arrives here after a stall, a failed health check or a loss of quorum.
+    /// That must not stop the service for good. The instance therefore still counts as failed if
+    /// all of the following are true:
+    ///
+    /// - It was warned with SIGTERM, SIGINT or SIGQUIT in the last 90 seconds.
+    /// - It does not ignore that signal.
+    /// - Nobody has asked the supervisor to stop the program.
+    ///
+    /// Such an instance is restarted when it exits, and is killed if it has not exited 90 seconds
+    /// after this call. If [`Recovery::Quit`](crate::Recovery::Quit) or the restart limit rules
+    /// out a restart after a stall or a failed check, the supervisor exits with 124 instead of 0.
+    /// To avoid all this, use [`end_without_restart`](Self::end_without_restart).
     ///
     /// # Errors
-    /// None at present, not even without a supervisor. The result lets the call be the last expression of `main`.
+    ///
+    /// This method currently never fails, even if the supervisor is gone. It returns a `Result` so
+    /// that it can be the last expression of `main`.
     ///
     /// # Examples
+    ///
     /// ```no_run
     /// fn main() -> libsam::Result<()> {
     ///     let alive = libsam::Supervisor::without_interval().register()?.start()?;
-    ///     std::fs::copy("stock.db", "stock.backup")?; // after an error, the next instance tries again
+    ///     // After an error, the next instance tries again.
+    ///     std::fs::copy("stock.db", "stock.backup")?;
     ///     alive.end()
     /// }
     /// ```
     pub fn end(self) -> Result<()> {
         self.session
-            .finalize()
-            .map_err(Error::during("end the supervision"))
+            .finalize_unless_warned()
+            .map_err(Error::during("end supervision"))
     }
 
-    /// Publishes the state `failed` in cmap, and kills this process. No restart follows.
+    /// Ends supervision like [`end`](Self::end), but rules out a restart even after a warning.
+    ///
+    /// Use this method in a program that handles SIGTERM without shutting down, when its job is
+    /// complete or it is about to execute a new version of itself.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] without [`cmap`](crate::Supervisor::cmap), and [`Error::SupervisorLost`].
+    ///
+    /// This method currently never fails.
+    pub fn end_without_restart(self) -> Result<()> {
+        self.session
+            .finalize()
+            .map_err(Error::during("end supervision"))
+    }
+
+    /// Publishes the state `failed` in cmap, and kills this process. It is not restarted.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::InvalidArgument`] unless [`cmap`](crate::Supervisor::cmap) is enabled, and
+    /// [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// if std::fs::write("/srv/shop/probe", "").is_err() {
@@ -363,9 +459,11 @@ impl<State> Instance<State> {
                 "mark_failed needs Supervisor::cmap".into(),
             ));
         }
+
         self.session
             .mark_failed()
             .map_err(Error::during("mark the program as failed"))?;
+
         // Process 1 of a PID namespace survives its own SIGKILL.
         std::process::abort()
     }
@@ -377,7 +475,7 @@ impl Heartbeat for Instance<Started> {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.session.rules.interval
+        Instance::interval(self)
     }
 }
 

@@ -1,27 +1,31 @@
+//! The builder for a supervisor's settings, and `register`.
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::{Error, Instance, LogTarget, Notify, Recovery, Result, Signal};
+use super::{Error, Instance, LogTarget, Notify, Recovery, Result, Signal, threads};
 use crate::instance::session;
 use crate::policy::Policy;
 use crate::settings::{Malformed, Rules, Settings, environment};
-use crate::sys::{application, proc, program};
+use crate::sys::{application, program};
 
-/// The settings of a supervisor. [`register`](Self::register) makes the calling process that supervisor.
+/// A builder for a supervisor. [`register`](Self::register) turns the calling process into it.
 ///
-/// A method that names an environment variable sets its default. The variable wins, because it is the administrator's;
-/// sam_environment(7) has the details of each. Times are rounded up to whole milliseconds, and `register` reports
-/// values that are out of range.
+/// A method that names an environment variable sets the default for that variable, so an
+/// administrator can override it. sam_environment(7) describes each variable in detail. Times are
+/// rounded up to whole milliseconds, and `register` reports any value that is out of range.
 ///
 /// # Examples
+///
 /// ```no_run
 /// use std::time::Duration;
 ///
 /// let instance = libsam::Supervisor::new(Duration::from_secs(2))
 ///     .name("shop")
+///     .log(libsam::LogTarget::Stderr)
 ///     .restart_limit(5, Duration::from_secs(60))
+///     .restart_delay(Duration::from_millis(100), Duration::from_secs(5))
 ///     .register()?;
 /// # libsam::Result::<()>::Ok(())
 /// ```
@@ -30,21 +34,17 @@ use crate::sys::{application, proc, program};
 pub struct Supervisor {
     interval: Option<Duration>,
     policy: Policy,
-    /// Values of variables. As text they go through the same checks as the environment.
+    /// The defaults of variables. They are text, so that the parsers of the environment check them.
     defaults: BTreeMap<&'static str, String>,
 }
 
 impl Supervisor {
-    /// Describes a supervisor that restarts the program when it dies, or sends no heartbeat for `interval`.
+    /// Creates a supervisor that restarts the program if it dies, or sends no heartbeat for
+    /// `interval`.
     ///
-    /// A silent instance gets the [warning signal](Self::warn_signal), SIGTERM, which ends most programs. SIGKILL follows
-    /// after another interval. The interval may be from 1 ms to 24 days.
-    ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// let supervisor = libsam::Supervisor::new(Duration::from_millis(500));
-    /// ```
+    /// A silent instance first receives the [warning signal](Self::warn_signal), which terminates
+    /// most programs. SIGKILL follows after another interval. The interval may be from 1 ms to
+    /// 24 days.
     pub fn new(interval: Duration) -> Self {
         Supervisor {
             interval: Some(interval),
@@ -52,12 +52,7 @@ impl Supervisor {
         }
     }
 
-    /// Describes a supervisor that restarts the program when it dies, and expects no heartbeats.
-    ///
-    /// # Examples
-    /// ```
-    /// let supervisor = libsam::Supervisor::without_interval();
-    /// ```
+    /// Creates a supervisor that restarts the program if it dies, and expects no heartbeats.
     pub fn without_interval() -> Self {
         Supervisor {
             interval: None,
@@ -66,64 +61,37 @@ impl Supervisor {
         }
     }
 
-    /// Sets what follows the failure of an instance. The default is a restart.
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.recovery(libsam::Recovery::Quit);
-    /// ```
+    /// Sets what happens when an instance fails. The default is a restart.
     pub fn recovery(mut self, recovery: Recovery) -> Self {
         self.policy.recovery = recovery;
         self
     }
 
-    /// Lets the program work only while its node of a corosync cluster has quorum.
+    /// Lets the program run only while its node of a corosync cluster has quorum.
     ///
-    /// [`Instance::start`] waits for quorum. An instance that loses it is warned and killed, despite its heartbeats.
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.quorum(true);
-    /// ```
+    /// [`Instance::start`] waits for quorum. An instance that loses quorum is warned and then
+    /// killed, even if it sends heartbeats.
     pub fn quorum(mut self, on: bool) -> Self {
         self.policy.quorum = on;
         self
     }
 
-    /// Publishes the state of the program in cmap, where the watchdog service of corosync reads it.
+    /// Publishes the state of the program in cmap, where corosync's watchdog service reads it.
     ///
     /// With [`Recovery::Quit`], that service resets the node when the program fails.
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.cmap(true);
-    /// ```
     pub fn cmap(mut self, on: bool) -> Self {
         self.policy.cmap = on;
         self
     }
 
-    /// Sets the name in the log and in sam-status (`SAM_NAME`). The default is the file name of the program.
+    /// Sets the name that the log and sam-status show (`SAM_NAME`).
     ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.name("shop");
-    /// ```
+    /// The default is the file name of the program.
     pub fn name(self, name: impl Into<String>) -> Self {
         self.set("SAM_NAME", name.into())
     }
 
-    /// Sets the destination of the supervisor's log (`SAM_LOG`).
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.log(libsam::LogTarget::Stderr);
-    /// ```
+    /// Sets where the supervisor writes its log (`SAM_LOG`).
     pub fn log(self, target: LogTarget) -> Self {
         let value = match target {
             LogTarget::Auto => "auto",
@@ -135,45 +103,26 @@ impl Supervisor {
         self.set("SAM_LOG", value)
     }
 
-    /// Sets whether the lines of the log on standard error show the time (`SAM_LOG_TIME`).
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.log_time(true);
-    /// ```
+    /// Sets whether log lines on standard error have a timestamp (`SAM_LOG_TIME`).
     pub fn log_time(self, on: bool) -> Self {
         self.set("SAM_LOG_TIME", on)
     }
 
-    /// Allows at most `restarts` within `window`, a whole number of seconds (`SAM_RESTART_LIMIT`).
+    /// Allows at most `restarts` within `window`, which must be a whole number of seconds
+    /// (`SAM_RESTART_LIMIT`).
     ///
-    /// One more failure ends the supervisor. There is no limit by default.
-    ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.restart_limit(5, Duration::from_secs(60));
-    /// ```
+    /// After one more failure, the supervisor exits. By default there is no limit.
     pub fn restart_limit(self, restarts: u32, window: Duration) -> Self {
-        self.set(
-            "SAM_RESTART_LIMIT",
-            format!("{restarts}/{}ms", whole_ms(window)),
-        )
+        let window_ms = whole_ms(window);
+        self.set("SAM_RESTART_LIMIT", format!("{restarts}/{window_ms}ms"))
     }
 
-    /// Delays restarts, by a time that doubles from `first` up to `longest` (`SAM_RESTART_DELAY`).
+    /// Delays each restart by a time that doubles from `first` up to `longest`
+    /// (`SAM_RESTART_DELAY`).
     ///
-    /// By default the delay begins after ten instances that failed within a second each. It grows from 10 ms to 1 s, and
-    /// ends once an instance has been well for ten seconds. If both times are zero, no restart is delayed.
-    ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.restart_delay(Duration::from_millis(100), Duration::from_secs(5));
-    /// ```
+    /// If both times are zero, restarts are never delayed. By default, only a crash loop is
+    /// delayed: after ten instances have each failed within a second, the delay grows from 10 ms to
+    /// 1 s, until an instance has been healthy for ten seconds.
     pub fn restart_delay(self, first: Duration, longest: Duration) -> Self {
         match (whole_ms(first), whole_ms(longest)) {
             (0, 0) => self.set("SAM_RESTART_DELAY", 0),
@@ -181,56 +130,42 @@ impl Supervisor {
         }
     }
 
-    /// Sets how long an instance has to run until the delay is the first one again (`SAM_RESTART_RESET`, 10 s).
+    /// Sets how long an instance must run to reset the restart delay (`SAM_RESTART_RESET`).
     ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.restart_reset(Duration::from_secs(60));
-    /// ```
+    /// The default is 10 s.
     pub fn restart_reset(self, time: Duration) -> Self {
-        self.set("SAM_RESTART_RESET", whole_ms(time))
+        self.set("SAM_RESTART_RESET", format!("{}ms", whole_ms(time)))
     }
 
-    /// Also restarts an instance that fails before [`Instance::start`], except the first (`SAM_RESTART_EARLY`).
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.restart_early(true);
-    /// ```
+    /// Also restarts an instance that fails before [`Instance::start`], unless it is the first one
+    /// (`SAM_RESTART_EARLY`).
     pub fn restart_early(self, on: bool) -> Self {
         self.set("SAM_RESTART_EARLY", on)
     }
 
-    /// Always or never keeps the next instance forked in advance (`SAM_STANDBY`). By default the supervisor decides.
+    /// Sets whether the supervisor keeps a spare, which is the next instance forked in advance
+    /// (`SAM_STANDBY`).
     ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.standby(true);
-    /// ```
+    /// By default it keeps one only if forks are slow.
     pub fn standby(self, on: bool) -> Self {
         self.set("SAM_STANDBY", on)
     }
 
     /// Kills the processes that an instance leaves behind (`SAM_KILL_GROUP`).
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.kill_group(true);
-    /// ```
     pub fn kill_group(self, on: bool) -> Self {
         self.set("SAM_KILL_GROUP", on)
     }
 
     /// Sets the signal that warns a silent instance, or `None` for no warning (`SAM_WARN_SIGNAL`).
     ///
-    /// The default is SIGTERM, which ends an instance that does not handle it. A heartbeat calls off the kill.
+    /// The default is SIGTERM. An instance that survives the signal has one more interval in which
+    /// a heartbeat cancels the kill.
+    ///
+    /// If the program handles SIGTERM, choose a signal that it does not handle. Otherwise the
+    /// warning starts a graceful shutdown, and the restart has to wait for the slowest request.
     ///
     /// # Examples
+    ///
     /// ```
     /// # let supervisor = libsam::Supervisor::without_interval();
     /// let supervisor = supervisor.warn_signal(libsam::Signal::USR1);
@@ -239,72 +174,52 @@ impl Supervisor {
         self.set("SAM_WARN_SIGNAL", signal.into().map_or(0, Signal::number))
     }
 
-    /// Ends a hung instance by `signal` in place of SIGKILL, to get a core file (`SAM_HANG_SIGNAL`).
+    /// Kills a hung instance with `signal` instead of SIGKILL, for example to get a core dump
+    /// (`SAM_HANG_SIGNAL`).
     ///
     /// # Examples
+    ///
     /// ```
     /// # let supervisor = libsam::Supervisor::without_interval();
+    /// // Turn off the warning, which would terminate the instance first.
     /// let supervisor = supervisor.warn_signal(None).hang_signal(libsam::Signal::ABRT);
     /// ```
     pub fn hang_signal(self, signal: Signal) -> Self {
         self.set("SAM_HANG_SIGNAL", signal.number())
     }
 
-    /// Sets the time from the [hang signal](Self::hang_signal) to SIGKILL (`SAM_HANG_GRACE`, 10 s).
+    /// Sets the time between the [hang signal](Self::hang_signal) and SIGKILL (`SAM_HANG_GRACE`).
     ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.hang_signal(libsam::Signal::ABRT).hang_grace(Duration::from_secs(30));
-    /// ```
+    /// The default is 10 s.
     pub fn hang_grace(self, time: Duration) -> Self {
-        self.set("SAM_HANG_GRACE", whole_ms(time))
+        self.set("SAM_HANG_GRACE", format!("{}ms", whole_ms(time)))
     }
 
-    /// Sets the time that the kernel has to write the core file of a crashed instance (`SAM_CORE_GRACE`).
+    /// Sets how long the kernel may take to write the core dump of a crashed instance
+    /// (`SAM_CORE_GRACE`).
     ///
-    /// # Examples
-    /// ```
-    /// # use std::time::Duration;
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.core_grace(Duration::from_secs(120));
-    /// ```
+    /// The default is 30 s.
     pub fn core_grace(self, time: Duration) -> Self {
-        self.set("SAM_CORE_GRACE", whole_ms(time))
+        self.set("SAM_CORE_GRACE", format!("{}ms", whole_ms(time)))
     }
 
-    /// Spares a silent instance while a debugger traces it (`SAM_DEBUG_HOLD`).
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.debug_hold(cfg!(debug_assertions));
-    /// ```
+    /// Ignores missed heartbeats while a debugger is attached to the instance (`SAM_DEBUG_HOLD`).
     pub fn debug_hold(self, on: bool) -> Self {
         self.set("SAM_DEBUG_HOLD", on)
     }
 
-    /// Passes the supervisor's signals on to the instance, which is the default (`SAM_FORWARD_SIGNALS`).
+    /// Sets whether the supervisor forwards signals to the instance (`SAM_FORWARD_SIGNALS`).
     ///
-    /// Turn it off where the service manager signals all processes of the program.
-    ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.forward_signals(false);
-    /// ```
+    /// It does by default. Turn forwarding off if the service manager signals every process of the
+    /// program.
     pub fn forward_signals(self, on: bool) -> Self {
         self.set("SAM_FORWARD_SIGNALS", on)
     }
 
-    /// Sets the messages that the supervisor sends to systemd (`SAM_NOTIFY`).
+    /// Sets which messages the supervisor sends to systemd (`SAM_NOTIFY`).
     ///
-    /// # Examples
-    /// ```
-    /// # let supervisor = libsam::Supervisor::without_interval();
-    /// let supervisor = supervisor.notify(libsam::Notify::Readiness);
-    /// ```
+    /// Use this instead of a crate such as sd-notify. By default, systemd accepts messages only
+    /// from the process that it started, which is the supervisor.
     pub fn notify(self, messages: Notify) -> Self {
         let value = match messages {
             Notify::Nothing => "0",
@@ -314,58 +229,70 @@ impl Supervisor {
         self.set("SAM_NOTIFY", value)
     }
 
-    /// Makes this process the supervisor, and returns in a forked copy of it: once now, and once after each restart.
+    /// Turns this process into the supervisor, and returns in a forked copy of it: once now, and
+    /// once after each restart.
     ///
-    /// Each instance begins with the memory and the descriptors that the process has at this call. So read the
-    /// configuration and bind sockets before it, and start threads after it. Standard output is flushed first; flush
-    /// a `BufWriter` of your own, or each instance writes its contents again.
+    /// Each instance starts with the memory and file descriptors that the process has at this call.
+    /// Read the configuration and bind sockets before the call, and start threads after it.
+    /// Standard output is flushed first. Flush any `BufWriter` of your own, or each instance will
+    /// write its contents again.
     ///
-    /// The supervisor never returns. It ends with the exit code or the signal of its last instance.
+    /// The call never returns in the supervisor, which exits with the exit code or signal of its
+    /// last instance.
     ///
     /// # Errors
-    /// No process is left behind after an error, and the call may be repeated with the same settings.
     ///
-    /// - [`Error::Threads`] or [`Error::Epoll`] if the process cannot be forked safely. These checks need `/proc`.
-    /// - [`Error::Variable`] or [`Error::InvalidArgument`] for an invalid setting of the environment or the program.
-    /// - [`Error::Corosync`] if [`quorum`](Self::quorum) or [`cmap`](Self::cmap) is set, and corosync is not there.
-    /// - [`Error::AlreadyRegistered`] in an instance, and [`Error::Namespace`] after unshare(2).
-    /// - [`Error::System`] if the system refuses a process, memory or a descriptor.
+    /// An error leaves no process behind, and the call may be repeated with the same settings.
+    ///
+    /// - [`Error::Threads`] if the process has other threads.
+    /// - [`Error::Epoll`] if the process has an epoll descriptor. This check needs `/proc`.
+    /// - [`Error::InvalidArgument`] if a method of this builder was given an invalid value.
+    /// - [`Error::Variable`] if an environment variable has an invalid value.
+    /// - [`Error::Corosync`] if [`quorum`](Self::quorum) or [`cmap`](Self::cmap) is enabled and
+    ///   corosync is unavailable.
+    /// - [`Error::AlreadyRegistered`] if this process is already an instance.
+    /// - [`Error::Namespace`] after unshare(2) of a time or PID namespace.
+    /// - [`Error::System`] if the system is out of processes, memory or descriptors, or offers no
+    ///   way to find out whether the process has other threads.
     ///
     /// # Examples
+    ///
     /// ```no_run
     /// println!("printed once");
     /// let instance = libsam::Supervisor::without_interval().register()?;
-    /// println!("printed by each instance, now by number {}", instance.id());
+    /// println!("printed by instance {}", instance.id());
     /// # libsam::Result::<()>::Ok(())
     /// ```
     pub fn register(self) -> Result<Instance> {
         if session::current().is_some_and(|session| session.is_registered()) {
             return Err(Error::AlreadyRegistered);
         }
-        let settings = self.settings(program::variable)?;
-        require_one_thread()?;
+
+        // This comes first because another thread could be changing the environment.
+        threads::require_single_thread()?;
         if let Some(fd) = application::epoll_descriptor() {
             return Err(Error::Epoll(fd));
         }
-        // A standard output that cannot be written is no reason to run unsupervised.
-        let _ = io::stdout().flush();
-        self.register_with(settings)
-    }
 
-    fn register_with(self, settings: Settings) -> Result<Instance> {
         let rules = Rules {
             policy: self.policy,
+            settings: self.settings(program::variable)?,
             interval: self.interval.map(checked_interval).transpose()?,
-            settings,
         };
         environment::set_defaults(self.defaults.into_iter().collect());
+
+        // An unwritable standard output is no reason to run unsupervised.
+        let _ = io::stdout().flush();
+
         let failed = Error::during("start the supervisor");
         let session = match session::current() {
             None => session::open(rules, rules.interval.is_some()).map_err(&failed)?,
-            Some(session) if !session.is_registered() && session.rules == rules => session,
+            // An earlier call failed after it had opened the session.
+            Some(session) if session.rules == rules => session,
             Some(_) => return Err(Error::AlreadyRegistered),
         };
-        Ok(Instance::new(session, session.register().map_err(failed)?))
+        let id = session.register().map_err(failed)?;
+        Ok(Instance::new(session, id))
     }
 
     fn set(mut self, variable: &'static str, value: impl ToString) -> Self {
@@ -380,22 +307,45 @@ impl Supervisor {
     }
 
     fn settings(&self, environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings> {
-        // The defaults are read alone first, so that the environment neither hides a bad one nor is blamed for it.
-        Settings::read(|name| self.default(name)).map_err(|malformed| {
-            Error::InvalidArgument(format!("the program's default for {malformed}"))
-        })?;
-        Settings::read(|name| environment(name).or_else(|| self.default(name))).map_err(
-            |Malformed {
-                 variable,
-                 value,
-                 expected,
-                 ..
-             }| Error::Variable {
-                name: variable,
-                value,
-                expected,
-            },
-        )
+        // Check the defaults on their own first, so that the environment neither hides a bad one
+        // nor is blamed for it.
+        Settings::read(|name| self.default(name)).map_err(invalid_argument)?;
+
+        Settings::read(|name| environment(name).or_else(|| self.default(name)))
+            .map_err(invalid_variable)
+    }
+}
+
+/// Describes an invalid default in terms of the method that set it.
+fn invalid_argument(malformed: Malformed) -> Error {
+    let method = method_for(malformed.variable);
+    let expected = match method.as_str() {
+        "restart_limit" => {
+            "expected 1 to 100000 restarts, and a window of whole seconds up to 365 days"
+        }
+        "restart_delay" => {
+            "expected two times from 1 ms to 24 hours, the shorter one first, or both zero"
+        }
+        "restart_reset" | "hang_grace" | "core_grace" => "expected 1 ms to 24 hours",
+        _ => malformed.expected,
+    };
+
+    let value = malformed.value;
+    Error::InvalidArgument(format!(
+        "Supervisor::{method} was given {value}, {expected}"
+    ))
+}
+
+/// Returns the name of the method that sets the default of `variable`.
+fn method_for(variable: &str) -> String {
+    variable.trim_start_matches("SAM_").to_ascii_lowercase()
+}
+
+fn invalid_variable(malformed: Malformed) -> Error {
+    Error::Variable {
+        name: malformed.variable,
+        value: malformed.value,
+        expected: malformed.expected,
     }
 }
 
@@ -407,21 +357,10 @@ fn checked_interval(interval: Duration) -> Result<Duration> {
     match i32::try_from(whole_ms(interval)) {
         Ok(ms @ 1..) => Ok(Duration::from_millis(ms as u64)),
         _ => Err(Error::InvalidArgument(format!(
-            "the interval is {interval:?}, expected 1 ms to 24 days, or Supervisor::without_interval"
+            "Supervisor::new was given {interval:?}, expected 1 ms to 24 days \
+             (or use Supervisor::without_interval)"
         ))),
     }
-}
-
-fn require_one_thread() -> Result<()> {
-    // A thread still exists for a moment after `join` or `thread::scope` has returned.
-    let deadline = Instant::now() + Duration::from_secs(1);
-    while let threads @ 2.. = proc::threads().len() {
-        if Instant::now() > deadline {
-            return Err(Error::Threads(threads));
-        }
-        thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -431,7 +370,8 @@ mod tests {
 
     #[test]
     fn each_variable_has_a_method_with_the_same_effect() {
-        let (new, s) = (Supervisor::without_interval, Duration::from_secs);
+        let new = Supervisor::without_interval;
+        let s = Duration::from_secs;
         let rows = [
             (new().log(LogTarget::Journal), "SAM_LOG", "journal"),
             (new().log_time(true), "SAM_LOG_TIME", "1"),
@@ -473,6 +413,30 @@ mod tests {
                 overridden.unwrap(),
                 "{variable}"
             );
+        }
+    }
+
+    #[test]
+    fn invalid_argument_is_reported_under_the_name_of_its_method() {
+        let new = Supervisor::without_interval;
+        let zero = Duration::ZERO;
+        let second = Duration::from_secs(1);
+        for (supervisor, beginning) in [
+            (new().restart_limit(0, second), "restart_limit was given 0/"),
+            (
+                new().restart_delay(2 * second, second),
+                "restart_delay was given 2000ms..1000ms, expected two times",
+            ),
+            (new().restart_reset(zero), "restart_reset was given 0ms"),
+            (new().hang_grace(zero), "hang_grace was given 0ms"),
+            (new().core_grace(Duration::MAX), "core_grace was given 1"),
+        ] {
+            let text = supervisor.settings(|_| None).unwrap_err().to_string();
+            assert!(
+                text.starts_with(&format!("Supervisor::{beginning}")),
+                "{text}"
+            );
+            assert!(!text.contains("SAM_"), "{text}");
         }
     }
 

@@ -1,76 +1,90 @@
-//! The workers of an instance. The control page shows the one that has been silent for the longest time. So the supervisor
-//! has its name even if no thread runs any more.
+//! Heartbeats of threads and tasks.
+//!
+//! The control page always shows the worker that has been silent the longest, so the supervisor can
+//! name it even if no thread of the instance runs any more.
+
+mod roster;
 
 use std::os::fd::AsFd;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{fmt, thread};
+use std::{fmt, process, thread};
 
-use super::wait::{self, Heartbeat};
-use super::{Error, Incoming, Listener, Result};
+use self::roster::{Key, Roster};
+use super::wait::{Heartbeat, Outcome, Wait};
+use super::{Error, Incoming, Listener, Result, StoreHandle};
 use crate::instance::session::Session;
 use crate::shared::control_page::WorkerName;
 use crate::sys::clock;
 use crate::time::{self, MonotonicTime};
 
-static WORKERS: Mutex<Vec<Arc<Record>>> = Mutex::new(Vec::new());
-static WORKER_LEFT: Condvar = Condvar::new();
+/// The number of heartbeats per interval that are recorded for one worker. The rest are skipped,
+/// so that busy workers do not contend for the roster.
+const RECORDED_PER_INTERVAL: u64 = 1000;
 
-struct Record {
-    name: WorkerName,
-    heartbeat_ns: AtomicU64,
-}
+static ROSTER: Mutex<Roster> = Mutex::new(Roster::new());
+static ALL_FINISHED: Condvar = Condvar::new();
 
-/// The handle by which a thread or a task shows that it works, from [`Instance::worker`](crate::Instance::worker).
+/// A handle with which a thread or task shows that it is making progress.
 ///
-/// The program counts as alive only while the instance and each of its workers send a heartbeat per interval. The
-/// supervisor's log names the one that fell silent first, and calls the instance itself `main`. A main thread without
-/// work of its own calls [`wait_for_workers`](crate::Instance::wait_for_workers).
+/// [`Instance::worker`](crate::Instance::worker) returns one. The program counts as healthy only
+/// while the instance and every worker each send a heartbeat per interval. The supervisor's log
+/// names the worker that fell silent first, and calls the instance itself `main`. A main thread
+/// with no work of its own can call [`wait_for_workers`](crate::Instance::wait_for_workers).
 ///
-/// Move the handle into its thread. A worker that drops it has finished, also by `?`. If a panic drops it, the worker
-/// counts as silent, and the recovery follows an interval later. **To restart after an error, lend the handle and unwrap the
-/// result**, as below: a function that owns the handle has dropped it before its caller panics.
+/// Move the handle into its thread. What happens when that thread stops depends on how it stops:
 ///
-/// A supervisor without an interval watches no workers.
+/// | The worker | Result |
+/// |---|---|
+/// | drops the handle, even by returning an error with `?` | it has finished, and the program keeps running |
+/// | calls [`fail`](Self::fail) | recovery begins immediately |
+/// | panics or hangs | recovery begins after one interval |
+///
+/// A supervisor without an interval does not notice a worker that panics or hangs.
 ///
 /// # Examples
+///
 /// ```no_run
 #[doc = include_str!("../../examples/workers.rs")]
 /// ```
 #[must_use = "a worker that is dropped has finished"]
 pub struct Worker {
     session: &'static Session,
-    record: Arc<Record>,
-    /// Heartbeats that follow each other more closely count as one, so that busy workers do not contend for the lock.
+    name: WorkerName,
+    id: u64,
+    /// The last recorded heartbeat. It changes only while the roster is locked.
+    heartbeat_ns: AtomicU64,
+    /// The shortest time between two recorded heartbeats.
     resolution_ns: u64,
 }
 
 impl Worker {
     pub(super) fn new(session: &'static Session, name: &str) -> Worker {
-        let record = Arc::new(Record {
-            name: WorkerName::new(name),
-            heartbeat_ns: clock::now().as_ns().into(),
-        });
-        let resolution_ns = session
-            .rules
-            .interval
-            .map_or(1_000_000, |interval| time::ns(interval) / 1000);
-        let worker = Worker {
+        let name = WorkerName::new(name);
+        let key = update_roster(session, |roster| roster.add(name, clock::now()));
+        let interval = session.rules.interval.unwrap_or(Duration::from_secs(1));
+
+        Worker {
             session,
-            record: Arc::clone(&record),
-            resolution_ns,
-        };
-        worker.publish(|workers| workers.push(record));
-        worker
+            name,
+            id: key.id,
+            heartbeat_ns: AtomicU64::new(key.heartbeat.as_ns()),
+            resolution_ns: time::ns(interval) / RECORDED_PER_INTERVAL,
+        }
     }
 
-    /// Tells the supervisor that this worker works. Takes a lock now and then, so it is not for signal handlers.
+    /// Tells the supervisor that this worker is making progress.
+    ///
+    /// This method may take a lock, so do not call it from a signal handler.
     ///
     /// # Errors
-    /// [`Error::Ended`] after [`Instance::end`](crate::Instance::end), and [`Error::SupervisorLost`].
+    ///
+    /// Returns [`Error::Ended`] after [`Instance::end`](crate::Instance::end), and
+    /// [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(worker: libsam::Worker) -> libsam::Result<()> {
     /// # use std::{sync::mpsc::{self, RecvTimeoutError}, time::Duration};
@@ -90,30 +104,83 @@ impl Worker {
         self.session
             .control_page()
             .map_err(Error::during("send a heartbeat"))?;
-        let now_ns = clock::now().as_ns();
-        if now_ns >= self.record.heartbeat_ns.load(Relaxed) + self.resolution_ns {
-            self.publish(|_| {
-                self.record
-                    .heartbeat_ns
-                    .store(clock::now().as_ns(), Relaxed)
-            });
+
+        if clock::now().as_ns() >= self.heartbeat_ns.load(Relaxed) + self.resolution_ns {
+            self.record_heartbeat();
         }
         Ok(())
     }
 
-    /// Returns the clients of `listener` as [`Instance::incoming`](crate::Instance::incoming) does, with heartbeats of this
-    /// worker. Several workers may share a listener.
+    fn record_heartbeat(&self) {
+        update_roster(self.session, |roster| {
+            let now = clock::now();
+            roster.heartbeat(self.key(), now);
+            self.heartbeat_ns.store(now.as_ns(), Relaxed);
+        });
+    }
+
+    /// Reports that this worker has failed, so that the program is restarted.
     ///
-    /// # Errors
-    /// An item is [`Error::Io`] if accept(2) fails. The iterator ends after an error of [`heartbeat`](Self::heartbeat).
+    /// The effect is that of a failed health check: the instance receives its
+    /// [warning signal](crate::Supervisor::warn_signal) immediately, and is killed one interval
+    /// later. No heartbeat can cancel that. If the supervisor has no interval, the process aborts.
+    ///
+    /// While health checking is stopped, the warning is put off until one interval after the next
+    /// start. After [`Instance::end`](crate::Instance::end), this method does nothing.
     ///
     /// # Examples
+    ///
+    /// ```
+    /// # fn send_mail(worker: &libsam::Worker) -> std::io::Result<()> { Ok(()) }
+    /// # fn example(worker: libsam::Worker) {
+    /// std::thread::spawn(move || {
+    ///     if let Err(error) = send_mail(&worker) {
+    ///         eprintln!("cannot send mail: {error}");
+    ///         worker.fail();
+    ///     }
+    /// });
+    /// # }
+    /// ```
+    pub fn fail(&self) {
+        if self.session.control_page().is_err() {
+            return;
+        }
+        if self.interval().is_none() {
+            // No deadline would follow a warning.
+            process::abort();
+        }
+
+        let is_first = update_roster(self.session, |roster| roster.fail(self.name));
+        if is_first {
+            self.session.report_failure();
+        }
+    }
+
+    /// Returns the time within which each heartbeat is due, or `None` if none are expected.
+    pub fn interval(&self) -> Option<Duration> {
+        self.session.rules.interval
+    }
+
+    /// Returns an iterator over the clients of `listener`, which sends this worker's heartbeats
+    /// while it waits.
+    ///
+    /// Several workers may share a listener. In other respects, this method is like
+    /// [`Instance::incoming`](crate::Instance::incoming).
+    ///
+    /// # Errors
+    ///
+    /// The iterator yields [`Error::Io`] if accept(2) fails. It yields an error of
+    /// [`heartbeat`](Self::heartbeat) once, and then returns `None`.
+    ///
+    /// # Examples
+    ///
     /// ```
     /// # fn example(worker: libsam::Worker) -> libsam::Result<()> {
     /// # use std::io::Write;
-    /// # let listener = std::net::TcpListener::bind("127.0.0.1:7000")?;
+    /// # let listener = libsam::bind("127.0.0.1:7000")?;
     /// for client in worker.incoming(&listener) {
-    ///     let _ = writeln!(client?, "hello"); // a client that has gone ends no worker
+    ///     // A client that has disconnected is no reason to stop.
+    ///     let _ = writeln!(client?, "hello");
     /// }
     /// # Ok(()) }
     /// ```
@@ -121,12 +188,14 @@ impl Worker {
         Incoming::new(self, listener)
     }
 
-    /// Waits until `source` can be read, and sends heartbeats meanwhile. Returns `false` after `timeout`.
+    /// Sends heartbeats until `source` is readable. Returns `false` if `timeout` expires first.
     ///
     /// # Errors
-    /// [`Error::Io`] if poll(2) fails, and the errors of [`heartbeat`](Self::heartbeat).
+    ///
+    /// Returns [`Error::Io`] if poll(2) fails, and the errors of [`heartbeat`](Self::heartbeat).
     ///
     /// # Examples
+    ///
     /// ```
     /// # fn example(worker: libsam::Worker) -> libsam::Result<()> {
     /// # let client = std::net::TcpStream::connect("127.0.0.1:7000")?;
@@ -136,77 +205,81 @@ impl Worker {
     /// # Ok(()) }
     /// ```
     pub fn wait_readable(&self, source: impl AsFd, timeout: Duration) -> Result<bool> {
-        wait::readable(self, source.as_fd(), timeout)
+        Ok(Wait::new(self).readable(source.as_fd(), timeout)? == Outcome::Ready)
     }
 
     /// Sleeps for `time`, and sends heartbeats meanwhile.
     ///
     /// # Errors
-    /// The errors of [`heartbeat`](Self::heartbeat).
     ///
-    /// # Examples
-    /// ```
-    /// # fn example(worker: libsam::Worker) -> libsam::Result<()> {
-    /// worker.sleep(std::time::Duration::from_secs(3600))?;
-    /// # Ok(()) }
-    /// ```
+    /// Returns the errors of [`heartbeat`](Self::heartbeat).
     pub fn sleep(&self, time: Duration) -> Result<()> {
-        wait::sleep(self, time)
+        Wait::new(self).sleep(time)?;
+        Ok(())
     }
 
-    /// Keeps a copy of `data` for later instances. The program has one store, which all workers share.
+    /// Like [`sleep`](Self::sleep), but returns `false` within 100 ms once `shutdown` is set.
+    /// Returns `true` if it has slept for the whole time.
     ///
     /// # Errors
-    /// [`Error::Ended`], and the errors of [`Instance::store`](crate::Instance::store).
     ///
-    /// # Examples
-    /// ```
-    /// # fn example(worker: libsam::Worker) -> libsam::Result<()> {
-    /// # let visitors = std::sync::Mutex::new(0_u64);
-    /// let mut visitors = visitors.lock().unwrap();
-    /// *visitors += 1;
-    /// worker.store(visitors.to_le_bytes())?; // under the lock, so that no older number replaces it
-    /// # Ok(()) }
-    /// ```
-    pub fn store(&self, data: impl AsRef<[u8]>) -> Result<()> {
-        self.session
-            .store(data.as_ref().into())
-            .map_err(Error::during("store the data"))
+    /// Returns the errors of [`heartbeat`](Self::heartbeat).
+    pub fn sleep_unless(&self, time: Duration, shutdown: &AtomicBool) -> Result<bool> {
+        Ok(Wait::new(self).unless(shutdown).sleep(time)? == Outcome::TimedOut)
     }
 
-    /// Makes a change to the workers, and updates the control page.
-    fn publish(&self, change: impl FnOnce(&mut Vec<Arc<Record>>)) {
-        let mut workers = workers();
-        change(&mut workers);
-        let heartbeats = workers.iter().map(|record| {
-            (
-                MonotonicTime::from_ns(record.heartbeat_ns.load(Relaxed)),
-                &record.name,
-            )
-        });
-        if let Ok(Some(page)) = self.session.control_page() {
-            page.set_slowest_worker(heartbeats.min_by_key(|(time, _)| *time));
+    /// Replaces the stored data, as [`StoreHandle::store`] does. All workers share one store.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`StoreHandle::store`].
+    pub fn store(&self, data: impl AsRef<[u8]>) -> Result<()> {
+        StoreHandle::new(self.session).store(data)
+    }
+
+    /// Returns this worker's place in the roster, which the caller must have locked.
+    fn key(&self) -> Key {
+        Key {
+            heartbeat: MonotonicTime::from_ns(self.heartbeat_ns.load(Relaxed)),
+            id: self.id,
         }
     }
 }
 
-fn workers() -> MutexGuard<'static, Vec<Arc<Record>>> {
-    WORKERS.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock_roster() -> MutexGuard<'static, Roster> {
+    ROSTER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until no worker is left. Returns `false` after `timeout`.
+/// Applies `change` to the roster, and publishes the slowest worker on the control page.
+fn update_roster<T>(session: &Session, change: impl FnOnce(&mut Roster) -> T) -> T {
+    let mut roster = lock_roster();
+    let result = change(&mut roster);
+
+    if let Ok(Some(page)) = session.control_page() {
+        page.set_slowest_worker(roster.slowest());
+    }
+    if roster.is_finished() {
+        ALL_FINISHED.notify_all();
+    }
+    result
+}
+
+/// Waits until every worker has finished. Returns `false` if `timeout` expires first.
 pub(super) fn wait_for_all(timeout: Duration) -> bool {
-    let waited = WORKER_LEFT.wait_timeout_while(workers(), timeout, |workers| !workers.is_empty());
-    waited.unwrap_or_else(PoisonError::into_inner).0.is_empty()
+    let (roster, _) = ALL_FINISHED
+        .wait_timeout_while(lock_roster(), timeout, |roster| !roster.is_finished())
+        .unwrap_or_else(PoisonError::into_inner);
+    roster.is_finished()
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // Without an interval no silence is noticed, and `wait_for_workers` would wait for ever.
-        if !thread::panicking() || self.interval().is_none() {
-            self.publish(|workers| workers.retain(|record| !Arc::ptr_eq(record, &self.record)));
-            WORKER_LEFT.notify_all();
+        // A worker that panics stays in the roster, so that the supervisor notices its silence.
+        // Without an interval nobody would notice, and `wait_for_workers` would never return.
+        if thread::panicking() && self.interval().is_some() {
+            return;
         }
+        update_roster(self.session, |roster| roster.remove(self.key()));
     }
 }
 
@@ -216,14 +289,14 @@ impl Heartbeat for Worker {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.session.rules.interval
+        Worker::interval(self)
     }
 }
 
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Worker")
-            .field("name", &self.record.name.to_string())
+            .field("name", &self.name.to_string())
             .finish_non_exhaustive()
     }
 }

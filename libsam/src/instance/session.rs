@@ -5,6 +5,7 @@
 
 mod adoption;
 mod callback_thread;
+mod rust_calls;
 
 use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU32, Ordering};
 use std::time::Duration;

@@ -1,10 +1,14 @@
 //! The supervised programs of the tests.
 
+mod graceful;
+
 use std::io::{self, Write};
+use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use libsam::{Instance, Recovery, Result, Signal, Started, Supervisor};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -21,6 +25,7 @@ mod workers;
 static ALLOCATOR: std::alloc::System = std::alloc::System;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(86_400);
 
 fn supervisor() -> Supervisor {
     Supervisor::new(INTERVAL)
@@ -38,14 +43,28 @@ fn hang() -> Result<()> {
 }
 
 pub fn run(name: &str) -> Result<()> {
+    if let Some(scenario) = name.strip_prefix("graceful: ") {
+        return graceful::server(scenario);
+    }
+
     match name {
         "server" => server::main(),
         "tokio" => tokio_server::main(),
         "workers" => workers::main(),
         "plain" => once()?.end(),
         "thread" => {
-            thread::spawn(hang);
+            spawn_logger()?;
             once()?.end()
+        }
+        "chroot" => Ok(hide_proc()?),
+        "thread without proc" => {
+            hide_proc()?;
+            spawn_logger()?;
+            once()?.end()
+        }
+        "alone without proc" => {
+            hide_proc()?;
+            in_first_instance(supervisor(), |_| panic!("my panic"))
         }
         "runtime" => tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -60,88 +79,242 @@ pub fn run(name: &str) -> Result<()> {
             .start_with(|| true)?
             .end(),
         "failed without cmap" => once()?.mark_failed().map(drop),
-        "second attempt" => {
-            let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-            setrlimit(Resource::RLIMIT_NOFILE, 3, hard).unwrap();
-            println!("{:?}", once().unwrap_err());
-            setrlimit(Resource::RLIMIT_NOFILE, soft, hard).unwrap();
-            thread::scope(|scope| drop(scope.spawn(|| ())));
-            once()?.end()
-        }
-        "ends" => {
-            print!("once ");
-            let alive = supervisor().register()?.start()?;
-            println!("{:?}", alive.restore()?);
-            alive.store([alive.id() as u8])?;
-            match alive.id() {
-                1 => Err(io::Error::other("my error").into()),
-                2 => panic!("my panic"),
-                3 => alive.store([]),
-                _ => alive.end(),
-            }
-        }
-        "defaults" => {
-            let limited = supervisor().name("shop").restart_limit(1, 600 * INTERVAL);
-            println!(
-                "{}",
-                limited.warn_signal(Signal::USR1).register()?.start()?.id()
-            );
-            hang()
-        }
-        "waits" => {
-            let (alive, (mut peer, socket), begin) = (once()?, UnixStream::pair()?, Instant::now());
-            let (finished, sleeper) = (alive.worker("finished"), alive.worker("sleeper"));
-            thread::spawn(move || finished.heartbeat());
-            thread::spawn(move || sleeper.sleep(4 * INTERVAL).map(|()| peer.write(b"x")));
-            assert!(!alive.wait_readable(&socket, INTERVAL * 3 / 2)?);
-            alive.wait_for_workers()?;
-            assert!(
-                begin.elapsed() >= 4 * INTERVAL && alive.wait_readable(&socket, Duration::ZERO)?
-            );
-            let stopped = alive.stop()?;
-            thread::sleep(INTERVAL * 3 / 2);
-            stopped.start()?.end()
-        }
-        "checks" => {
-            let instance = supervisor().register()?;
-            let (called, calls) = mpsc::channel();
-            println!("{}", instance.id());
-            let _alive = match instance.id() {
-                1 => instance.start_with(|| false)?,
-                2 => instance.start_with(|| panic!("my panic"))?,
-                3 => instance.start_with(|| true)?.stop()?.start()?,
-                _ => {
-                    let alive = instance.start_with(move || called.send(()).is_ok())?;
-                    calls.iter().nth(2);
-                    return alive.end();
-                }
-            };
-            hang()
-        }
+        "second attempt" => second_attempt(),
+        "ends" => every_kind_of_exit(),
+        "defaults" => defaults(),
+        "waits" => waits(),
+        "checks" => checks(),
         "all hang" => {
             let alive = once()?;
             let _workers = [alive.worker("first\n\"one\""), alive.worker("second")];
             alive.heartbeat().and_then(|()| hang())
         }
         "main hangs" => once()?.worker("busy").sleep(Duration::MAX),
-        "only worker hangs beside a check" => {
-            let alive = supervisor()
-                .recovery(Recovery::Quit)
-                .register()?
-                .start_with(|| true)?;
-            let _worker = alive.worker("only");
-            hang()
+        "only worker hangs beside a check" => worker_hangs_beside_check(),
+        "worker after the end" => worker_after_end(),
+        "shutdown flag" => shutdown_flag(),
+        "check beside heartbeats" => check_beside_heartbeats(),
+        "worker fails" => in_first_instance(supervisor(), fail_and_continue),
+        "worker fails long before the deadline" => {
+            in_first_instance(Supervisor::new(DAY), fail_and_continue)
         }
-        "worker after the end" => {
-            let (alive, listener) = (once()?, std::net::TcpListener::bind("127.0.0.1:0")?);
-            let worker = alive.worker("late");
-            alive.end()?;
-            assert!(matches!(
-                worker.incoming(&listener).collect::<Vec<_>>()[..],
-                [Err(libsam::Error::Ended)]
-            ));
-            worker.store("late")
+        "worker fails without interval" => {
+            in_first_instance(Supervisor::without_interval(), fail_and_continue)
         }
+        "many workers" => many_workers(),
+        "store handle" => store_handle(),
+        "job warned by SIGUSR1" => graceful::job_warned_by_sigusr1(),
+        "job that ignores SIGTERM" => graceful::ignore_sigterm_and_run("job that is warned"),
+        "job that is warned" => graceful::job_that_is_warned(),
         _ => panic!("no program {name:?}"),
     }
+}
+
+fn second_attempt() -> Result<()> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, 3, hard).unwrap();
+    println!("{:?}", once().unwrap_err());
+    setrlimit(Resource::RLIMIT_NOFILE, soft, hard).unwrap();
+    thread::scope(|scope| drop(scope.spawn(|| ())));
+    once()?.end()
+}
+
+fn every_kind_of_exit() -> Result<()> {
+    print!("once ");
+    let alive = supervisor().register()?.start()?;
+    println!("{:?}", alive.restore()?);
+    alive.store([alive.id() as u8])?;
+    match alive.id() {
+        1 => Err(io::Error::other("my error").into()),
+        2 => panic!("my panic"),
+        3 => alive.store([]),
+        _ => alive.end(),
+    }
+}
+
+fn defaults() -> Result<()> {
+    let limited = supervisor().name("shop").restart_limit(1, 600 * INTERVAL);
+    println!(
+        "{}",
+        limited.warn_signal(Signal::USR1).register()?.start()?.id()
+    );
+    hang()
+}
+
+fn waits() -> Result<()> {
+    let alive = once()?;
+    let (mut peer, socket) = UnixStream::pair()?;
+    let begin = Instant::now();
+
+    let finished = alive.worker("finished");
+    let sleeper = alive.worker("sleeper");
+    thread::spawn(move || finished.heartbeat());
+    thread::spawn(move || sleeper.sleep(4 * INTERVAL).map(|()| peer.write(b"x")));
+
+    assert!(!alive.wait_readable(&socket, INTERVAL * 3 / 2)?);
+    alive.wait_for_workers()?;
+    assert!(begin.elapsed() >= 4 * INTERVAL && alive.wait_readable(&socket, Duration::ZERO)?);
+
+    let stopped = alive.stop()?;
+    thread::sleep(INTERVAL * 3 / 2);
+    stopped.start()?.end()
+}
+
+fn checks() -> Result<()> {
+    let instance = supervisor().register()?;
+    let (called, calls) = mpsc::channel();
+    println!("{}", instance.id());
+    let _alive = match instance.id() {
+        1 => instance.start_with(|| false)?,
+        2 => instance.start_with(|| panic!("my panic"))?,
+        3 => instance.start_with(|| true)?.stop()?.start()?,
+        _ => {
+            let alive = instance.start_with(move || called.send(()).is_ok())?;
+            calls.iter().nth(2);
+            return alive.end();
+        }
+    };
+    hang()
+}
+
+fn worker_hangs_beside_check() -> Result<()> {
+    let alive = supervisor()
+        .recovery(Recovery::Quit)
+        .register()?
+        .start_with(|| true)?;
+    let _worker = alive.worker("only");
+    hang()
+}
+
+fn worker_after_end() -> Result<()> {
+    let alive = once()?;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let worker = alive.worker("late");
+    alive.end()?;
+    assert!(matches!(
+        worker.incoming(&listener).collect::<Vec<_>>()[..],
+        [Err(libsam::Error::Ended)]
+    ));
+    worker.store("late")
+}
+
+fn spawn_logger() -> Result<()> {
+    // A thread sets its own name, so wait until it runs.
+    let (started, has_started) = mpsc::channel();
+    thread::Builder::new()
+        .name("logger".into())
+        .spawn(move || {
+            started.send(()).unwrap();
+            hang()
+        })?;
+    has_started.recv().unwrap();
+    Ok(())
+}
+
+/// Changes the root to a directory that has no /proc.
+fn hide_proc() -> io::Result<()> {
+    let executable = std::env::current_exe()?;
+    std::os::unix::fs::chroot(executable.parent().unwrap())?;
+    assert!(!fs::exists("/proc/self")?);
+    Ok(())
+}
+
+/// Runs `body` in the first instance, and finishes in the second.
+fn in_first_instance(
+    supervisor: Supervisor,
+    body: fn(Instance<Started>) -> Result<()>,
+) -> Result<()> {
+    let alive = supervisor.register()?.start()?;
+    println!("{}", alive.id());
+    if alive.id() == 1 {
+        body(alive)
+    } else {
+        alive.end()
+    }
+}
+
+fn fail_and_continue(alive: Instance<Started>) -> Result<()> {
+    let worker = alive.worker("failing");
+    worker.fail();
+    worker.heartbeat()?;
+    drop(worker);
+    alive.sleep(Duration::MAX)
+}
+
+fn shutdown_flag() -> Result<()> {
+    // With such a long interval, no wait may depend on the next heartbeat to see the flag.
+    let listener = libsam::bind("127.0.0.1:0")?;
+    let alive = Supervisor::new(DAY)
+        .recovery(Recovery::Quit)
+        .register()?
+        .start()?;
+    let worker = alive.worker("sleeper");
+    assert_eq!([alive.interval(), worker.interval()], [Some(DAY); 2]);
+
+    let shutdown = AtomicBool::new(false);
+    assert!(alive.sleep_unless(Duration::from_millis(1), &shutdown)?);
+    thread::scope(|scope| {
+        scope.spawn(|| assert!(!alive.sleep_unless(DAY, &shutdown).unwrap()));
+        scope.spawn(|| assert!(!worker.sleep_unless(DAY, &shutdown).unwrap()));
+        scope.spawn(|| assert_eq!(alive.incoming(&listener).until(&shutdown).count(), 0));
+
+        thread::sleep(Duration::from_millis(200));
+        shutdown.store(true, Ordering::SeqCst);
+    });
+
+    // A waiting client does not keep the loop running, and is not lost.
+    let _client = TcpStream::connect(listener.local_addr()?)?;
+    assert_eq!(alive.incoming(&listener).until(&shutdown).count(), 0);
+    assert!(matches!(alive.incoming(&listener).next(), Some(Ok(_))));
+    alive.end()
+}
+
+fn check_beside_heartbeats() -> Result<()> {
+    let instance = supervisor().warn_signal(None).register()?;
+    println!("{}", instance.id());
+
+    let alive = match instance.id() {
+        1 => instance.start_with(|| hang().is_ok())?,
+        2 => instance.start_with(|| false)?,
+        _ => return instance.end(),
+    };
+    loop {
+        alive.heartbeat()?;
+        alive.sleep(INTERVAL)?;
+    }
+}
+
+fn many_workers() -> Result<()> {
+    let alive = Supervisor::without_interval()
+        .recovery(Recovery::Quit)
+        .register()?
+        .start()?;
+    let workers: Vec<_> = (0..10_000).map(|n| alive.worker(n.to_string())).collect();
+
+    for _ in 0..30 {
+        // Heartbeats that follow each other more closely would be skipped.
+        thread::sleep(Duration::from_millis(2));
+        for worker in &workers {
+            worker.heartbeat()?;
+        }
+    }
+
+    drop(workers);
+    alive.wait_for_workers()?;
+    alive.end()
+}
+
+fn store_handle() -> Result<()> {
+    let alive = supervisor().register()?.start()?;
+    let handle = alive.store_handle();
+    if alive.id() == 1 {
+        let clone = &handle.clone();
+        return thread::scope(|scope| scope.spawn(|| clone.store("from a thread")).join().unwrap());
+    }
+
+    let stored = handle.restore()?.unwrap_or_default();
+    println!("{}", String::from_utf8_lossy(&stored));
+    alive.end()?;
+    assert!(matches!(handle.store("late"), Err(libsam::Error::Ended)));
+    Ok(())
 }

@@ -83,7 +83,7 @@ impl Session {
 
     /// Reports a failed health check to the supervisor, and sends this process its warning signal. Does nothing if
     /// health checking was stopped meanwhile.
-    fn report_unhealthy(&self, seen: u32) {
+    pub(super) fn report_unhealthy(&self, seen: u32) {
         let Ok(_locked) = self.lock() else { return };
         let Ok(control_page) = self.control_page_in(&[CallState::Started]) else {
             return;

@@ -1,0 +1,142 @@
+//! The programs in `examples/`, as their clients see them.
+
+use std::io::{self, BufRead, BufReader};
+use std::net::{SocketAddr, TcpStream};
+
+use nix::sys::signal::Signal;
+
+use crate::harness::{Program, ask, send, trials};
+
+trials![
+    server_keeps_data_and_clients_over_crashes_and_hangs,
+    tokio_server_keeps_data_and_clients_over_crashes_and_hangs,
+    worker_that_panics_or_hangs_restarts_the_server,
+    idle_workers_exit_on_sigterm,
+    tokio_server_recovers_from_a_stall_during_a_long_request,
+    tokio_server_recovers_from_a_deadlock_on_an_async_mutex,
+    tokio_server_recovers_from_a_deadlock_on_a_std_mutex,
+    tokio_server_recovers_from_a_poisoned_mutex,
+    tokio_server_serves_400_clients_that_connected_during_a_hang,
+    tokio_server_drains_and_exits_0_on_sigterm,
+];
+
+/// Starts an example, and lets it count one visitor.
+fn start(example: &str) -> (Program, SocketAddr) {
+    let mut server = Program::start(example, &[("SAM_RESTART_DELAY", "100ms")]);
+    let address = server.address();
+    assert_eq!(server.line(), "instance 1 begins at 0");
+    assert_eq!(ask(address, "hello"), "visitor 1\n");
+    (server, address)
+}
+
+/// Crashes and hangs an example that has `loops` accept loops.
+fn survives(example: &str, loops: usize, errors: &[&str]) {
+    let (mut server, address) = start(example);
+    for (next, fault) in (2..).zip(["crash", "hang", "crash"]) {
+        assert_eq!(ask(address, fault), "");
+        let restarted = format!("instance {next} begins at {}", next - 1);
+        let answer = format!("visitor {next}\n");
+
+        if loops == 1 {
+            // This client connects while there is no instance.
+            assert_eq!(ask(address, "hello"), answer);
+            assert_eq!(server.line(), restarted);
+        } else {
+            // The other loops keep serving until the restart.
+            assert_eq!(server.line(), restarted);
+            assert_eq!(ask(address, "hello"), answer);
+        }
+    }
+
+    for _ in 0..loops {
+        assert_eq!(ask(address, "quit"), "");
+    }
+    assert!(server.finish("", errors).success());
+}
+
+fn server_keeps_data_and_clients_over_crashes_and_hangs() {
+    survives("server", 1, &["exited 101", "died of SIGTERM"]);
+}
+
+fn tokio_server_keeps_data_and_clients_over_crashes_and_hangs() {
+    survives("tokio", 1, &["died of SIGABRT", "died of SIGUSR1"]);
+}
+
+fn worker_that_panics_or_hangs_restarts_the_server() {
+    survives("workers", 3, &["worker \"server "]);
+}
+
+fn idle_workers_exit_on_sigterm() {
+    let (server, _) = start("workers");
+    server.signal_supervisor(Signal::SIGTERM);
+    assert!(server.finish("", &[]).success());
+}
+
+/// Starts a request that takes `seconds`, and waits until the server is working on it.
+fn begin_slow_request(address: SocketAddr, seconds: u32) -> BufReader<TcpStream> {
+    let mut client = send(address, &format!("slow {seconds}"));
+    let mut line = String::new();
+    client.read_line(&mut line).unwrap();
+    assert_eq!(line, "working\n");
+    client
+}
+
+/// Injects `fault` into the tokio server while it has a long request in flight.
+fn recovers_from(fault: &str, cause: &str) {
+    let (mut server, address) = start("tokio");
+    let _long_request = begin_slow_request(address, 3600);
+
+    let _fault = send(address, fault);
+    assert_eq!(server.line(), "instance 2 begins at 1");
+    assert_eq!(ask(address, "hello"), "visitor 2\n");
+
+    server.signal_supervisor(Signal::SIGTERM);
+    assert!(server.finish("", &[cause]).success());
+}
+
+fn tokio_server_recovers_from_a_stall_during_a_long_request() {
+    recovers_from("stall", "died of SIGUSR1");
+}
+
+fn tokio_server_recovers_from_a_deadlock_on_an_async_mutex() {
+    recovers_from("deadlock", "died of SIGUSR1");
+}
+
+fn tokio_server_recovers_from_a_deadlock_on_a_std_mutex() {
+    recovers_from("deadlock-std", "died of SIGUSR1");
+}
+
+fn tokio_server_recovers_from_a_poisoned_mutex() {
+    recovers_from("poison", "Error: a handler has poisoned the state");
+}
+
+fn tokio_server_serves_400_clients_that_connected_during_a_hang() {
+    let (mut server, address) = start("tokio");
+    let _fault = send(address, "hang");
+    server.wait_for_log("blocking with the state locked");
+
+    // Hold up the restart, so that every client has to fit into the backlog.
+    server.signal_supervisor(Signal::SIGSTOP);
+    let clients: Vec<_> = (0..400).map(|_| send(address, "hello")).collect();
+    server.signal_supervisor(Signal::SIGCONT);
+
+    let mut numbers = vec![];
+    for client in clients {
+        let answer = io::read_to_string(client).unwrap();
+        let number = answer.trim_start_matches("visitor ").trim_end();
+        numbers.push(number.parse::<u32>().unwrap());
+    }
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(2..=401));
+    assert_eq!(server.line(), "instance 2 begins at 1");
+}
+
+fn tokio_server_drains_and_exits_0_on_sigterm() {
+    let (server, address) = start("tokio");
+    // The request outlasts two intervals, so the heartbeats must continue during the drain.
+    let request = begin_slow_request(address, 5);
+
+    server.signal_supervisor(Signal::SIGTERM);
+    assert_eq!(io::read_to_string(request).unwrap(), "visitor 2\n");
+    assert_eq!(server.finish("", &[]).code(), Some(0));
+}

@@ -1,0 +1,89 @@
+//! `Supervisor::register`: its settings, and the processes that it refuses.
+
+use std::os::unix::process::ExitStatusExt;
+
+use libtest_mimic::{Completion, Trial};
+
+use crate::harness::{Program, run, trials};
+
+trials![
+    refusal_that_leaves_main_is_a_sentence,
+    register_works_after_a_failure_and_after_a_thread_has_exited,
+    environment_overrides_defaults_of_the_program,
+];
+
+fn refusal_that_leaves_main_is_a_sentence() {
+    for (program, sentence) in [
+        (
+            "thread",
+            "cannot register a process with 2 threads (other threads: logger)",
+        ),
+        (
+            "runtime",
+            "cannot register a process that holds an epoll descriptor",
+        ),
+        ("twice", "this process has called register before"),
+        (
+            "zero interval",
+            "Supervisor::new was given 0ns, expected 1 ms to 24 days",
+        ),
+        (
+            "endless interval",
+            "Supervisor::new was given 18446744073709551615",
+        ),
+        (
+            "bad default",
+            "Supervisor::restart_limit was given 0/1000ms, expected",
+        ),
+        ("check without interval", "a health check needs an interval"),
+        ("failed without cmap", "mark_failed needs Supervisor::cmap"),
+        (
+            "worker after the end",
+            "the program has ended its supervision",
+        ),
+    ] {
+        let status = run(program, "", &[&format!("Error: {sentence}")]);
+        assert_eq!(status.code(), Some(1), "{program}");
+    }
+
+    let program = Program::start("plain", &[("SAM_NOTIFY", "2")]);
+    let status = program.finish("", &["Error: SAM_NOTIFY is \"2\", expected 0, 1 or ready"]);
+    assert_eq!(status.code(), Some(1));
+}
+
+fn register_works_after_a_failure_and_after_a_thread_has_exited() {
+    let first_attempt = "cannot start the supervisor: Too many open files (os error 24)\n";
+    assert!(run("second attempt", first_attempt, &[]).success());
+}
+
+fn environment_overrides_defaults_of_the_program() {
+    let variables = [
+        ("SAM_NAME", "store"),
+        ("SAM_RESTART_LIMIT", "2/600"),
+        ("SAM_WARN_SIGNAL", "USR2"),
+    ];
+    for (variables, name, instances, signal) in [
+        (&variables[..], "store", "1\n2\n3\n", libc::SIGUSR2),
+        (&[], "shop", "1\n2\n", libc::SIGUSR1),
+    ] {
+        let mut program = Program::start("defaults", variables);
+        assert_eq!(program.name(), name);
+        assert_eq!(program.finish(instances, &[]).signal(), Some(signal));
+    }
+}
+
+/// Returns the test that needs permission to call chroot(2).
+pub fn chroot_trial() -> Trial {
+    Trial::ignorable_test("register::threads_are_detected_without_proc", || {
+        if !run("chroot", "", &[]).success() {
+            return Ok(Completion::ignored_with("chroot: Operation not permitted"));
+        }
+
+        // The wording depends on whether a container forbids unshare(2).
+        let status = run("thread without proc", "", &["Error: cannot ", " thread"]);
+        assert_eq!(status.code(), Some(1));
+
+        assert!(run("alone without proc", "1\n2\n", &[]).success());
+        Ok(Completion::Completed)
+    })
+}
