@@ -201,7 +201,9 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn sam_register(instance_id: *mut c_uint) -> cs_error_t {
     guarded(|| {
-        let registered = session::get()?.register();
+        let session = session::get()?;
+        // SAFETY: the caller accepts that the instance has only the calling thread, as after fork(2).
+        let registered = unsafe { session::register_unchecked(session) };
         let id = registered
             .inspect_err(|error| log::explain(session::open_log(), "sam_register", *error))?;
         // SAFETY: the caller promises NULL or room for one unsigned int.

@@ -82,18 +82,48 @@ pub mod service_manager {
 pub mod session {
     pub use crate::instance::session::{Session, current, get, initialize, is_forked, open_log};
 
+    use crate::api::threads::require_single_thread;
     use crate::instance::session::open;
     use crate::settings::Rules;
+
+    /// Makes this process the supervisor, as `sam_register` does, and returns the instance id in
+    /// each instance. The process may have other threads.
+    ///
+    /// # Safety
+    /// The instance has no copy of those threads, and the C library reuses their stacks. It must
+    /// not use anything that it has borrowed from them. In the supervisor, they must tolerate that
+    /// their listening and UDP sockets are replaced after `sam_finalize`.
+    ///
+    /// # Errors
+    /// The first instance could not be started.
+    ///
+    /// Safe code has no other way to register without the check for threads:
+    ///
+    /// ```compile_fail,E0624
+    /// libsam::engine::session::Session::default().register();
+    /// ```
+    ///
+    /// Nor can it reach the memory of the data store:
+    ///
+    /// ```compile_fail,E0624
+    /// libsam::engine::session::Session::default().data().unwrap().lock();
+    /// ```
+    #[allow(unsafe_code)]
+    pub unsafe fn register_unchecked(session: &Session) -> crate::error::Result<u32> {
+        session.register()
+    }
 
     /// Makes this process the supervisor of a [wrapper](super::wrapper), and returns the session
     /// and the instance id in each instance. The supervisor calls `cleanup` before it exits.
     ///
     /// # Errors
-    /// The first instance could not be started.
+    /// The process has other threads, or the first instance could not be started.
     pub fn register_wrapper(
         rules: Rules,
         cleanup: &dyn Fn(),
     ) -> crate::Result<(&'static Session, u32)> {
+        require_single_thread()?;
+
         let failed = crate::Error::during("start the supervisor");
         let session = open(rules, false).map_err(&failed)?;
         let id = session.register_with_cleanup(cleanup).map_err(failed)?;

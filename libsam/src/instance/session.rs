@@ -235,7 +235,10 @@ impl Session {
 
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
     /// Never returns in the supervisor, which ends with the program.
-    pub fn register(&self) -> Result<u32> {
+    ///
+    /// Rust code may continue in the instance only if this process has no other threads, so every
+    /// caller has to check that or be `unsafe`.
+    pub(crate) fn register(&self) -> Result<u32> {
         self.register_with_cleanup(&|| {})
     }
 

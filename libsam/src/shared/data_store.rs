@@ -36,7 +36,7 @@ impl DataStore {
     ///
     /// # Errors
     /// `WrongState` if this process has become a supervisor, which closes the lock.
-    pub fn lock(&self) -> Result<Locked<'_, Slots>> {
+    pub(crate) fn lock(&self) -> Result<Locked<'_, Slots>> {
         self.0.lock().ok_or(Error::WrongState)
     }
 
