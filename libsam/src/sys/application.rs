@@ -19,6 +19,12 @@ use super::{clock, proc, thread};
 /// /proc is unreadable, a seccomp filter forbids unshare(2), and the C library cannot rule out
 /// other threads.
 pub fn thread_count() -> nix::Result<usize> {
+    // Ask the C library first. The kernel also counts the threads of an emulator such as qemu-user.
+    thread::look_up_symbols();
+    if thread::has_always_been_alone() {
+        return Ok(1);
+    }
+
     if let Some(count) = thread_count_in_proc() {
         return Ok(count);
     }
@@ -28,14 +34,7 @@ pub fn thread_count() -> nix::Result<usize> {
     match Errno::result(unsafe { libc::unshare(libc::CLONE_THREAD) }) {
         Ok(_) => Ok(1),
         Err(Errno::EINVAL) => Ok(2),
-        Err(errno) => {
-            thread::look_up_symbols();
-            if thread::has_always_been_alone() {
-                Ok(1)
-            } else {
-                Err(errno)
-            }
-        }
+        Err(errno) => Err(errno),
     }
 }
 

@@ -62,6 +62,7 @@ pub fn run(name: &str) -> Result<()> {
             spawn_logger()?;
             once()?.end()
         }
+        "alone again without proc" => alone_again_without_proc(),
         "alone without proc" => {
             hide_proc()?;
             in_first_instance(supervisor(), |_| panic!("my panic"))
@@ -217,6 +218,22 @@ fn hide_proc() -> io::Result<()> {
     std::os::unix::fs::chroot(executable.parent().unwrap())?;
     assert!(!fs::exists("/proc/self")?);
     Ok(())
+}
+
+/// The exit code of a program that cannot run on this host.
+pub const SKIPPED: i32 = 77;
+
+/// After a thread has existed, only the kernel knows that the process is alone again.
+fn alone_again_without_proc() -> Result<()> {
+    hide_proc()?;
+    thread::scope(|scope| drop(scope.spawn(|| ())));
+
+    match once() {
+        Err(libsam::Error::System { source, .. }) if source.raw_os_error() == Some(libc::EPERM) => {
+            std::process::exit(SKIPPED)
+        }
+        alive => alive?.end(),
+    }
 }
 
 /// Runs `body` in the first instance, and finishes in the second.

@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use libtest_mimic::{Completion, Trial};
 
 use crate::harness::{Program, run, trials};
+use crate::programs::SKIPPED;
 
 trials![
     refusal_that_leaves_main_is_a_sentence,
@@ -72,18 +73,23 @@ fn environment_overrides_defaults_of_the_program() {
     }
 }
 
-/// Returns the test that needs permission to call chroot(2).
+/// Returns the test that needs permission to call chroot(2) and unshare(2).
 pub fn chroot_trial() -> Trial {
     Trial::ignorable_test("register::threads_are_detected_without_proc", || {
         if !run("chroot", "", &[]).success() {
             return Ok(Completion::ignored_with("chroot: Operation not permitted"));
         }
 
-        // The wording depends on whether a container forbids unshare(2).
-        let status = run("thread without proc", "", &["Error: cannot ", " thread"]);
-        assert_eq!(status.code(), Some(1));
-
         assert!(run("alone without proc", "1\n2\n", &[]).success());
+
+        let status = run("alone again without proc", "", &[]);
+        if status.code() == Some(SKIPPED) {
+            return Ok(Completion::ignored_with("unshare: Operation not permitted"));
+        }
+        assert!(status.success());
+
+        let refusal = "Error: cannot register a process with 2 threads or more";
+        assert_eq!(run("thread without proc", "", &[refusal]).code(), Some(1));
         Ok(Completion::Completed)
     })
 }
