@@ -42,6 +42,7 @@ pub const ALL: &[Measurement] = &[
     Measurement("lateness of a warning, interval 10 ms", "warning 10 25", 10, Nanoseconds, TimesBetter(1.2)),
     Measurement("lateness of a warning, interval 50 ms", "warning 50 10", 10, Nanoseconds, TimesBetter(1.2)),
     Measurement("lateness of a warning, interval 200 ms", "warning 200 5", 8, Nanoseconds, TimesBetter(1.2)),
+    Measurement("lateness of a warning, 2000 threads", "warning_threads 200 2000", 10, Nanoseconds, AtMost(10e6)),
     Measurement("start-up of a program", "start_up 100 ./empty-linked", 15, Nanoseconds, TimesBetter(1.8)),
     Measurement("private memory of a supervisor", "memory", 7, Bytes, AtMost(72.0 * 1024.0)),
     Measurement("heartbeat from Rust", "heartbeat_flood 10 100000", 10, Nanoseconds, TimesC(1.2)),

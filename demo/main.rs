@@ -32,6 +32,8 @@ struct Demo {
     daemon: Child,
     /// The lines that the daemon printed, each with its time.
     lines: Receiver<(Instant, String)>,
+    /// The lines of the supervisor's log, unless the user has sent it elsewhere.
+    log: Option<Receiver<(Instant, String)>>,
     port: u16,
     began: Instant,
 }
@@ -63,23 +65,18 @@ impl Demo {
     fn begin(daemon: &str) -> Outcome<Demo> {
         let began = Instant::now();
         let mut command = Command::new(daemon);
-        // The lines of the log would stand between those of the demo.
+        // The log would get between the lines of the demo, which shows only the diagnosis from it.
         if std::env::var_os("SAM_LOG").is_none() {
-            command.env("SAM_LOG", "off");
+            command.env("SAM_LOG", "stderr").stderr(Stdio::piped());
         }
         let mut daemon = command.stdout(Stdio::piped()).process_group(0).spawn()?;
-        let output = BufReader::new(daemon.stdout.take().ok_or("no output")?);
-        let (sender, lines) = channel();
-        std::thread::spawn(move || {
-            for line in output.lines().map_while(Result::ok) {
-                if sender.send((Instant::now(), line)).is_err() {
-                    break;
-                }
-            }
-        });
+        let lines = read_lines(daemon.stdout.take().ok_or("no output")?);
+        let log = daemon.stderr.take().map(read_lines);
+
         let mut demo = Demo {
             daemon,
             lines,
+            log,
             port: 0,
             began,
         };
@@ -129,6 +126,7 @@ impl Demo {
                 warned - hung
             ),
         );
+        self.say_diagnosis(second);
         expect(answer(waiting)?, second)?;
         let well = self.ask("count")?;
         self.say(
@@ -150,6 +148,7 @@ impl Demo {
                 warned - hung
             ),
         );
+        self.say_diagnosis(second);
         let third = self.ask("count")?;
         let took = warned.elapsed();
         self.say(
@@ -199,6 +198,17 @@ impl Demo {
         println!("{time:>7.3} s  {:>7}  {:>8}  {what}", who.pid, who.instance);
     }
 
+    /// Prints the supervisor's diagnosis of the latest hang. There is none without /proc.
+    fn say_diagnosis(&self, who: Answer) {
+        let Some(log) = &self.log else { return };
+        while let Ok((_, line)) = log.recv_timeout(Duration::from_secs(1)) {
+            if let Some((_, diagnosis)) = line.split_once(" was stuck: ") {
+                self.say(who, &format!("diagnosis: {diagnosis}"));
+                return;
+            }
+        }
+    }
+
     /// Waits for the daemon's next line, which must begin with `begin`. Returns its time and its rest.
     fn line(&self, begin: &str) -> Outcome<(Instant, String)> {
         match self.lines.recv_timeout(PATIENCE) {
@@ -237,6 +247,19 @@ impl Demo {
         let next = self.ask("count")?;
         Ok((next, gone.elapsed()))
     }
+}
+
+/// Reads lines in the background, and notes the time at which each arrives.
+fn read_lines(stream: impl Read + Send + 'static) -> Receiver<(Instant, String)> {
+    let (sender, lines) = channel();
+    std::thread::spawn(move || {
+        for line in BufReader::new(stream).lines().map_while(Result::ok) {
+            if sender.send((Instant::now(), line)).is_err() {
+                break;
+            }
+        }
+    });
+    lines
 }
 
 /// Reads the answer to a request.

@@ -6,8 +6,10 @@
 pub mod backoff;
 pub mod children;
 pub mod cluster_helper;
+pub mod diagnosis;
 pub mod event_loop;
 pub mod forwarding;
+pub mod hang_observer;
 pub mod history;
 pub mod log_event;
 pub mod machine;

@@ -25,6 +25,7 @@ pub mod robust_futex;
 #[cfg(not(loom))]
 pub mod shared_page;
 pub mod signals;
+pub mod snapshot;
 pub mod stderr;
 pub mod stream_socket;
 pub mod thread;

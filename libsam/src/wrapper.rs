@@ -13,6 +13,7 @@
 //! | `Condition` | wrapper | a [`Condition`], which sam-status shows |
 //! | `Postponed` | wrapper | when it last asked to put off the kill of a warned program |
 //! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
+//! | `Evidence` | wrapper | the failed check and the last `STATUS=`, for the diagnosis of a hang |
 //! | `Delivered` | supervisor | a termination signal that the program may have received directly |
 //!
 //! Either side wakes the other with SIGCHLD after it has written `Program` or `Delivered`.

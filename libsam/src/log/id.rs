@@ -40,6 +40,8 @@ log_ids! {
     Delayed = "delayed", "13b8f5322ec68c450943e25d96c34acf";
     GaveUp = "gave-up", "63994d780dedc36f6c9f488a73fca242";
     Warned = "warned", "c8c4ccfdda5c1a07b6d9b83941dcc93f";
+    /// What the threads of a silent instance were doing just before its warning.
+    Diagnosis = "diagnosis", "8facb84f4cd6f5696c01802a7540bd42";
     Recovered = "recovered", "ee2275cc85ccd3ce2e37b58538f30b13";
     Killed = "killed", "12e1edcbebd54166ba6cf97021111bfe";
     /// The instance has crashed or exited, and the kernel needs time to end it.

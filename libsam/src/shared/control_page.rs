@@ -132,6 +132,16 @@ impl InstanceSide {
         store(&self.0, Word::ExitReport, report.to_bits().into());
     }
 
+    /// Stores what a wrapper knows about the health of its program, for the diagnosis of a hang.
+    /// Text that does not fit is cut off.
+    pub fn set_evidence(&self, text: &str) {
+        let mut bytes = text.bytes();
+        for word in &self.0.words()[Word::Evidence as usize..] {
+            let next = std::array::from_fn(|_| bytes.next().unwrap_or(0));
+            word.store(u64::from_ne_bytes(next), Ordering::Release);
+        }
+    }
+
     /// Returns the signal of [`SupervisorSide::note_delivered`], once.
     pub fn take_delivered(&self) -> Option<Signal> {
         let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
@@ -301,6 +311,16 @@ impl SupervisorSide {
     fn answer(&self, answer: Word, since: MonotonicTime) {
         store(&self.0, answer, since.as_ns());
         EventCount(&self.0.futexes()[ANSWERS]).notify();
+    }
+
+    /// Returns the text of [`InstanceSide::set_evidence`], without control characters.
+    pub fn evidence(&self) -> String {
+        let words = &self.0.words()[Word::Evidence as usize..];
+        let bytes = words
+            .iter()
+            .flat_map(|word| word.load(Ordering::Acquire).to_ne_bytes());
+        let bytes: Vec<u8> = bytes.take_while(|&byte| byte != 0).collect();
+        String::from_utf8_lossy(&bytes).replace(char::is_control, "?")
     }
 
     /// Tells a wrapper of a termination signal that its program may have received directly.

@@ -106,8 +106,14 @@ status! {
     last: Text,
     /// A second name of the program under sam-run: that of the command, such as `env`, that starts it.
     alias: Text,
-    /// The name of the program. It is the last line, because the page may have no room for a long name.
+    /// The name of the program. It is near the end, because the page may have no room for a long name.
     program: Text,
+    /// The id of the instance that was last warned for its silence.
+    diagnosis_instance: u32,
+    /// The time of CLOCK_BOOTTIME of that warning.
+    diagnosis_at_ns: u64,
+    /// What that instance was doing just before.
+    diagnosis: Text,
 }
 
 /// The first line of a page while the supervisor writes to it. At other times the first line is `written`.

@@ -70,7 +70,7 @@ pub struct Children {
     /// The processor time of the supervisor up to the last fork.
     processor_time: Duration,
     /// `true` if the instances run in another PID namespace. Their orphans do not become children of the supervisor.
-    are_apart: bool,
+    pub are_apart: bool,
     /// `true` if the program had children before `sam_register`. Without /proc, `left_alone` lacks them.
     had_children: bool,
     /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.

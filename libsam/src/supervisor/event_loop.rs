@@ -1,6 +1,7 @@
 //! The event loop of the supervisor. It turns what the kernel reports, such as signals and ended children, into events
 //! for the state machine, and carries out the effects that the state machine returns, such as the fork of an instance.
 
+mod diagnose;
 mod effects;
 mod events;
 
@@ -12,7 +13,8 @@ use nix::sys::signal::SigSet;
 
 use super::children::Children;
 use super::cluster_helper::ClusterHelper;
-use super::log_event::LogEvent;
+use super::hang_observer::HangObserver;
+use super::log_event::{LogEvent, LogKind};
 use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::reporter::Reporter;
 use super::startup::{InstanceStartupData, RegisterOutcome};
@@ -38,6 +40,7 @@ pub(super) struct Supervisor {
     pub(super) children: Children,
     pub(super) reporter: Reporter,
     pub(super) helper: Option<ClusterHelper>,
+    observer: HangObserver,
     pub(super) waker: Option<SocketWaker>,
     /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so a
     /// hostile instance gains nothing by writing to it.
@@ -84,6 +87,7 @@ impl Supervisor {
             children,
             reporter,
             helper,
+            observer: HangObserver::default(),
             waker,
             finalize_socket,
             is_behind: false,
@@ -113,6 +117,7 @@ impl Supervisor {
                     }
                 }
             }
+            self.report_diagnosis();
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
 
@@ -122,6 +127,7 @@ impl Supervisor {
                 self.collect(&mut events);
             }
             self.check_helper(&mut events);
+            self.observe_silence();
             events.push_back(Event::Tick);
         }
     }
@@ -163,6 +169,9 @@ impl Supervisor {
 
     /// Completes an event by what only the control page tells, and hands it to the reporter.
     fn log(&mut self, mut event: LogEvent) {
+        if matches!(event.kind, LogKind::Warned { .. }) {
+            self.observer.note_warning();
+        }
         event.worker = self
             .children
             .living()

@@ -554,6 +554,18 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
     }
 }
 
+/// Returns the log line with the diagnosis `text` of a silent instance.
+pub fn diagnosis(id: u32, pid: Option<Pid>, text: &str) -> Entry {
+    let mut fields = vec![("INSTANCE", id.to_string())];
+    fields.extend(pid.map(|pid| ("PID", pid.to_string())));
+    Entry {
+        priority: Warning,
+        id: LogId::Diagnosis,
+        text: format!("instance {id} was stuck: {text}"),
+        fields,
+    }
+}
+
 /// Returns the log line about threads that were started before `sam_register`. They stay in the supervisor.
 pub fn threads_left(threads: usize) -> Entry {
     let (were, do_not) = if threads == 1 {

@@ -18,6 +18,7 @@ use std::time::Duration;
 use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance};
 use self::health::{Health, WatchedInstance};
+pub use self::health::{INSPECTION_LEAD, PendingWarning};
 use super::backoff::Backoff;
 use super::log_event::{LogEvent, LogKind};
 use super::restarts::RestartLimiter;

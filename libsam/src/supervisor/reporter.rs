@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::mem;
+use std::time::Duration;
 
 use super::children::Children;
 use super::history::EventHistory;
@@ -26,10 +27,19 @@ const MAX_PENDING_LOG: usize = 4;
 /// program is final, and the pids of instance and spare.
 type StatusPageFingerprint = (Activity, Option<MonotonicTime>, bool, [Option<i32>; 2]);
 
+/// The latest diagnosis of a hang.
+struct Diagnosis {
+    instance: u32,
+    /// The time since boot.
+    at: Duration,
+    text: String,
+}
+
 pub struct Reporter {
     pub log: Log,
     pending: Vec<LogEvent>,
     history: EventHistory,
+    diagnosis: Option<Box<Diagnosis>>,
     is_wrapped: bool,
     /// Boxed, because each fork copies the pages of the stack.
     start_line: Option<Box<StartLine>>,
@@ -50,6 +60,7 @@ impl Reporter {
             history: EventHistory::new(clock::since_boot()),
             is_wrapped: settings.wrapper.is_some(),
             start_line: None,
+            diagnosis: None,
             program: environment::program_name(),
             // No instance may write to the page.
             status_page: page
@@ -80,6 +91,16 @@ impl Reporter {
             self.write_log();
         }
         self.pending.push(event);
+        self.shown = None;
+    }
+
+    /// Logs the diagnosis of a hang after the warning, and keeps it for sam-status.
+    pub fn note_diagnosis(&mut self, instance: u32, pid: Option<Pid>, text: String) {
+        self.write_log();
+        self.log.write(&log_event::diagnosis(instance, pid, &text));
+
+        let at = clock::since_boot();
+        self.diagnosis = Some(Box::new(Diagnosis { instance, at, text }));
         self.shown = None;
     }
 
@@ -227,6 +248,7 @@ impl Reporter {
         };
         let wrapper = machine.rules.settings.wrapper;
         let alias = wrapper.and_then(|wrapper| wrapper.alias.as_ref());
+        let diagnosis = self.diagnosis.as_deref();
         let status: Status<&dyn Display> = Status {
             library: Some(&env!("CARGO_PKG_VERSION")),
             policy: Some(&machine.rules.policy),
@@ -258,6 +280,9 @@ impl Reporter {
             last: last.as_ref().map(|last| last as _),
             alias: alias.map(|alias| alias as _),
             program: Some(&self.program),
+            diagnosis_instance: diagnosis.map(|diagnosis| diagnosis.instance),
+            diagnosis_at_ns: diagnosis.map(|diagnosis| time::ns(diagnosis.at)),
+            diagnosis: diagnosis.map(|diagnosis| &diagnosis.text as _),
         };
         status.write(page.words());
     }

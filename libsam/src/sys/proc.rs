@@ -105,7 +105,19 @@ pub struct Inspection {
 }
 
 pub fn inspect(process: Pid) -> Inspection {
-    Inspection::of(&read(process, "status"), &read(process, "stat"))
+    let status = read(process, "status");
+    // Reading `stat` would wait for the execve(2), which may be closing a file on a mount that hangs.
+    let stat = if is_without_code(&status) {
+        String::new()
+    } else {
+        read(process, "stat")
+    };
+    Inspection::of(&status, &stat)
+}
+
+/// Returns `true` if `status` is that of a process whose execve(2) has not mapped the new program yet.
+pub(super) fn is_without_code(status: &str) -> bool {
+    values_of(status, "VmExe").any(|size| size == "0 kB")
 }
 
 impl Inspection {
@@ -231,17 +243,21 @@ pub fn descriptors() -> Vec<RawFd> {
 ///
 /// opendir(3) is not used: it needs the heap of the application, which may be full or damaged. `sam_start`
 /// gets here, also on the small stack of a signal handler.
-fn numbers(folder: &CStr) -> Vec<i32> {
-    let Ok(folder) = open(folder, OFlag::O_CLOEXEC, Mode::empty()) else {
-        return Vec::new();
-    };
-    let some = iter::from_fn(|| {
+fn numbers(directory: &CStr) -> Vec<i32> {
+    heap::gather(iterate_numbers(directory))
+}
+
+/// Like [`numbers`], but reads only as much of the directory as the caller consumes.
+pub(super) fn iterate_numbers(directory: &CStr) -> impl Iterator<Item = i32> + use<> {
+    let directory = open(directory, OFlag::O_CLOEXEC, Mode::empty()).ok();
+    let batches = iter::from_fn(move || {
+        let directory = directory.as_ref()?;
         let mut room = [0; 256];
         // SAFETY: the kernel writes to room, and no more than its length.
         let length = unsafe {
             libc::syscall(
                 libc::SYS_getdents64,
-                folder.as_raw_fd(),
+                directory.as_raw_fd(),
                 room.as_mut_ptr(),
                 room.len(),
             )
@@ -253,7 +269,7 @@ fn numbers(folder: &CStr) -> Vec<i32> {
             names(entries).filter_map(|name| name.to_str().ok()?.parse().ok()),
         ))
     });
-    heap::gather(some.flatten())
+    batches.flatten()
 }
 
 /// Returns the file names in a buffer that getdents64(2) has filled.

@@ -40,7 +40,7 @@ unsafe impl Send for SharedPage {}
 unsafe impl Sync for SharedPage {}
 
 impl SharedPage {
-    pub const WORDS: usize = 128;
+    pub const WORDS: usize = 256;
     pub const FUTEXES: usize = 64;
 
     /// The length of the memory file, also on machines whose memory pages are larger. No machine has smaller ones.

@@ -11,12 +11,14 @@ mod notifications;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use libsam::engine::control_page::InstanceSide;
 use libsam::engine::process::{ProcessHandle, exit_now};
 use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
 use libsam::engine::signal::Signal;
 use nix::sys::prctl;
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
+use sam_run::evidence::Evidence;
 use sam_run::options::Restart;
 use sam_run::protocol::{Notice, Request};
 use sam_run::state::{Effect, Event, Rules, State, Time};
@@ -41,6 +43,8 @@ pub struct Link {
     pub guard: Pid,
     pub channel: AgentEnd,
     pub signals: SignalFd,
+    /// The agent writes only the evidence for a diagnosis to it.
+    pub page: &'static InstanceSide,
 }
 
 struct Agent {
@@ -55,6 +59,7 @@ struct Agent {
     main: MainProcess,
     stage: Stage,
     check: Option<Check>,
+    evidence: Evidence,
     /// The reasons for which notifications were ignored so far. Each is logged only once.
     refusals: Vec<&'static str>,
 }
@@ -94,6 +99,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
             .check
             .as_ref()
             .map(|target| Check::new(target, times, &setup.signals)),
+        evidence: Evidence::default(),
         refusals: Vec::new(),
     };
     agent.watch()
@@ -263,11 +269,23 @@ impl Agent {
         has_child_changed
     }
 
+    fn publish_evidence(&self) {
+        self.link.page.set_evidence(&self.evidence.to_string());
+    }
+
     fn check_finished(&mut self, outcome: &Outcome) {
         let is_excused = self.state.excuse(self.clock.now()).is_some();
         if let Some(check) = &mut self.check {
             check.log(outcome, is_excused, &mut self.log);
         }
+
+        self.evidence.failed_check = match outcome {
+            Outcome::Passed { .. } => None,
+            Outcome::Failed(failure) => {
+                Some((failure.summary.clone(), failure.explanation.clone()))
+            }
+        };
+        self.publish_evidence();
 
         match *outcome {
             Outcome::Passed { started } => self.handle(Event::CheckPassed { started }),

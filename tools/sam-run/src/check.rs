@@ -96,9 +96,9 @@ pub enum Outcome {
 #[derive(Debug)]
 pub struct Failure {
     /// What has happened, such as "exited 1".
-    summary: String,
+    pub summary: String,
     /// The last line of the command's output, or the error of the request.
-    explanation: String,
+    pub explanation: String,
     /// `true` if the check itself is broken, and says nothing about the program.
     is_broken: bool,
 }

@@ -131,6 +131,7 @@ impl Guard {
                     guard,
                     channel: agent_end,
                     signals,
+                    page,
                 };
                 agent::run(setup, rules.clone(), link, notify)
             }

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod evidence;
 pub mod http;
 pub mod message;
 pub mod mistakes;

@@ -31,6 +31,8 @@ pub struct Message {
     pub statements: Vec<Statement>,
     /// The lines that the service manager of sam-run can use: READY, STATUS, RELOADING and what belongs to these.
     pub relayed: Vec<u8>,
+    /// The value of `STATUS=`.
+    pub status: Option<String>,
 }
 
 /// The variables that are relayed. MAINPID is not, because the main process of the service is the supervisor. Nor are the
@@ -63,6 +65,9 @@ impl Message {
             match Statement::parse(name, value) {
                 Some(main @ Statement::MainPid(_)) => message.statements.insert(0, main),
                 statement => message.statements.extend(statement),
+            }
+            if name == b"STATUS" {
+                message.status = Some(String::from_utf8_lossy(value).into_owned());
             }
             if RELAYED.contains(&name) {
                 message.relayed.extend(line);

@@ -82,7 +82,13 @@ fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Result<Verdict, 
     };
 
     warn_all(&listing.messages());
-    print(&render(&listing.reports, form, &Screen::of(&io::stdout())))?;
+    let mut text = render(&listing.reports, form, &Screen::of(&io::stdout()));
+    if matches!(form, Form::Table | Form::Wide) && !wanted.programs.is_empty() {
+        for line in listing.reports.iter().filter_map(table::diagnosis_line) {
+            text += &format!("\n{line}\n");
+        }
+    }
+    print(&text)?;
 
     match form {
         // Collecting metrics has succeeded even if they describe a failure.

@@ -38,6 +38,7 @@ pub struct Report {
     pub uptime_ms: Option<u64>,
     pub last: Option<LastEvent>,
     pub last_end: Option<LastEnd>,
+    pub last_diagnosis: Option<LastDiagnosis>,
     pub library: Option<String>,
     pub library_is_old: bool,
     pub service: Option<String>,
@@ -78,6 +79,16 @@ pub struct LastEnd {
     pub age_ms: Option<u64>,
 }
 
+/// What the supervisor observed when it last warned an instance for its silence.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct LastDiagnosis {
+    pub instance: u32,
+    pub what: String,
+    /// Unix time in seconds.
+    pub at: Option<f64>,
+    pub age_ms: Option<u64>,
+}
+
 impl Report {
     pub fn of(found: &Found) -> Report {
         let status = &found.status;
@@ -100,6 +111,7 @@ impl Report {
             uptime_ms: None,
             last: LastEvent::of(found),
             last_end: LastEnd::of(found),
+            last_diagnosis: LastDiagnosis::of(found),
             library: status.library.as_ref().map(printable),
             library_is_old: found.library_was_replaced || is_old(status.library.as_deref()),
             service: found.service.as_ref().map(printable),
@@ -189,6 +201,21 @@ fn deadline_ns(found: &Found, heartbeat_ns: Option<u64>) -> Option<u64> {
     }
 }
 
+impl LastDiagnosis {
+    fn of(found: &Found) -> Option<LastDiagnosis> {
+        let status = &found.status;
+        let moment = found
+            .seen_at
+            .look_back(status.diagnosis_at_ns?, found.clocks);
+        Some(LastDiagnosis {
+            instance: status.diagnosis_instance?,
+            what: printable(status.diagnosis.as_ref()?),
+            at: moment.unix_time,
+            age_ms: moment.age_ms,
+        })
+    }
+}
+
 impl LastEvent {
     fn of(found: &Found) -> Option<LastEvent> {
         let moment = found
@@ -258,6 +285,7 @@ impl Report {
                 at: Some(1000.0),
                 age_ms: Some(61_050),
             }),
+            last_diagnosis: None,
             last_end: Some(LastEnd {
                 instance: 3,
                 pid: Some(455),

@@ -3,7 +3,7 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width};
 
-use crate::report::{LastEvent, Report};
+use crate::report::{LastDiagnosis, LastEvent, Report};
 use crate::state::{State, Urgency};
 
 struct Column {
@@ -121,6 +121,21 @@ pub fn lines(reports: &[Report], style: Style) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Returns the line about the program's latest hang, if it has had one.
+pub fn diagnosis_line(report: &Report) -> Option<String> {
+    let LastDiagnosis {
+        instance,
+        what,
+        age_ms,
+        ..
+    } = report.last_diagnosis.as_ref()?;
+    let when = age_ms.map_or(String::new(), |ms| format!(" {} ago", age(ms)));
+    Some(format!(
+        "{}: instance {instance} was stuck{when}: {what}",
+        report.program
+    ))
 }
 
 fn lay_out(table: &mut Table, terminal_width: Option<u16>) {

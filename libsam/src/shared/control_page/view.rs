@@ -66,6 +66,8 @@ pub enum Word {
     Adopted = 17,
     ExitReport = 18,
     Delivered = 19,
+    /// The first of the words with a wrapper's evidence, which extend to the end of the page.
+    Evidence = 192,
     ForkStartsThreads = 20,
     Heir = 21,
     EndIsConditional = 22,

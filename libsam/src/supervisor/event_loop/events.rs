@@ -49,6 +49,7 @@ impl Supervisor {
             self.machine.wake_at(),
             self.helper.as_ref().and_then(|helper| helper.wake_at),
             self.reporter.due(now),
+            self.baseline_due(now),
             lacks_pidfd.then_some(now + NO_PIDFD_PAUSE),
             takes_signals_from.filter(|&from| from > now),
         ];

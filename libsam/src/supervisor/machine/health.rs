@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::warned_end::Warning;
-use super::{Effect, EventContext, Machine};
+use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
@@ -27,7 +27,7 @@ const KILL_RETRY: Duration = Duration::from_secs(1);
 
 /// The time before a warning at which the supervisor looks whether the instance has crashed. At the deadline, the look at
 /// /proc would delay the warning. After the warning, the instance may be dying of that.
-const INSPECTION_LEAD: Duration = Duration::from_millis(1);
+pub const INSPECTION_LEAD: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Health {
@@ -62,6 +62,13 @@ impl Health {
             Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }
         )
     }
+}
+
+/// The warning that the state machine will send unless a heartbeat arrives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PendingWarning {
+    pub due: MonotonicTime,
+    pub interval: Duration,
 }
 
 /// The state of a living instance in the view of the supervisor: its health, and the signs of life that it has given.
@@ -103,7 +110,11 @@ pub(super) struct WatchedInstance {
 impl WatchedInstance {
     /// Returns the time of the last sign of life, which may be a new heartbeat or phase on the control page.
     pub(super) fn last_activity_in(&self, cx: &EventContext) -> MonotonicTime {
-        let signs = past(cx.now, Some(cx.view.since)).max(past(cx.now, cx.view.heartbeat));
+        self.last_activity_at(cx.view, cx.now)
+    }
+
+    fn last_activity_at(&self, view: &View, now: MonotonicTime) -> MonotonicTime {
+        let signs = past(now, Some(view.since)).max(past(now, view.heartbeat));
         signs.map_or(self.last_activity, |sign| sign.max(self.last_activity))
     }
 
@@ -182,6 +193,19 @@ impl Machine {
         self.rules
             .interval
             .map(|interval| last_activity + (interval - INSPECTION_LEAD.min(interval / 10)))
+    }
+
+    /// Returns the warning that follows if the instance stays silent, unless it has been warned.
+    pub fn pending_warning(&self, view: &View, now: MonotonicTime) -> Option<PendingWarning> {
+        let interval = self.rules.interval?;
+        let is_checked =
+            self.state == State::Watching && view.phase == Phase::Started && !self.watch.traced;
+        if !is_checked || self.watch.health != Health::Healthy {
+            return None;
+        }
+
+        let due = self.deadline(Some(self.watch.last_activity_at(view, now) + interval))?;
+        Some(PendingWarning { due, interval })
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.

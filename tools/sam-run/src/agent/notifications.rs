@@ -41,7 +41,12 @@ impl Agent {
         Message::parse(&received.bytes).ok_or("it is malformed")
     }
 
-    fn notified(&mut self, message: Message) {
+    fn notified(&mut self, mut message: Message) {
+        if let Some(status) = message.status.take() {
+            self.evidence.status = Some(status);
+            self.publish_evidence();
+        }
+
         for &statement in &message.statements {
             match statement {
                 Statement::MainPid(pid) => self.follow(Pid::from_raw(pid)),

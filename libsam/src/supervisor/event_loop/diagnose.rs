@@ -1,0 +1,61 @@
+//! Connects the [`HangObserver`](crate::supervisor::hang_observer::HangObserver) to the event loop.
+
+use super::Supervisor;
+use crate::shared::control_page::View;
+use crate::signal::Pid;
+use crate::supervisor::hang_observer;
+use crate::sys::clock;
+use crate::time::MonotonicTime;
+
+impl Supervisor {
+    /// Returns the time at which the observer wants its first look at a silent program.
+    pub(super) fn baseline_due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
+        let warning = self.machine.pending_warning(&self.children.view(), now)?;
+        hang_observer::baseline_due(warning).filter(|&due| due > now)
+    }
+
+    /// Lets the observer look at the program if its warning is near.
+    pub(super) fn observe_silence(&mut self) {
+        let view = self.children.view();
+        let now = clock::now();
+        if let (Some(warning), Some(program)) = (
+            self.machine.pending_warning(&view, now),
+            self.program(&view),
+        ) {
+            self.observer.observe(warning, program, now);
+        }
+    }
+
+    /// Reports what was observed, if the instance has just been warned.
+    pub(super) fn report_diagnosis(&mut self) {
+        let Some(mut text) = self.observer.take_description() else {
+            return;
+        };
+        let Some(instance) = self.children.living() else {
+            return;
+        };
+
+        if self.machine.rules.settings.wrapper.is_some() {
+            let evidence = instance.control_page.evidence();
+            if !text.is_empty() && !evidence.is_empty() {
+                text += "; ";
+            }
+            text += &evidence;
+        }
+        if !text.is_empty() {
+            let program = self.program(&self.children.view());
+            self.reporter.note_diagnosis(self.machine.id, program, text);
+        }
+    }
+
+    /// Returns the process that runs the program. Under sam-run, that is not the instance.
+    fn program(&self, view: &View) -> Option<Pid> {
+        let instance = self.children.living()?;
+        match self.machine.rules.settings.wrapper {
+            None => Some(instance.process.pid),
+            // A pid from another namespace would name an unrelated process here.
+            Some(_) if self.children.are_apart => None,
+            Some(_) => view.program.map(Pid::from_raw),
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! A snapshot of what the threads of another process are doing, read from /proc.
+//!
+//! The supervisor must never wait for a stuck process, so what is read depends on the locks that
+//! each file takes (fs/proc/base.c and array.c of Linux 6.12):
+//!
+//! - `status` and `schedstat` take no lock that a sleeping task holds.
+//! - `syscall`, `wchan` and the links in `fd` wait while the process replaces its image in
+//!   execve(2), so they are read only when `status` shows that it is not doing that.
+//! - `cmdline`, `maps` and `environ` wait for the process's memory, and are never read.
+//!
+//! The program's files are not touched either, because they may be on a mount that hangs.
+
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io::Read;
+use std::time::Duration;
+
+use super::{clock, proc};
+use crate::signal::Pid;
+use crate::time::MonotonicTime;
+
+/// The most threads in a snapshot.
+const MAX_THREADS: usize = 64;
+
+/// The threads of a process, with the main thread first.
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    pub threads: Vec<Thread>,
+    /// The number of threads that the process has, which may be more.
+    pub total: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Thread {
+    pub id: i32,
+    /// The name, which the program has chosen.
+    pub name: String,
+    /// The letter of the state, such as `R` or `S`, see proc_pid_status(5).
+    pub state: char,
+    /// The CPU time so far. Read only for a runnable thread.
+    pub cpu_time: Option<Duration>,
+    /// The number of times that the thread has gone to sleep.
+    pub sleeps: Option<u64>,
+    /// The system call in which the thread sleeps, if it is known.
+    pub call: Option<Call>,
+    /// The kernel function in which the thread sleeps. Read only if `call` is not known.
+    pub wait_channel: Option<String>,
+}
+
+/// A system call in which a thread can sleep.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Call {
+    OnDescriptor {
+        name: &'static str,
+        fd: i32,
+        kind: Option<&'static str>,
+    },
+    Futex,
+    Poll,
+    Sleep,
+    WaitForChild,
+}
+
+/// Returns a snapshot of `process`, which is partial if it is not complete by `deadline`. Returns
+/// `None` if /proc does not show the process.
+pub fn take(process: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
+    if !proc::shows_our_pids() {
+        return None;
+    }
+    let mut reader = Reader {
+        process,
+        has_exec_update_lock: has_exec_update_lock(),
+        total: 0,
+    };
+
+    let mut threads = Vec::new();
+    let main = reader.thread(process.as_raw())?;
+    threads
+        .try_reserve_exact(reader.total.clamp(1, MAX_THREADS))
+        .ok()?;
+    threads.push(main);
+
+    if reader.total > 1 {
+        let directory = CString::new(format!("/proc/{process}/task")).ok()?;
+        for id in proc::iterate_numbers(&directory).filter(|&id| id != process.as_raw()) {
+            if threads.len() == threads.capacity() || clock::now() >= deadline {
+                break;
+            }
+            threads.extend(reader.thread(id));
+        }
+    }
+    Some(Snapshot {
+        threads,
+        total: reader.total,
+    })
+}
+
+struct Reader {
+    process: Pid,
+    has_exec_update_lock: bool,
+    /// The number of threads, as the latest `status` has it.
+    total: usize,
+}
+
+impl Reader {
+    fn thread(&mut self, id: i32) -> Option<Thread> {
+        let status = self.read(id, "status")?;
+        let value = |name| proc::values_of(&status, name).next();
+        self.total = value("Threads")?.parse().ok()?;
+
+        let mut thread = Thread {
+            id,
+            name: value("Name")?.to_owned(),
+            state: value("State")?.chars().next()?,
+            sleeps: value("voluntary_ctxt_switches").and_then(|count| count.parse().ok()),
+            ..Thread::default()
+        };
+
+        // execve(2) takes the lock after the other threads are gone. Until it has switched to an
+        // empty address space it sleeps uninterruptibly, and it unlocks before it maps the program.
+        let is_outside_exec =
+            self.total > 1 || (thread.state == 'S' && !proc::is_without_code(&status));
+
+        match thread.state {
+            'R' => thread.cpu_time = self.cpu_time(id),
+            'S' | 'D' => {
+                if is_outside_exec && self.has_exec_update_lock {
+                    thread.call = self.call(id);
+                }
+                if is_outside_exec && thread.call.is_none() {
+                    thread.wait_channel = self.wait_channel(id);
+                }
+            }
+            _ => {}
+        }
+        Some(thread)
+    }
+
+    fn read(&self, thread: i32, name: &str) -> Option<String> {
+        let mut file = File::open(format!("/proc/{}/task/{thread}/{name}", self.process)).ok()?;
+        // One read returns the whole file, unless the thread is in hundreds of groups.
+        let mut bytes = vec![0; 4096];
+        let length = file.read(&mut bytes).ok()?;
+        Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
+    }
+
+    fn cpu_time(&self, thread: i32) -> Option<Duration> {
+        let ns = self
+            .read(thread, "schedstat")?
+            .split(' ')
+            .next()?
+            .parse()
+            .ok()?;
+        // A kernel that keeps no such statistics shows zeros.
+        (ns > 0).then(|| Duration::from_nanos(ns))
+    }
+
+    fn wait_channel(&self, thread: i32) -> Option<String> {
+        // Without the name of a function, the file has a number, which may be an address.
+        let text = self.read(thread, "wchan")?;
+        text.starts_with(|first: char| !first.is_ascii_digit())
+            .then_some(text)
+    }
+
+    fn call(&self, thread: i32) -> Option<Call> {
+        let (number, first_argument) = parse_syscall(&self.read(thread, "syscall")?)?;
+        if let Some(&(_, name)) = DESCRIPTOR_CALLS.iter().find(|(known, _)| *known == number) {
+            let fd = first_argument as i32;
+            return Some(Call::OnDescriptor {
+                name,
+                fd,
+                kind: self.kind_of(thread, fd),
+            });
+        }
+        let (_, call) = WAITING_CALLS.iter().find(|(known, _)| *known == number)?;
+        Some(call.clone())
+    }
+
+    fn kind_of(&self, thread: i32, fd: i32) -> Option<&'static str> {
+        let target = fs::read_link(format!("/proc/{}/task/{thread}/fd/{fd}", self.process)).ok()?;
+        let target = target.as_os_str().as_encoded_bytes();
+        let (_, kind) = DESCRIPTOR_KINDS
+            .iter()
+            .find(|(prefix, _)| target.starts_with(prefix.as_bytes()))?;
+        Some(kind)
+    }
+}
+
+/// Returns `true` from Linux 5.7 on. Before, `syscall` waits for the whole of an execve(2) by any
+/// thread, including the search for the file.
+fn has_exec_update_lock() -> bool {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let numbers = release
+        .split(|c: char| !c.is_ascii_digit())
+        .map_while(|number| number.parse::<u32>().ok());
+    numbers.ge([5, 7])
+}
+
+/// Returns the number and the first argument from the text of a `syscall` file, see
+/// proc_pid_syscall(5).
+fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
+    let mut fields = text.split_ascii_whitespace();
+    let number = fields.next()?.parse().ok()?;
+    let mut registers =
+        fields.map_while(|field| u64::from_str_radix(field.strip_prefix("0x")?, 16).ok());
+    let first_argument = registers.next()?;
+    let stack_pointer = registers.nth(5)?;
+
+    // A 32-bit program on a 64-bit kernel has other numbers. Its stack gives it away.
+    let is_64_bit = stack_pointer > u32::MAX.into();
+    (is_64_bit == cfg!(target_pointer_width = "64")).then_some((number, first_argument))
+}
+
+/// The kinds of descriptors, by the beginning of their link in /proc. The first match counts.
+const DESCRIPTOR_KINDS: &[(&str, &str)] = &[
+    ("pipe:", "pipe"),
+    ("socket:", "socket"),
+    ("anon_inode:[eventfd]", "eventfd"),
+    ("anon_inode:[signalfd]", "signalfd"),
+    ("anon_inode:[timerfd]", "timerfd"),
+    ("anon_inode:inotify", "inotify"),
+    ("/dev/pts/", "terminal"),
+    ("/dev/tty", "terminal"),
+    ("/dev/shm/", "file"),
+    ("/dev/", "device"),
+    ("/", "file or FIFO"),
+];
+
+// These tables need not be complete, because the wait channel stands in for any other call.
+
+/// The system calls whose first argument is a descriptor.
+const DESCRIPTOR_CALLS: &[(libc::c_long, &str)] = &[
+    (libc::SYS_read, "read"),
+    (libc::SYS_readv, "read"),
+    (libc::SYS_pread64, "read"),
+    (libc::SYS_write, "write"),
+    (libc::SYS_writev, "write"),
+    (libc::SYS_pwrite64, "write"),
+    (libc::SYS_recvfrom, "recv"),
+    (libc::SYS_recvmsg, "recv"),
+    (libc::SYS_sendto, "send"),
+    (libc::SYS_sendmsg, "send"),
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    (libc::SYS_accept, "accept"),
+    (libc::SYS_accept4, "accept"),
+    (libc::SYS_connect, "connect"),
+    (libc::SYS_fsync, "fsync"),
+    (libc::SYS_fdatasync, "fsync"),
+    (libc::SYS_flock, "flock"),
+    (libc::SYS_fcntl, "fcntl"),
+    (libc::SYS_ioctl, "ioctl"),
+];
+
+const WAITING_CALLS: &[(libc::c_long, Call)] = &[
+    (libc::SYS_futex, Call::Futex),
+    (libc::SYS_ppoll, Call::Poll),
+    (libc::SYS_pselect6, Call::Poll),
+    (libc::SYS_epoll_pwait, Call::Poll),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_poll, Call::Poll),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_epoll_wait, Call::Poll),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_pause, Call::Sleep),
+    (libc::SYS_nanosleep, Call::Sleep),
+    (libc::SYS_clock_nanosleep, Call::Sleep),
+    (libc::SYS_rt_sigsuspend, Call::Sleep),
+    (libc::SYS_rt_sigtimedwait, Call::Sleep),
+    (libc::SYS_wait4, Call::WaitForChild),
+    (libc::SYS_waitid, Call::WaitForChild),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_call_is_read_only_from_a_program_of_the_same_word_size() {
+        let line = |stack| format!("4 0x9 0x0 0x0 0x0 0x0 0x0 {stack} 0x401000\n");
+        let [narrow, wide] =
+            ["0xffd01000", "0x7ffc00001000"].map(|stack| parse_syscall(&line(stack)));
+        let (own, foreign) = if cfg!(target_pointer_width = "64") {
+            (wide, narrow)
+        } else {
+            (narrow, wide)
+        };
+        assert_eq!((own, foreign), (Some((4, 9)), None));
+
+        for text in ["running\n", "-1 0x7ffc00001000 0x401000\n", ""] {
+            assert_eq!(parse_syscall(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn snapshot_that_is_out_of_time_has_only_the_main_thread() {
+        let (_stop, stopped) = std::sync::mpsc::channel::<()>();
+        std::thread::spawn(move || stopped.recv());
+
+        let snapshot = take(Pid::this(), clock::now()).unwrap();
+        assert!(snapshot.total > 1);
+        assert_eq!(
+            snapshot
+                .threads
+                .iter()
+                .map(|thread| thread.id)
+                .collect::<Vec<_>>(),
+            [Pid::this().as_raw()]
+        );
+        assert!(take(Pid::from_raw(-1), clock::now()).is_none());
+    }
+}

@@ -1,0 +1,102 @@
+"""The diagnosis of a hang, with the C library and under sam-run.
+
+On a busy machine a snapshot may be partial, or a busy loop starved. The programs hang again after each restart, so the
+tests wait for an instance that gets the expected diagnosis."""
+
+import os
+import re
+import shutil
+import subprocess
+from signal import SIGKILL, SIGSTOP
+
+import pytest
+from harness.basics import capture, require, sh, wait_for
+from harness.paths import PREFIX, PYTHON, REPOSITORY, SAM_STATUS
+from harness.run import NOTIFY, Run, acting
+from harness.servers import IS_ROOT
+
+FUTEX = "waiting on a futex (lock or condition variable)"
+
+
+@pytest.fixture(scope="session")
+def stuck(tmp_path_factory: pytest.TempPathFactory) -> str:
+    require(shutil.which("cc"), "cc is not installed")
+    program = str(tmp_path_factory.mktemp("diagnosis") / "stuck")
+    flags = ["-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{PREFIX}/include", f"-L{PREFIX}/lib"]
+    subprocess.check_call(["cc", REPOSITORY / "c-tests/stuck.c", *flags, "-lsam", "-o", program])
+    return program
+
+
+@pytest.fixture(params=["library", "sam-run"])
+def hang(request: pytest.FixtureRequest, stuck: str):
+    """Returns a function that runs stuck.c with an interval of a second."""
+    def start(how: str) -> Run:
+        if request.param == "library":
+            return Run(None, [stuck, how, "1000"])
+        return Run("--watchdog -i 1s --restart-delay 0", [stuck, how])
+    return start
+
+
+def require_system_calls_in_proc() -> None:
+    release = tuple(int(number) for number in re.findall(r"\d+", os.uname().release)[:2])
+    require(release >= (5, 7) and os.path.exists("/proc/self/syscall"), "the kernel does not show system calls")
+
+
+@pytest.mark.parametrize(("how", "expected"), [
+    ("mutex", f'main thread {FUTEX}; "worker" (3 threads) {FUTEX}'),
+    ("spin", "main thread running"),
+    ("pipe", "main thread blocked in write on fd 20 (pipe)"),
+    ("socket", "main thread blocked in read on fd 20 (socket)"),
+    ("poll", "main thread idle in poll"),
+    ("child", "main thread waiting for a child process"),
+    ("stop", "main thread stopped by a signal"),
+])
+def test_log_says_what_the_threads_were_doing(hang, how: str, expected: str) -> None:
+    require_system_calls_in_proc()
+    run = hang(how)
+    run.logged(f" was stuck: {expected}\n")
+    assert re.search(r"instance (\d+) \(pid \d+\) silent for .*\n(.*never sent.*\n)?.*: instance \1 was stuck: ", run.log())
+
+
+def test_starvation_is_told_apart_from_a_busy_loop(hang) -> None:
+    require(os.path.exists("/proc/self/schedstat"), "the kernel keeps no scheduler statistics")
+    hang("starve").logged("was stuck: main thread runnable but starved of CPU; \"rival\" running\n")
+
+
+def test_snapshot_of_many_threads_is_bounded_and_their_names_are_escaped(hang) -> None:
+    run = hang("many")
+    line = wait_for("a diagnosis", lambda: re.search(r'was stuck: (.*"a.*only (\d+) of 201 threads examined)\n', run.log()))
+    assert int(line[2]) <= 64 and len(line[1]) < 600 and line[1].isprintable() and line[1].count('"') % 2 == 0
+
+
+def test_sam_status_keeps_the_diagnosis_across_restarts() -> None:
+    run = acting("--watchdog -i 2s --warn-signal KILL")
+    assert run.status()["last_diagnosis"] is None
+    assert len(capture(SAM_STATUS, str(run.pid)).stdout.splitlines()) == 2
+
+    os.kill(run.program(), SIGSTOP)
+    run.shown(instance=2, state="running")
+    os.kill(run.program(), SIGKILL)
+    run.shown(instance=3, state="running")
+
+    diagnosis = run.status()["last_diagnosis"]
+    assert (diagnosis["instance"], diagnosis["what"]) == (1, "main thread stopped by a signal")
+    assert diagnosis["age_ms"] >= 0 and diagnosis["at"] > 0
+    assert re.search(r"\nactor.py: instance 1 was stuck .* ago: main thread stopped by a signal\n$",
+                     capture(SAM_STATUS, str(run.pid)).stdout)
+
+
+def test_diagnosis_under_sam_run_has_the_failed_check_and_the_last_status() -> None:
+    check = "--check 'echo first; echo pool is empty >&2; exit 1' --check-start 2s -i 2s"
+    run = Run(check, sh('"$@" STATUS=loading; "$@" "STATUS=waiting for \033the pool"; exec sleep 1000', PYTHON, "-c", NOTIFY))
+    expected = '; the check exited 1: "pool is empty"; last status: "waiting for \\u{1b}the pool"'
+    run.logged(f"was stuck: main thread idle in sleep{expected}\n")
+    wait_for("the status page", lambda: (run.status()["last_diagnosis"] or {"what": ""})["what"].endswith(expected))
+
+
+def test_program_is_restarted_without_a_diagnosis_where_there_is_no_proc(stuck: str) -> None:
+    private = ["unshare", *([] if IS_ROOT else ["--map-root-user"]), "--mount"]
+    require(capture(*private, "mount", "-t", "tmpfs", "none", "/proc").returncode == 0, "cannot mount file systems")
+    run = Run(None, [*private, *sh('mount -t tmpfs none /proc; exec "$@"', stuck, "poll", "200")])
+    run.logged("silent for", "restarted as instance 2")
+    assert "was stuck" not in run.log()
