@@ -105,6 +105,8 @@ pub struct ExitReport {
     pub was_unhealthy: bool,
     /// The wrapper has seen SIGQUIT, and has stopped supervision if the exit is the answer to it.
     pub has_judged_quit: bool,
+    /// The wrapper has killed what the program left behind, so the supervisor need not.
+    pub has_cleaned_up: bool,
 }
 
 impl ExitReport {
@@ -117,6 +119,7 @@ impl ExitReport {
             was_silent: bits & 2 != 0,
             was_unhealthy: bits & 4 != 0,
             has_judged_quit: bits & 8 != 0,
+            has_cleaned_up: bits & 16 != 0,
         }
     }
 
@@ -125,5 +128,6 @@ impl ExitReport {
             | (u8::from(self.was_silent) << 1)
             | (u8::from(self.was_unhealthy) << 2)
             | (u8::from(self.has_judged_quit) << 3)
+            | (u8::from(self.has_cleaned_up) << 4)
     }
 }

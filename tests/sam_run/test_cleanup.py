@@ -5,7 +5,8 @@ from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
 from harness.basics import read, sh, wait_for
-from harness.processes import is_alive
+from harness.paths import SAM_RUN
+from harness.processes import children, is_alive
 from harness.run import IDLE, Run
 
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
@@ -58,3 +59,18 @@ def test_leftover_that_ignores_sigterm_is_killed_and_the_wait_is_not_silence() -
 def test_start_command_that_daemonizes_a_server_of_another_name_is_explained() -> None:
     run = Run("", sh("setsid sleep 1000 & until [ $(cat /proc/$!/comm) = sleep ]; do :; done"))
     run.logged("left behind: sleep (pid ", "stay in the foreground")
+
+
+@pytest.mark.parametrize("options", ["", "--watchdog -i 1s --warn-signal none"])
+def test_orphan_that_does_not_descend_from_the_program_survives_a_restart(options: str) -> None:
+    # A job from before `exec sam-run` leaves an orphan, which the supervisor adopts.
+    job = "(until [ -e started ]; do sleep 0.05; done; sleep 1000 & echo $!) &"
+    run = Run(options, sh("touch started; exec sleep 1000"), sam_run=sh(f'{job} exec "$@"', SAM_RUN))
+    stranger = int(run.line())
+    wait_for("the adoption", lambda: stranger in children(run.pid))
+
+    instance = wait_for("a program", lambda: (status := run.status())["pid"] and status)
+    if not options:
+        os.kill(instance["pid"], SIGKILL)
+    run.logged(f"restarted as instance {instance['instance'] + 1}")
+    assert is_alive(stranger)

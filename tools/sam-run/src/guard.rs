@@ -14,7 +14,8 @@ use libsam::engine::control_page::InstanceSide;
 use libsam::engine::process::{ExitStatus, exit_now};
 use libsam::engine::session::Session;
 use libsam::engine::signal::Signal;
-use libsam::engine::{time, wrapper};
+use libsam::engine::time;
+use libsam::engine::wrapper::{self, ExitReport};
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet, kill};
 use nix::sys::signalfd::{SignalFd, siginfo};
@@ -41,6 +42,7 @@ struct Guard {
     agent: Pid,
     /// The time at which the program is killed, once the supervisor is gone.
     deadline: Option<Instant>,
+    report: ExitReport,
 }
 
 /// Runs the instance with this id.
@@ -148,6 +150,7 @@ impl Guard {
             channel,
             agent,
             deadline: None,
+            report: ExitReport::NONE,
         })
     }
 
@@ -227,7 +230,7 @@ impl Guard {
         info.ssi_pid == 0 || info.ssi_pid == self.setup.supervisor.as_raw() as u32
     }
 
-    fn serve_requests(&self) {
+    fn serve_requests(&mut self) {
         while let Ok(Some(request)) = self.channel.receive() {
             self.serve(request);
         }
@@ -235,7 +238,7 @@ impl Guard {
 
     /// Calls that fail are harmless: either supervision has not begun, or the supervisor is gone,
     /// which the guard notices anyway.
-    fn serve(&self, request: Request) {
+    fn serve(&mut self, request: Request) {
         match request {
             Request::Start => {
                 if let Err(error) = self.session.start() {
@@ -256,7 +259,10 @@ impl Guard {
                 self.wake_supervisor();
             }
             Request::Show(condition) => self.page.set_condition(condition),
-            Request::Report(report) => self.page.report_exit(report),
+            Request::Report(report) => {
+                self.report = report;
+                self.page.report_exit(report);
+            }
         }
     }
 
@@ -269,7 +275,7 @@ impl Guard {
     }
 
     /// Kills whatever the agent has left behind, and exits with `status`.
-    fn finish(&self, status: ExitStatus) -> ! {
+    fn finish(&mut self, status: ExitStatus) -> ! {
         self.serve_requests();
 
         let survivors = process::kill_descendants();
@@ -280,6 +286,9 @@ impl Guard {
                 pids.join(", ")
             ));
         }
+
+        self.report.has_cleaned_up = true;
+        self.page.report_exit(self.report);
 
         self.setup.terminal.give_back();
         self.setup.remove_files_if_orphaned();

@@ -106,7 +106,7 @@ mod tests {
             Request::SetProgram(i32::MAX),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
-        requests.extend((0..16).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+        requests.extend((0..32).map(|bits| Request::Report(ExitReport::from_bits(bits))));
         for request in requests {
             assert_eq!(Request::decode(request.encode()), Some(request));
         }

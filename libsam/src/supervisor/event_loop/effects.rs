@@ -12,7 +12,7 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
 use crate::supervisor::orphans;
 use crate::supervisor::startup::RegisterOutcome;
-use crate::sys::{clock, listeners, proc, signals, thread};
+use crate::sys::{clock, listeners, proc, signals, thread, wait};
 
 impl Supervisor {
     /// Carries out an effect of the state machine. A result, such as the pid of a new instance, becomes the next event.
@@ -44,6 +44,9 @@ impl Supervisor {
             }
             (Effect::Adopt(pid), _) => self.children.adopt(pid),
             (Effect::Send(signal), _) => {
+                if signal == Signal::KILL && self.machine.rules.settings.wrapper.is_some() {
+                    self.leave_strangers_alone();
+                }
                 if let Err(errno) = self.children.forward(Received::by_supervisor(signal)) {
                     events.push_front(Event::Refused(signal, errno as i32));
                 }
@@ -61,7 +64,10 @@ impl Supervisor {
             }
             (Effect::CleanUp(id), Some(instance)) => {
                 instance.control_page.close();
-                if self.machine.rules.settings.kill_group {
+                let settings = &self.machine.rules.settings;
+                let is_clean = settings.wrapper.is_some()
+                    && instance.control_page.view().exit_report.has_cleaned_up;
+                if settings.kill_group && !is_clean {
                     self.kill_orphans(id);
                 }
             }
@@ -137,6 +143,23 @@ impl Supervisor {
         self.reporter.report(&self.machine, &self.children);
         self.children.reap_killed_spare();
         self.reporter.log.finish();
+    }
+
+    /// Remembers the supervisor's orphans while the wrapper is still alive.
+    ///
+    /// The wrapper is the subreaper of its program, so these are somebody else's, such as the
+    /// background jobs of `docker exec` when sam-run is process 1.
+    fn leave_strangers_alone(&mut self) {
+        let mut strangers = proc::children();
+        let Some(wrapper) = self.children.living().map(|instance| instance.process.pid) else {
+            return;
+        };
+
+        if wait::is_alive(wrapper) {
+            let known = self.other_children();
+            strangers.retain(|pid| *pid != wrapper && !known.contains(pid));
+            self.children.leave_alone(&strangers);
+        }
     }
 
     fn kill_orphans(&mut self, id: u32) {

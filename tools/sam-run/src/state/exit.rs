@@ -26,6 +26,7 @@ impl State {
             was_silent: fault == Some(Fault::Silent),
             was_unhealthy: fault == Some(Fault::Unhealthy),
             has_judged_quit: self.quit.was_seen(),
+            has_cleaned_up: false,
         }));
 
         let time = if self.is_stop_requested {
