@@ -2,7 +2,8 @@
 //! docs/log.md lists the steps.
 
 /// A phrase and the step of the lines that have it. The first phrase that fits counts.
-const PHRASES: [(&str, &str); 36] = [
+const PHRASES: [(&str, &str); 37] = [
+    (" was stuck: ", "diagnosis"),
     ("supervising instance", "started"),
     (": SIGABRT from process", "passed-on"),
     ("started before sam_register", "threads"),

@@ -106,7 +106,10 @@ pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     let outcome = program(1000, &["hang", "stop"])
         .through(&unshare(PID_NAMESPACE))
         .expect_instances(2);
-    assert_eq!(outcome.steps(), ONE_HANG, "{outcome}");
+    // The process that /proc shows under the instance's pid is another one.
+    let mut steps = ONE_HANG.to_vec();
+    steps.retain(|&step| step != "diagnosis");
+    assert_eq!(outcome.steps(), steps, "{outcome}");
 }
 
 pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless_a_score_was_chosen()

@@ -79,8 +79,8 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
     let waited = sent.elapsed();
     let outcome = program.expect_instances(2);
     assert_eq!(
-        outcome.steps()[1..5],
-        ["warned", "killed", "killed", "lost"],
+        outcome.steps()[1..6],
+        ["warned", "diagnosis", "killed", "killed", "lost"],
         "{outcome}"
     );
     // The test allows 1500 ms less than the grace, because it may have read the first line late.
@@ -93,9 +93,9 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
 /// A crash whose core file takes long is neither a silence nor a hang. The log tells the signal of the crash.
 pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
     let folder = Scratch::new("huge");
-    let hang = ["warned", "killed", "dying", "killed", "lost"];
+    let hang = ["warned", "diagnosis", "killed", "dying", "killed", "lost"];
     for (end, signal, steps) in [
-        ("raise SEGV", "SIGSEGV", &hang[2..]),
+        ("raise SEGV", "SIGSEGV", &hang[3..]),
         ("hang", "SIGABRT", &hang),
     ] {
         let program = program(1000, &[&format!("space; {end}"), "stop"]);
@@ -144,8 +144,8 @@ pub fn debug_hold_suspends_health_checks_of_traced_instance() {
     let outcome = program.finish(PATIENCE);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
     assert_eq!(
-        outcome.steps()[1..5],
-        ["held", "released", "warned", "killed"],
+        outcome.steps()[1..6],
+        ["held", "released", "warned", "diagnosis", "killed"],
         "{outcome}"
     );
 }

@@ -34,9 +34,10 @@ fn fails_at_once(failures: usize, then: &str) -> Program {
 }
 
 /// The steps in the log of a program whose first instance hangs, and whose second one ends it.
-const ONE_HANG: [&str; 6] = [
+const ONE_HANG: [&str; 7] = [
     "started",
     "warned",
+    "diagnosis",
     "killed",
     "lost",
     "restarted",

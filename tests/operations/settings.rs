@@ -331,7 +331,14 @@ pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why()
         .expect_instances(2);
     assert_eq!(
         outcome.steps(),
-        ["started", "warned", "lost", "restarted", "stopped"],
+        [
+            "started",
+            "warned",
+            "diagnosis",
+            "lost",
+            "restarted",
+            "stopped"
+        ],
         "{outcome}"
     );
     assert!(

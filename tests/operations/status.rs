@@ -116,7 +116,7 @@ pub fn hundred_programs_are_listed_with_all_fields() {
             "program": "steps", "supervisor": program.pid(), "user": one["user"], "instance": 1, "pid": pid,
             "state": "running", "failing": false, "well": true, "policy": "restart", "interval_ms": 86_400_000,
             "heartbeat_age_ms": age, "time_left_ms": left, "restarts": 0, "recent_restarts": 0, "uptime_ms": uptime,
-            "last": null, "last_end": null, "library": env!("CARGO_PKG_VERSION"), "library_is_old": false,
+            "last": null, "last_end": null, "last_diagnosis": null, "library": env!("CARGO_PKG_VERSION"), "library_is_old": false,
             "service": one["service"], "spare": null,
         });
         assert_eq!(*one, expected);
