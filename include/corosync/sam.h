@@ -6,14 +6,14 @@
 #include <corosync/corotypes.h>
 
 /*
- The recovery policy: what the supervisor does when an instance ends while health checking runs, and the use
- of corosync.
+ The recovery policy: what the supervisor does when an instance terminates while health checking
+ is active, and how it uses corosync.
 
- A policy is QUIT or RESTART, alone or combined (|) with the flag QUORUM, the flag CMAP or both flags. Every
- other value is invalid.
+ A policy is QUIT or RESTART, alone or combined (|) with the QUORUM flag, the CMAP flag or both.
+ Any other value is invalid.
  */
 typedef enum {
-  /* The supervisor ends with the exit status or signal of the instance. */
+  /* The supervisor terminates with the same exit status or signal as the instance. */
   SAM_RECOVERY_POLICY_QUIT = 1,
   /* The supervisor forks the next instance, which returns from the same sam_register() call. */
   SAM_RECOVERY_POLICY_RESTART = 2,
@@ -30,13 +30,13 @@ typedef enum {
 } sam_recovery_policy_t;
 
 /*
- A health check function of the program. Returns 0 if the program is healthy. After any other value, the
- instance receives the warning signal at once.
+ A health check function supplied by the program. Returns 0 if the program is healthy. If it
+ returns any other value, the instance receives the warning signal immediately.
 
- A thread of the library calls the function once per interval while health checking runs. The function runs
- on a stack of the default size for threads, with the signal mask of the thread that registered the
- function. It may call every function of this library. A call that takes longer than three quarters of the
- interval counts as a hang.
+ A thread created by the library calls the function once per interval while health checking is
+ active. The function runs on a stack of the default size for threads, with the signal mask of
+ the thread that registered the function. It may call any function in this library. A call that
+ takes longer than three quarters of the interval counts as a hang.
  */
 typedef int (*sam_hc_callback_t)(void);
 
@@ -45,83 +45,87 @@ extern "C" {
 #endif
 
 /*
- Opens the session of this process, with the longest silence allowed and the recovery policy. To be called
- before every other function of this library.
+ Opens the session of this process, and sets the heartbeat interval and the recovery policy. Must
+ be called before any other function in this library.
 
- time_interval: the longest silence between two heartbeats while health checking runs, in milliseconds, 1
- to INT_MAX. With 0 or a negative value, the silence has no limit: the supervisor then warns and kills an
- instance only when quorum is lost.
+ time_interval: the maximum time between two heartbeats while health checking is active, in
+ milliseconds, 1 to INT_MAX. With 0 or a negative value, there is no limit: the supervisor then
+ warns and kills an instance only when quorum is lost.
 
- recovery_policy: a policy as sam_recovery_policy_t describes it.
+ recovery_policy: a valid policy; see sam_recovery_policy_t.
 
  Returns:
  - CS_OK: the session is open.
- - CS_ERR_BAD_HANDLE: this process, or one from which it was forked, has called sam_initialize()
-   successfully before. There is no second session, not even after sam_finalize().
- - CS_ERR_INVALID_PARAM: recovery_policy is not a policy, or an environment variable of this library
-   (SAM_...) has an invalid value. A log line names the variable.
+ - CS_ERR_BAD_HANDLE: this process, or one from which it was forked, has already called
+   sam_initialize() successfully. A second session cannot be opened, even after sam_finalize().
+ - CS_ERR_INVALID_PARAM: recovery_policy is not a valid policy, or one of this library's
+   environment variables (SAM_...) has an invalid value. A log line names the variable.
  - CS_ERR_NO_MEMORY: there is not enough memory.
- - CS_ERR_LIBRARY: the kernel refused a resource, and errno says why. Or a policy with QUORUM was given and
-   corosync does not run: a log line says so, and errno has no meaning.
- - CS_ERR_NOT_SUPPORTED: a policy with QUORUM was given, and the program has called unshare(2) for a PID namespace
-   and has not forked since. A log line says so.
- - CS_ERR_NOT_SUPPORTED: a policy with QUORUM was given, and corosync's client library is not installed. A
-   log line names the missing file.
- - CS_ERR_TRY_AGAIN: a policy with QUORUM was given, and corosync is too busy to answer.
- - CS_ERR_TIMEOUT: a policy with QUORUM was given, and corosync did not answer within five seconds.
- - CS_ERR_ACCESS: a policy with QUORUM was given, and corosync rejects this user.
- - Another code: a policy with QUORUM was given, and corosync's client library returned that code. A log
-   line names it.
+ - CS_ERR_LIBRARY: a system resource could not be allocated, and errno indicates the cause. With
+   QUORUM, it can also mean that corosync is not running; this is logged, and errno is then
+   meaningless.
+ - CS_ERR_NOT_SUPPORTED: the policy includes QUORUM, and the program has called unshare(2) for a
+   PID namespace and has not forked since. This is logged.
+ - CS_ERR_NOT_SUPPORTED: the policy includes QUORUM, and corosync's client library is not
+   installed. A log line names the missing file.
+ - CS_ERR_TRY_AGAIN: the policy includes QUORUM, and corosync is too busy to respond.
+ - CS_ERR_TIMEOUT: the policy includes QUORUM, and corosync did not respond within five seconds.
+ - CS_ERR_ACCESS: the policy includes QUORUM, and corosync rejects this user.
+ - Any other code: the policy includes QUORUM, and corosync's client library returned that code.
+   A log line names it.
 
- After an error, nothing has changed. Except after CS_ERR_BAD_HANDLE, the program can call again when the
- cause has passed, or with other arguments.
+ On error, the call has no effect. Except after CS_ERR_BAD_HANDLE, it can be retried once the
+ cause is resolved, or with different arguments.
 
- May be called from any thread, but not in a signal handler.
+ May be called from any thread, but not from a signal handler.
  */
 cs_error_t sam_initialize(int time_interval, sam_recovery_policy_t recovery_policy);
 
 /*
- Ends the session: no kill and no restart follow from now on.
+ Closes the session. From then on, the instance is neither killed nor restarted.
 
- The program runs on. When the instance ends, the supervisor ends with the same exit status or by the same
- signal. With CMAP, the call waits at most one second until cmap shows the state "stopped".
+ The program keeps running. When the instance terminates, the supervisor terminates with the same
+ exit status or signal. With CMAP, the call waits at most one second for cmap to show the state
+ "stopped".
 
  Returns:
- - CS_OK: the session has ended. The call succeeds even if the supervisor has died.
- - CS_ERR_BAD_HANDLE: there is no session, or it has ended before. Nothing changes.
+ - CS_OK: the session is closed. The call succeeds even if the supervisor has died.
+ - CS_ERR_BAD_HANDLE: there is no session, or it has already been closed. The call has no effect.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_finalize(void);
 
 /*
- Starts health checking, which runs until sam_stop() or sam_finalize(). Counts as the first heartbeat.
+ Starts health checking, which stays active until sam_stop() or sam_finalize(). Counts as the
+ first heartbeat.
 
- With QUORUM, the call blocks until the cluster partition is quorate, without a time limit. With CMAP, it
- waits at most one second until cmap shows the new state.
+ With QUORUM, the call blocks until the cluster partition is quorate, without a time limit. With
+ CMAP, it waits at most one second for cmap to show the new state.
 
  Returns:
- - CS_OK: health checking runs.
- - CS_ERR_BAD_HANDLE: the process is not registered, the session has ended, or health checking already
-   runs. Nothing changes.
- - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should end.
+ - CS_OK: health checking is active.
+ - CS_ERR_BAD_HANDLE: the process is not registered, the session is closed, or health checking is
+   already active. The call has no effect.
+ - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should exit.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_start(void);
 
 /*
  Stops health checking. After the warning signal, this cancels the kill.
 
- Until the next sam_start(), the instance may be silent. If the instance ends, the supervisor ends too, under
- every policy. With CMAP, the call waits at most one second until cmap shows the state "stopped".
+ Until the next sam_start(), the instance need not send heartbeats. If the instance terminates,
+ so does the supervisor, regardless of the policy. With CMAP, the call waits at most one second
+ for cmap to show the state "stopped".
 
  Returns:
- - CS_OK: health checking does not run any more.
- - CS_ERR_BAD_HANDLE: health checking does not run. Nothing changes.
- - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should end.
+ - CS_OK: health checking is stopped.
+ - CS_ERR_BAD_HANDLE: health checking is not active. The call has no effect.
+ - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should exit.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_stop(void);
 
@@ -134,11 +138,11 @@ cs_error_t sam_stop(void);
 
  Returns:
  - CS_OK: the signal is set, for this instance and for later ones.
- - CS_ERR_BAD_HANDLE: there is no session, or it has ended. Nothing changes.
- - CS_ERR_INVALID_PARAM: warn_signal is out of range. The earlier signal stays set.
- - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should end.
+ - CS_ERR_BAD_HANDLE: there is no session, or it is closed. The call has no effect.
+ - CS_ERR_INVALID_PARAM: warn_signal is out of range. The previous signal remains in effect.
+ - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should exit.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_warn_signal_set(int warn_signal);
 
@@ -147,59 +151,62 @@ cs_error_t sam_warn_signal_set(int warn_signal);
 
  The call never returns in the supervisor. After each restart, it returns in the next instance.
 
- instance_id: where the instance id is stored, or NULL. The id is 1 for the first instance and grows by
- one at every restart; INT_MAX is followed by 0.
+ instance_id: where the instance id is stored, or NULL. The id is 1 for the first instance and is
+ incremented at each restart; after INT_MAX it wraps around to 0.
 
  Returns:
  - CS_OK: the caller is an instance.
- - CS_ERR_BAD_HANDLE: there is no session, the process is already registered, or the session has ended.
-   With CMAP also: corosync cannot be reached, and a log line says so.
- - CS_ERR_LIBRARY: the kernel refused a resource, such as a process or memory, and errno says why.
- - CS_ERR_NOT_SUPPORTED: the program has called unshare(2) for a time namespace, or with QUORUM or CMAP for a PID
-   namespace, and has not forked since. A log line says so.
+ - CS_ERR_BAD_HANDLE: there is no session, the process is already registered, or the session is
+   closed. With CMAP, it can also mean that corosync cannot be reached; this is logged.
+ - CS_ERR_LIBRARY: a system resource, such as a process or memory, could not be allocated; errno
+   indicates the cause.
+ - CS_ERR_NOT_SUPPORTED: the program has called unshare(2) for a time namespace, or with QUORUM
+   or CMAP for a PID namespace, and has not forked since. This is logged.
  - CS_ERR_NOT_SUPPORTED: with CMAP, corosync's client library is not installed. A log line names the
    missing file.
 
- An error is returned in the calling process. There is no instance and no supervisor, and *instance_id is
- unchanged. The program can call again when the cause has passed.
+ An error is returned in the calling process. There is no instance and no supervisor, and
+ *instance_id is unchanged. The call can be retried once the cause is resolved.
 
- May be called from any thread, but not in a signal handler.
+ May be called from any thread, but not from a signal handler.
  */
 cs_error_t sam_register(unsigned int *instance_id);
 
 /*
  Sends a heartbeat: stores the current time in memory that the supervisor reads.
 
- The call never blocks. It makes no system call where the C library reads the clock without one.
+ The call never blocks. It makes no system call if the C library can read the clock without one.
 
  Returns:
  - CS_OK: the heartbeat is sent.
- - CS_ERR_BAD_HANDLE: health checking does not run. No heartbeat is sent.
- - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should end.
+ - CS_ERR_BAD_HANDLE: health checking is not active. No heartbeat is sent.
+ - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should exit.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_hc_send(void);
 
 /*
- Registers a health check function; a thread of the library then sends the heartbeats and calls the
- function.
+ Registers a health check function; a thread created by the library then sends the heartbeats and
+ calls the function.
 
- cb: the function, which replaces an earlier one. With NULL, no function is called any more, and the
- program sends heartbeats by sam_hc_send() again. With a negative interval the function is accepted and
- never called.
+ cb: the function, which replaces any previous one. NULL removes the function, and the program
+ must then send heartbeats with sam_hc_send() again. With a negative interval the function is
+ accepted but never called.
 
  Returns:
  - CS_OK: the function is registered in this instance. The next instance must register its own.
- - CS_ERR_BAD_HANDLE: the process is not registered, health checking runs, or the session has ended.
+ - CS_ERR_BAD_HANDLE: the process is not registered, health checking is active, or the session is
+   closed.
  - CS_ERR_INVALID_PARAM: the interval is 0, or cb is NULL and this instance has never registered a
    function.
- - CS_ERR_LIBRARY: the thread could not be created, and errno says why; or the supervisor has died.
+ - CS_ERR_LIBRARY: the thread could not be created, and errno indicates the cause; or the
+   supervisor has died.
 
- After an error the earlier function, if any, stays registered.
+ On error, the previous function, if any, stays registered.
 
- May be called from any thread, but not in a signal handler: the first call in an instance creates the
- thread.
+ May be called from any thread, but not from a signal handler: the first call in an instance
+ creates the thread.
  */
 cs_error_t sam_hc_callback_register(sam_hc_callback_t cb);
 
@@ -211,40 +218,42 @@ cs_error_t sam_hc_callback_register(sam_hc_callback_t cb);
  Returns:
  - CS_OK: *size is set. The call succeeds even if the supervisor has died.
  - CS_ERR_INVALID_PARAM: size is NULL. This is checked before anything else.
- - CS_ERR_BAD_HANDLE: there is no session, or it has ended.
+ - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
  - CS_ERR_NO_MEMORY: the stored data does not fit in the address space of the process.
- - CS_ERR_LIBRARY: the program closed or replaced the descriptor by which the library reads the data.
+ - CS_ERR_LIBRARY: the program closed or replaced the file descriptor that the library uses to
+   read the data.
 
- After an error *size is unchanged.
+ On error, *size is unchanged.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_data_getsize(size_t *size);
 
 /*
- Copies the stored data to the buffer of the caller; copies nothing if no data is stored.
+ Copies the stored data to the caller's buffer; copies nothing if no data is stored.
 
- data: the buffer, not NULL. Bytes of the buffer behind the stored data are unchanged.
+ data: the buffer, not NULL. Bytes beyond the size of the stored data are left unchanged.
 
- size: the size of the buffer in bytes, at least the size that sam_data_getsize() stores.
+ size: the size of the buffer in bytes, at least the size reported by sam_data_getsize().
 
  Returns:
  - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has died.
  - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too small.
- - CS_ERR_BAD_HANDLE: there is no session, or it has ended.
+ - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
  - CS_ERR_NO_MEMORY: the stored data does not fit in the address space of the process.
- - CS_ERR_LIBRARY: the program closed or replaced the descriptor by which the library reads the data.
+ - CS_ERR_LIBRARY: the program closed or replaced the file descriptor that the library uses to
+   read the data.
 
- After an error the buffer is unchanged.
+ On error, the buffer is unchanged.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_data_restore(void *data, size_t size);
 
 /*
- Stores a copy of the data for this instance and for later ones; it replaces the data stored before.
+ Stores a copy of the data for this instance and for later ones, replacing any previous data.
 
- If the instance is killed during the call, the next instance finds the data stored before, unchanged.
+ If the instance is killed during the call, the next instance sees the previous data unchanged.
 
  data: the data, or NULL to remove the stored data.
 
@@ -253,31 +262,34 @@ cs_error_t sam_data_restore(void *data, size_t size);
 
  Returns:
  - CS_OK: the data is stored, or removed.
- - CS_ERR_BAD_HANDLE: there is no session, or it has ended.
+ - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
  - CS_ERR_TOO_BIG: size is SSIZE_MAX or more.
- - CS_ERR_NO_MEMORY: there is not enough memory for size bytes beside the data stored before.
- - CS_ERR_LIBRARY: the supervisor has died, or the program closed or replaced the descriptor by which the
-   library gets memory.
+ - CS_ERR_NO_MEMORY: there is not enough memory for size bytes in addition to the previous data.
+ - CS_ERR_LIBRARY: the supervisor has died, or the program closed or replaced the file descriptor
+   that the library uses to allocate memory.
 
- After an error the data stored before is unchanged.
+ On error, the previous data is unchanged.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_data_store(const void *data, size_t size);
 
 /*
- Gives up: kills the instance by SIGKILL without a warning, and marks the process as failed in cmap.
+ Gives up: kills the instance with SIGKILL without a warning, and marks the process as failed in
+ cmap.
 
- No restart follows, under any policy, and the supervisor ends by SIGKILL as well. If the policy includes
- QUIT, corosync's watchdog service acts on the state "failed" and may reset the node; otherwise it only logs
- the failure. The call does not return when it succeeds.
+ The instance is not restarted, regardless of the policy, and the supervisor is also terminated
+ by SIGKILL. If the policy includes QUIT, corosync's watchdog service acts on the state "failed"
+ and may reset the node; otherwise it only logs the failure. The call does not return when it
+ succeeds.
 
  Returns:
- - CS_ERR_BAD_HANDLE: the process is not registered, or the session has ended. Nothing changes.
- - CS_ERR_INVALID_PARAM: the policy is without CMAP. Nothing changes.
- - CS_ERR_LIBRARY: the supervisor has died. Nothing changes.
+ - CS_ERR_BAD_HANDLE: the process is not registered, or the session is closed. The call has no
+   effect.
+ - CS_ERR_INVALID_PARAM: the policy does not include CMAP. The call has no effect.
+ - CS_ERR_LIBRARY: the supervisor has died. The call has no effect.
 
- May be called from any thread and in any signal handler.
+ May be called from any thread and from any signal handler.
  */
 cs_error_t sam_mark_failed(void);
 
