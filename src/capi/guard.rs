@@ -9,13 +9,13 @@ use super::corotypes::cs_error_t;
 
 /// Runs `body`, which does the work of one C function, and converts its result or a panic to a `cs_error_t`. If a
 /// system call failed, errno says why. The calling thread cannot be cancelled meanwhile, because the C library would
-/// unwind frames of Rust.
+/// unwind frames of Rust. `body` is `Copy`, so that this frame has nothing to drop if it is unwound.
 #[inline(always)]
-pub(super) fn guarded(body: impl FnOnce() -> Result<()>) -> cs_error_t {
+pub(super) fn guarded(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
     // The thread may still be cancelled, at any instruction, where its type of cancellation is asynchronous. Frames
     // that catch or drop something cannot be unwound from everywhere, so they are those of another function.
     #[inline(never)]
-    fn caught(body: impl FnOnce() -> Result<()>) -> cs_error_t {
+    fn caught(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
         guarded_store(body)
     }
     let uncancelled = Uncancelled::begin();
@@ -28,7 +28,7 @@ pub(super) fn guarded(body: impl FnOnce() -> Result<()>) -> cs_error_t {
 /// [`guarded`] it does not disable the cancellation of the calling thread. So `body` must call no function that is a
 /// cancellation point (pthreads(7)).
 #[inline(always)]
-pub(super) fn guarded_store(body: impl FnOnce() -> Result<()>) -> cs_error_t {
+pub(super) fn guarded_store(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
     // The session's own state changes only in single steps, so a panic leaves none half done.
     match catch_unwind(AssertUnwindSafe(body)).unwrap_or(Err(Error::Internal)) {
         Ok(()) => cs_error_t::CS_OK,

@@ -85,7 +85,10 @@ impl Uncancelled {
 }
 
 /// Runs `body`, which is code of the application, in a thread of the library. The thread can be cancelled meanwhile.
-pub fn cancellable<T>(body: impl FnOnce() -> T) -> T {
+///
+/// The C library cancels a thread by unwinding it, which aborts the process in a frame that has something to drop. The
+/// `Copy` bounds ensure that this frame has nothing, whatever the compiler optimises.
+pub fn cancellable<T: Copy>(body: impl FnOnce() -> T + Copy) -> T {
     pthread_setcancelstate(CANCEL_ENABLE, &mut 0);
     let result = body();
     pthread_setcancelstate(CANCEL_DISABLE, &mut 0);
