@@ -193,7 +193,7 @@ try:
 # Runs every sequence of events through the supervisor's state machine. DEPTH=10 overrides the default depths, which
 # need about 1 GB of memory.
 explore:
-	DEPTH='$(DEPTH)' $(CARGO) test --quiet --release --package libsam --lib no_sequence_of_acts -- --nocapture
+	DEPTH='$(DEPTH)' $(CARGO) test --quiet --release --package libsam --package sam-run --lib no_sequence_of_acts -- --nocapture
 
 # Runs the modules that make no system calls under Miri. Needs a nightly toolchain (rustup component add miri).
 miri:

@@ -306,7 +306,7 @@ mod tests {
         for (size, error) in [
             (usize::MAX, Error::TooBig),
             (isize::MAX as usize, Error::TooBig),
-            // A process of 32 bits may have the address space for these. The rows of tests/codes.rs limit it.
+            // A process of 32 bits may have the address space for these. The rows of tests/abi/codes.rs limit it.
             #[cfg(target_pointer_width = "64")]
             (isize::MAX as usize - 1, Error::NoMemory),
             #[cfg(target_pointer_width = "64")]
