@@ -289,11 +289,19 @@ fn measured_times_are_those_of_the_benchmarks() {
                 );
                 seen += 1;
             }
+            if unit == "times" && pair[0].contains('.') {
+                let ratio = pair[0];
+                assert!(
+                    benchmarks.contains(&format!("| {ratio} |")),
+                    "{page} says {ratio} times, docs/benchmarks.md does not"
+                );
+                seen += 1;
+            }
         }
     }
     assert!(
         seen > 1,
-        "found only {seen} times; does the search still work?"
+        "found only {seen} figures; does the search still work?"
     );
 }
 
