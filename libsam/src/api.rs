@@ -13,7 +13,7 @@ mod instance;
 mod listener;
 mod store;
 mod supervisor;
-pub(crate) mod threads;
+mod threads;
 mod wait;
 mod worker;
 

@@ -82,7 +82,6 @@ pub mod service_manager {
 pub mod session {
     pub use crate::instance::session::{Session, current, get, initialize, is_forked, open_log};
 
-    use crate::api::threads::require_single_thread;
     use crate::instance::session::open;
     use crate::settings::Rules;
 
@@ -117,13 +116,16 @@ pub mod session {
     /// and the instance id in each instance. The supervisor calls `cleanup` before it exits.
     ///
     /// # Errors
-    /// The process has other threads, or the first instance could not be started.
-    pub fn register_wrapper(
+    /// The first instance could not be started.
+    ///
+    /// # Safety
+    /// The process must have only one thread. This is not checked, because a static program in a
+    /// container may have no way to count its threads.
+    #[allow(unsafe_code)]
+    pub unsafe fn register_wrapper(
         rules: Rules,
         cleanup: &dyn Fn(),
     ) -> crate::Result<(&'static Session, u32)> {
-        require_single_thread()?;
-
         let failed = crate::Error::during("start the supervisor");
         let session = open(rules, false).map_err(&failed)?;
         let id = session.register_with_cleanup(cleanup).map_err(failed)?;

@@ -21,7 +21,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 static REFUSED_NAMES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// Succeeds only if the calling thread is known to be the only one of its process.
-pub(crate) fn require_single_thread() -> Result<()> {
+pub(super) fn require_single_thread() -> Result<()> {
     let deadline = Instant::now() + EXIT_TIMEOUT;
     loop {
         let count = application::thread_count().map_err(|errno| Error::System {

@@ -38,7 +38,7 @@ use clap::Parser;
 use libsam::engine::heap::Heap;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
-use libsam::engine::{self, session, wrapper};
+use libsam::engine::{self, wrapper};
 use sam_run::mistakes::{StrayWord, find_stray_word, with_tip};
 use sam_run::options::{Options, Restart};
 
@@ -104,7 +104,7 @@ fn supervise(options: Options) -> Result<Infallible, String> {
         },
     };
 
-    match session::register_wrapper(rules, &|| setup.remove_files()) {
+    match sys::register(rules, &|| setup.remove_files()) {
         Ok((session, instance)) => {
             engine::log::log_panics();
             guard::run(setup, session, instance)

@@ -13,6 +13,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use libsam::engine::session::{self, Session};
+use libsam::engine::settings::Rules;
 use nix::errno::Errno;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::ForkResult;
@@ -20,6 +22,13 @@ use nix::unistd::ForkResult;
 pub fn fork() -> nix::Result<ForkResult> {
     // SAFETY: this process has one thread, so the child may call any function.
     unsafe { nix::unistd::fork() }
+}
+
+/// Makes this process the supervisor, which calls `cleanup` before it exits. Returns the session
+/// and the instance id in each instance.
+pub fn register(rules: Rules, cleanup: &dyn Fn()) -> libsam::Result<(&'static Session, u32)> {
+    // SAFETY: this process has one thread.
+    unsafe { session::register_wrapper(rules, cleanup) }
 }
 
 /// Has `command` call `prepare` in the new process, just before it executes the program.
