@@ -178,7 +178,7 @@ struct Variable(&'static str, fn(Settings, &str) -> Parsed<Settings>);
 
 /// All variables, in the order in which they are read. A variable that refines another one has to follow it, as
 /// SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
-const TABLE: [Variable; 16] = [
+const TABLE: [Variable; 17] = [
     Variable("SAM_LOG", |to, text| {
         Ok(Settings {
             log: target(text)?,
@@ -274,6 +274,12 @@ const TABLE: [Variable; 16] = [
             ..to
         })
     }),
+    Variable("SAM_PRIORITY", |to, text| {
+        Ok(Settings {
+            priority: priority(text)?,
+            ..to
+        })
+    }),
 ];
 
 /// Returns the names of all variables.
@@ -356,6 +362,18 @@ fn notify(text: &str) -> Parsed<Notify> {
     values::parse(text, "expected 0, 1 or ready", |text| match text {
         "ready" => Some(Notify::Readiness),
         _ => values::is_on(text).map(|on| if on { Notify::State } else { Notify::Nothing }),
+    })
+}
+
+fn priority(text: &str) -> Parsed<SupervisorPriority> {
+    let expected = "expected auto, off or a real-time priority from 1 to 99";
+    values::parse(text, expected, |text| match text {
+        "auto" => Some(SupervisorPriority::Auto),
+        "off" => Some(SupervisorPriority::Off),
+        _ => match text.parse() {
+            Ok(number @ 1..=99) => Some(SupervisorPriority::Fixed(number)),
+            _ => None,
+        },
     })
 }
 
@@ -619,6 +637,8 @@ mod tests {
             ("SAM_HANG_GRACE", "1..2", "or a number of ms"),
             ("SAM_CORE_GRACE", "25h", "or a number of ms"),
             ("SAM_NOTIFY", "2", "0, 1 or ready"),
+            ("SAM_PRIORITY", "0", "from 1 to 99"),
+            ("SAM_PRIORITY", "100", "from 1 to 99"),
             ("SAM_RESTART_EARLY", "2", "1, yes, true or on"),
             ("SAM_DEBUG_HOLD", "2", "1, yes, true or on"),
             ("SAM_KILL_GROUP", "2", "1, yes, true or on"),

@@ -34,5 +34,18 @@ pub fn rows() -> Vec<Row> {
             .steps(&["without_pidfd; priority 10; initialize 0; register quietly; repeat 2 { start; stop }"])
             .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'seccomp.*SAM_PRIORITY'"#, "sh"])
             .ours(Exit(0), "1"),
+        row("SAM_PRIORITY=20, and a program that becomes real-time and drops its privileges")
+            .steps(&["initialize 0; register; priority_of self; priority 10; user 65534; start; priority_of supervisor; stop"])
+            .with(&[("SAM_PRIORITY", "20")])
+            .ours(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 20"),
+        row("SAM_PRIORITY=off, and a real-time program")
+            .steps(&["priority 10; initialize 0; register; priority 20; start; priority_of supervisor; stop"])
+            .with(&[("SAM_PRIORITY", "off")])
+            .ours(Exit(0), "instance 1, SCHED_RR 10"),
+        row("a SAM_PRIORITY that is too low is logged once")
+            .steps(&["priority 10; initialize 0; register quietly; repeat 2 { start; stop }"])
+            .with(&[("SAM_PRIORITY", "10")])
+            .through(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'SAM_PRIORITY=10 is not above'"#, "sh"])
+            .ours(Exit(0), "1"),
     ]
 }
