@@ -45,12 +45,12 @@ fn prints(file: &str, arguments: &[&str], exit: i32, lines: &[&str]) {
     );
 }
 
-/// tests/servers/test_alerts.py tests `alerts.yml`.
+/// tests/servers/test_alerts.py tests `alerts.yml`, and tests/drop_in/test_upgrade_example.py `upgrade.c`.
 fn every_example_is_tested() {
     let mut there = files(&example(""));
     there.retain(|name| !name.starts_with('.'));
     let tested = "alerts.yml daemon.c poll_loop.c quorum.c raii.cpp ready.py server.c state.c supervised.py \
-        supervised.service visitors.c warning.c";
+        supervised.service upgrade.c visitors.c warning.c";
     assert_eq!(there.join(" "), tested);
 }
 
