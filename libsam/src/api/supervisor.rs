@@ -229,6 +229,15 @@ impl Supervisor {
         self.set("SAM_NOTIFY", value)
     }
 
+    /// Gives the supervisor a fixed real-time priority from 1 to 99, or with `None` never raises it
+    /// (`SAM_PRIORITY`). By default, it runs one above a real-time program where that is safe.
+    pub fn priority(self, priority: Option<u8>) -> Self {
+        match priority {
+            Some(number) => self.set("SAM_PRIORITY", number),
+            None => self.set("SAM_PRIORITY", "off"),
+        }
+    }
+
     /// Turns this process into the supervisor, and returns in a forked copy of it: once now, and
     /// once after each restart.
     ///
@@ -398,6 +407,8 @@ mod tests {
             (new().core_grace(s(4)), "SAM_CORE_GRACE", "4s"),
             (new().debug_hold(true), "SAM_DEBUG_HOLD", "1"),
             (new().forward_signals(false), "SAM_FORWARD_SIGNALS", "0"),
+            (new().priority(Some(20)), "SAM_PRIORITY", "20"),
+            (new().priority(None), "SAM_PRIORITY", "off"),
             (new().notify(Notify::State), "SAM_NOTIFY", "1"),
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
