@@ -336,6 +336,7 @@ fn invalid_argument(malformed: Malformed) -> Error {
             "expected two times from 1 ms to 24 hours, the shorter one first, or both zero"
         }
         "restart_reset" | "hang_grace" | "core_grace" => "expected 1 ms to 24 hours",
+        "priority" => "expected 1 to 99",
         _ => malformed.expected,
     };
 
@@ -441,6 +442,10 @@ mod tests {
             (new().restart_reset(zero), "restart_reset was given 0ms"),
             (new().hang_grace(zero), "hang_grace was given 0ms"),
             (new().core_grace(Duration::MAX), "core_grace was given 1"),
+            (
+                new().priority(Some(100)),
+                "priority was given 100, expected 1 to 99",
+            ),
         ] {
             let text = supervisor.settings(|_| None).unwrap_err().to_string();
             assert!(
