@@ -26,7 +26,7 @@ pub mod shared_page {
 
     /// A page of memory, with the words that the control page uses. A clone shares it, as a forked process does.
     #[derive(Debug, Clone)]
-    pub struct SharedPage(Arc<([AtomicU64; 22], [AtomicU32; 3], RobustFutex)>);
+    pub struct SharedPage(Arc<([AtomicU64; 32], [AtomicU32; 3], RobustFutex)>);
 
     impl SharedPage {
         pub fn new() -> nix::Result<SharedPage> {
