@@ -1,5 +1,8 @@
-//! An allocator for programs that contain this library and nothing else in Rust: blocks of its own first, then the heap of
-//! the process. So a supervisor lives on if the heap that it has inherited from a program in C is full or damaged.
+//! A global allocator that serves requests from static memory, and falls back to the C heap.
+//!
+//! The supervisor inherits the application's heap, which may be full or damaged. With this
+//! allocator it does not depend on that heap. It is meant for programs in which this library is the
+//! only Rust code.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::UnsafeCell;
@@ -7,87 +10,120 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 
-/// The number of arenas. Each has 64 blocks, and an allocation takes the first free run of blocks that is long enough.
-const ARENAS: usize = 4;
-const BYTES: usize = 64 * (block_size(0) + block_size(1) + block_size(2) + block_size(3));
+/// The block size of each arena, in bytes. An allocation takes consecutive blocks in the first
+/// arena that has room for it.
+const BLOCK_SIZES: [usize; 4] = [64, 256, 1024, 4096];
 
-const fn block_size(arena: usize) -> usize {
-    64 << (2 * arena)
-}
+/// An arena's bitmap is a single word.
+const BLOCKS_PER_ARENA: usize = u64::BITS as usize;
 
-/// The allocator. It packs allocations closely, because each page that is written after a fork has to be copied.
+const TOTAL_SIZE: usize =
+    BLOCKS_PER_ARENA * (BLOCK_SIZES[0] + BLOCK_SIZES[1] + BLOCK_SIZES[2] + BLOCK_SIZES[3]);
+
+/// The allocator. It packs allocations closely, because every page that is written after a fork has
+/// to be copied.
 #[repr(C)]
 pub struct Heap {
-    /// A word for each arena, with a bit for each block that is in use.
-    used: [AtomicU64; ARENAS],
+    /// For each arena, a bitmap of the blocks that are in use.
+    used: [AtomicU64; BLOCK_SIZES.len()],
     memory: Memory,
 }
 
+/// The arenas, one after the other. Every block size is a multiple of this alignment.
 #[repr(align(64))]
-struct Memory(UnsafeCell<[u8; BYTES]>);
+struct Memory(UnsafeCell<[u8; TOTAL_SIZE]>);
 
-// SAFETY: the thread that sets the bit of a block uses the block alone, until it clears the bit.
+// SAFETY: a block belongs to the thread that has set its bit, until the bit is cleared.
 unsafe impl Sync for Heap {}
 
-#[allow(clippy::new_without_default)] // it is for a static variable
+#[allow(clippy::new_without_default)] // a static needs a const fn
 impl Heap {
     pub const fn new() -> Heap {
         Heap {
-            used: [const { AtomicU64::new(0) }; ARENAS],
-            memory: Memory(UnsafeCell::new([0; BYTES])),
+            used: [const { AtomicU64::new(0) }; BLOCK_SIZES.len()],
+            memory: Memory(UnsafeCell::new([0; TOTAL_SIZE])),
+        }
+    }
+
+    fn start(&self) -> *mut u8 {
+        self.memory.0.get().cast()
+    }
+
+    /// Takes enough blocks for `size` bytes, and returns their offset in `memory`.
+    fn take_blocks(&self, size: usize) -> Option<usize> {
+        let mut arena_offset = 0;
+        for (block_size, used) in BLOCK_SIZES.into_iter().zip(&self.used) {
+            if let Some(first) = take_run(used, size.div_ceil(block_size)) {
+                return Some(arena_offset + first * block_size);
+            }
+            arena_offset += BLOCKS_PER_ARENA * block_size;
+        }
+        None
+    }
+
+    /// Frees the blocks that `take_blocks(size)` returned at `offset`.
+    fn free_blocks(&self, mut offset: usize, size: usize) {
+        for (block_size, used) in BLOCK_SIZES.into_iter().zip(&self.used) {
+            let arena_size = BLOCKS_PER_ARENA * block_size;
+            if offset < arena_size {
+                let run = run_mask(offset / block_size, size.div_ceil(block_size));
+                used.fetch_and(!run, Ordering::Release);
+                return;
+            }
+            offset -= arena_size;
         }
     }
 }
 
-// SAFETY: alloc() returns a block that no other allocation has, and that is large enough and aligned, or memory of the
-// system's allocator. dealloc() gives memory back to where it came from, which the address tells.
+// SAFETY: `alloc` returns either blocks that are large enough, aligned and used by nobody else, or
+// memory of the system allocator. `dealloc` tells the two apart by their address.
 unsafe impl GlobalAlloc for Heap {
-    #[inline(never)] // a call of it is shorter
+    #[inline(never)] // keeps the library small
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let mut start = self.memory.0.get().cast::<u8>();
-        for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
-            let (blocks, mut first) = (layout.size().div_ceil(size), 0);
-            let take = |used: u64| {
-                first =
-                    (0..=64_usize.checked_sub(blocks)?).find(|&at| used & bits(at, blocks) == 0)?;
-                (layout.align() <= align_of::<Memory>()).then(|| used | bits(first, blocks))
-            };
-            if used
-                .fetch_update(Ordering::Acquire, Ordering::Relaxed, take)
-                .is_ok()
-            {
-                return start.wrapping_add(first * size);
+        if layout.align() <= align_of::<Memory>() {
+            if let Some(offset) = self.take_blocks(layout.size()) {
+                return self.start().wrapping_add(offset);
             }
-            start = start.wrapping_add(64 * size);
         }
-        // SAFETY: the caller's promises are the same.
+
+        // SAFETY: our caller guarantees what `System.alloc` requires.
         unsafe { System.alloc(layout) }
     }
 
     #[inline(never)]
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        let mut offset = block.addr().wrapping_sub(self.memory.0.get().addr());
-        for (size, used) in (0..ARENAS).map(block_size).zip(&self.used) {
-            if offset < 64 * size {
-                used.fetch_and(
-                    !bits(offset / size, layout.size().div_ceil(size)),
-                    Ordering::Release,
-                );
-                return;
-            }
-            offset -= 64 * size;
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        // An address below the arenas wraps around to a large offset.
+        let offset = pointer.addr().wrapping_sub(self.start().addr());
+        if offset < TOTAL_SIZE {
+            self.free_blocks(offset, layout.size());
+        } else {
+            // SAFETY: the memory is not ours, so `alloc` got it from `System` with this layout.
+            unsafe { System.dealloc(pointer, layout) };
         }
-        // SAFETY: as above.
-        unsafe { System.dealloc(block, layout) };
+    }
+}
+
+/// Marks the first run of `length` free blocks in `bitmap` as used, and returns where it begins.
+fn take_run(bitmap: &AtomicU64, length: usize) -> Option<usize> {
+    let last_start = BLOCKS_PER_ARENA.checked_sub(length)?;
+
+    let mut used = bitmap.load(Ordering::Relaxed);
+    loop {
+        let first = (0..=last_start).find(|&first| used & run_mask(first, length) == 0)?;
+        let taken = used | run_mask(first, length);
+        match bitmap.compare_exchange_weak(used, taken, Ordering::Acquire, Ordering::Relaxed) {
+            Ok(_) => return Some(first),
+            Err(current) => used = current,
+        }
     }
 }
 
 /// Returns the bits of a run of 1 to 64 blocks.
-fn bits(first: usize, blocks: usize) -> u64 {
-    (u64::MAX >> (64 - blocks)) << first
+fn run_mask(first: usize, length: usize) -> u64 {
+    (u64::MAX >> (BLOCKS_PER_ARENA - length)) << first
 }
 
-/// Returns an empty list with memory for `count` items.
+/// Like `Vec::with_capacity`, but returns an error instead of aborting.
 ///
 /// # Errors
 /// There is not enough memory.
@@ -98,7 +134,7 @@ pub fn reserve<T>(count: usize) -> Result<Vec<T>> {
     Ok(list)
 }
 
-/// Collects items in a list. If memory runs out, the rest is left out, where std's collect() would end the process.
+/// Like `Iterator::collect`, but drops the remaining items instead of aborting if memory runs out.
 pub fn gather<T>(items: impl Iterator<Item = T>) -> Vec<T> {
     let mut gathered = Vec::new();
     for item in items {
