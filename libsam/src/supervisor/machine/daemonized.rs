@@ -184,7 +184,7 @@ impl Machine {
             let (signal, sender, delivery) =
                 (received.signal, received.sender, ForwardOutcome::Forwarded);
             self.log(
-                LogKind::ToldToEnd {
+                LogKind::StopRequested {
                     signal,
                     sender,
                     delivery,

@@ -76,7 +76,7 @@ impl Machine {
                 }
                 if is_first_end_signal {
                     self.log(
-                        LogKind::ToldToEnd {
+                        LogKind::StopRequested {
                             signal,
                             sender,
                             delivery,
@@ -87,7 +87,7 @@ impl Machine {
             }
             State::Pausing if received.ends_program => {
                 self.log(
-                    LogKind::ToldToEnd {
+                    LogKind::StopRequested {
                         signal,
                         sender,
                         delivery: ForwardOutcome::NoInstance,

@@ -536,7 +536,7 @@ fn restart_delay_grows_unless_the_instance_was_well_for_a_while() {
             "too early"
         );
 
-        let told = LogKind::ToldToEnd {
+        let told = LogKind::StopRequested {
             signal: Signal::TERM,
             sender: None,
             delivery: ForwardOutcome::NoInstance,
@@ -600,7 +600,7 @@ fn signal_is_passed_on_unless_the_instance_has_it_already() {
         let told = log(
             1,
             Some(PID),
-            LogKind::ToldToEnd {
+            LogKind::StopRequested {
                 signal,
                 sender: None,
                 delivery,
@@ -1339,7 +1339,7 @@ fn exit_with_0_of_a_warned_instance_is_a_loss() {
 #[test]
 fn termination_signal_reaches_the_daemonized_child_or_ends_the_search_after_a_second() {
     let page = view(Phase::Registered, 0, 0);
-    let told = LogKind::ToldToEnd {
+    let told = LogKind::StopRequested {
         signal: Signal::TERM,
         sender: None,
         delivery: ForwardOutcome::Forwarded,

@@ -1,0 +1,174 @@
+//! The priority, the id and the journal fields of each log event. They are a stable interface,
+//! which docs/log.md describes.
+
+use super::{LogEvent, LogKind, WarnReason};
+use crate::log::{Entry, LogId, Priority};
+use crate::signal::{ExitStatus, Signal};
+
+impl LogEvent {
+    /// Returns the event as a log entry.
+    pub fn entry(&self) -> Entry {
+        let mut fields = Vec::new();
+        if let Some(id) = self.id {
+            fields.push(("INSTANCE", id.to_string()));
+        }
+        if let Some(pid) = self.pid {
+            fields.push(("PID", pid.to_string()));
+        }
+        if let Some(reason) = reason_field(self.kind) {
+            fields.push(("REASON", reason.to_owned()));
+        }
+        if let Some(signal) = signal_field(self.kind) {
+            fields.push(("SIGNAL", signal.to_string()));
+        }
+
+        match self.exit_status() {
+            Some(ExitStatus::Exited(code)) => fields.push(("EXIT_STATUS", code.to_string())),
+            Some(ExitStatus::Killed { core, .. }) => {
+                fields.push(("CORE", u8::from(core).to_string()));
+            }
+            Some(ExitStatus::Unknown) | None => {}
+        }
+
+        if let LogKind::StopRequested {
+            sender: Some(sender),
+            ..
+        }
+        | LogKind::PassedOn {
+            sender: Some(sender),
+            ..
+        } = self.kind
+        {
+            fields.push(("SENDER_PID", sender.to_string()));
+        }
+
+        let (priority, id) = classify(self.kind);
+        Entry {
+            priority,
+            id,
+            text: self.to_string(),
+            fields,
+        }
+    }
+
+    /// Returns the value of `SAM_REASON` if this event is the exit of an instance.
+    pub fn reason(&self) -> Option<&'static str> {
+        match self.kind {
+            LogKind::Lost { .. } => reason_field(self.kind),
+            _ => None,
+        }
+    }
+}
+
+fn classify(kind: LogKind) -> (Priority, LogId) {
+    use Priority::{Error, Info, Notice, Warning};
+
+    match kind {
+        LogKind::Warned { .. }
+        | LogKind::Unhealthy { .. }
+        | LogKind::QuorumWarning { .. }
+        | LogKind::EndedAfterWarning { .. } => (Warning, LogId::Warned),
+        LogKind::BrieflyUnhealthy | LogKind::Recovered { .. } => (Notice, LogId::Recovered),
+        LogKind::Traced { traced: true } => (Notice, LogId::Held),
+        LogKind::Traced { traced: false } => (Notice, LogId::Released),
+        LogKind::Dying { .. } => (Notice, LogId::Dying),
+
+        LogKind::Killed { .. }
+        | LogKind::KilledAfterHangSignal { .. }
+        | LogKind::KilledWhileDying
+        | LogKind::KilledAfterEnd
+        | LogKind::KilledAfterAbort { .. }
+        | LogKind::KilledForQuorum { .. } => (Error, LogId::Killed),
+        LogKind::Aborted => (Error, LogId::Aborted),
+
+        LogKind::SignalRefused { .. } => (Error, LogId::Refused),
+        LogKind::StopRequested { .. } => (Info, LogId::Stopping),
+        LogKind::PassedOn { .. } => (Notice, LogId::PassedOn),
+
+        LogKind::Lost { planned: true, .. } => (Info, LogId::Stopped),
+        LogKind::Lost { planned: false, .. } => (Error, LogId::Lost),
+        LogKind::Left { .. } => (Notice, LogId::Left),
+        LogKind::Adopted { .. } => (Notice, LogId::Adopted),
+        LogKind::GroupEnded { left: 0, .. } => (Notice, LogId::GroupEnded),
+        LogKind::GroupEnded { .. } => (Warning, LogId::GroupEnded),
+
+        LogKind::Restarted { .. } => (Notice, LogId::Restarted),
+        LogKind::Delayed { .. } => (Notice, LogId::Delayed),
+        LogKind::LaunchFailed { .. } => (Error, LogId::Delayed),
+        LogKind::OutOfReach | LogKind::LimitReached { .. } | LogKind::NoMoreProcesses => {
+            (Error, LogId::GaveUp)
+        }
+
+        LogKind::QuorumLost => (Warning, LogId::QuorumLost),
+        LogKind::QuorumBack => (Notice, LogId::QuorumBack),
+        LogKind::CorosyncLost { .. } | LogKind::CorosyncStalled { .. } => {
+            (Warning, LogId::CorosyncLost)
+        }
+        LogKind::CorosyncBack => (Notice, LogId::CorosyncBack),
+        LogKind::NotifyFailed { .. } => (Error, LogId::NotifyFailed),
+    }
+}
+
+/// Returns the value of `SAM_REASON`.
+fn reason_field(kind: LogKind) -> Option<&'static str> {
+    let reason = match kind {
+        LogKind::Warned { .. } | LogKind::Killed { .. } | LogKind::KilledAfterHangSignal { .. } => {
+            WarnReason::Silent.name()
+        }
+        LogKind::Unhealthy { .. } | LogKind::BrieflyUnhealthy => WarnReason::Unhealthy.name(),
+        LogKind::QuorumWarning { .. } | LogKind::KilledForQuorum { .. } => {
+            WarnReason::NoQuorum.name()
+        }
+        LogKind::Aborted | LogKind::KilledAfterAbort { .. } => WarnReason::Aborted.name(),
+        LogKind::EndedAfterWarning { reason, .. } => reason.name(),
+        LogKind::Lost {
+            reason: Some(reason),
+            ..
+        } => reason.name(),
+        LogKind::Lost { status, .. } => match status {
+            ExitStatus::Exited(_) => "exited",
+            ExitStatus::Killed { .. } => "signal",
+            ExitStatus::Unknown => "unknown",
+        },
+        LogKind::KilledWhileDying | LogKind::StopRequested { .. } | LogKind::PassedOn { .. } => {
+            "signal"
+        }
+        LogKind::Traced { .. } => "debugger",
+        LogKind::OutOfReach => "not-a-child",
+        LogKind::LaunchFailed { .. } => "fork",
+        LogKind::LimitReached { .. } => "restart-limit",
+        LogKind::NoMoreProcesses => "pid-namespace",
+        _ => return None,
+    };
+    Some(reason)
+}
+
+/// Returns the value of `SAM_SIGNAL`.
+fn signal_field(kind: LogKind) -> Option<Signal> {
+    match kind {
+        LogKind::Warned { signal, .. } | LogKind::QuorumWarning { signal, .. } => signal,
+        LogKind::Killed { signal, .. }
+        | LogKind::SignalRefused { signal, .. }
+        | LogKind::StopRequested { signal, .. }
+        | LogKind::PassedOn { signal, .. } => Some(signal),
+        LogKind::KilledAfterHangSignal { .. }
+        | LogKind::KilledWhileDying
+        | LogKind::KilledAfterEnd
+        | LogKind::KilledAfterAbort { .. }
+        | LogKind::KilledForQuorum { .. } => Some(Signal::KILL),
+        LogKind::Aborted => Some(Signal::TERM),
+        LogKind::Dying { end: status, .. } | LogKind::Lost { status, .. } => status.signal(),
+        _ => None,
+    }
+}
+
+impl WarnReason {
+    fn name(self) -> &'static str {
+        match self {
+            WarnReason::Silent => "silent",
+            WarnReason::Unhealthy => "unhealthy",
+            WarnReason::NoQuorum => "no-quorum",
+            WarnReason::Aborted => "aborted",
+        }
+    }
+}

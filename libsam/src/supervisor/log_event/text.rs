@@ -1,0 +1,362 @@
+//! The text of each log event. People grep for these lines, so change them only for a reason.
+
+use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
+
+use super::{ForwardOutcome, LogEvent, LogKind, WarnReason};
+use crate::error::describe;
+use crate::settings::RestartLimit;
+use crate::shared::control_page::Phase;
+use crate::signal::{Pid, Signal};
+
+/// An instance's id and pid, shown as `instance 4 (pid 456)`.
+pub struct InstanceLabel(pub Option<u32>, pub Option<Pid>);
+
+impl Display for InstanceLabel {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "instance {}", self.0.unwrap_or(0))?;
+        if let Some(pid) = self.1 {
+            write!(f, " (pid {pid})")?;
+        }
+        Ok(())
+    }
+}
+
+/// A duration, shown as `250 ms`.
+pub(super) struct Millis(pub(super) Duration);
+
+impl Display for Millis {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ms", self.0.as_millis())
+    }
+}
+
+impl Display for LogEvent {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let instance = InstanceLabel(self.id, self.pid);
+
+        match self.kind {
+            // Warnings and recoveries.
+            LogKind::Warned {
+                silent,
+                limit,
+                signal,
+                then,
+            } => {
+                write!(f, "{instance} silent for {}", Millis(silent))?;
+                write!(f, " (limit {})", limit.as_millis())?;
+                if let Some(name) = self.worker {
+                    write!(f, " in worker \"{name}\"")?;
+                }
+                write_warning(f, signal, then, Millis(limit), "without a heartbeat")
+            }
+            LogKind::Unhealthy { after, then } => write!(
+                f,
+                "{instance} failed its health check, {then} follows in {} unless it recovers",
+                Millis(after)
+            ),
+            LogKind::BrieflyUnhealthy => write!(
+                f,
+                "{instance} failed its health check, recovered at once and runs on"
+            ),
+            LogKind::Recovered { silent, .. } => write!(
+                f,
+                "{instance} recovered after at most {} of silence and runs on",
+                Millis(silent)
+            ),
+            LogKind::QuorumWarning { signal, after } => {
+                write!(f, "{instance} must not run without quorum")?;
+                write_warning(f, signal, Signal::KILL, Millis(after), "unless it stops")
+            }
+            LogKind::EndedAfterWarning { grace, .. } => write!(
+                f,
+                "{instance} called end() after a warning and still counts as failed, SIGKILL \
+                 follows in {} s unless it exits",
+                grace.as_secs()
+            ),
+            LogKind::Traced { traced: true } => write!(
+                f,
+                "{instance} is traced by a debugger, its heartbeats are not checked until that \
+                 detaches (SAM_DEBUG_HOLD)"
+            ),
+            LogKind::Traced { traced: false } => write!(
+                f,
+                "{instance} is no longer traced by a debugger, its heartbeats are checked again"
+            ),
+            LogKind::Dying { end, grace } => write!(
+                f,
+                "{instance} {end}, its core file or memory keeps the kernel busy, SIGKILL follows \
+                 in {}",
+                Millis(grace)
+            ),
+
+            // Kills.
+            LogKind::Killed {
+                silent,
+                signal,
+                grace,
+            } => {
+                let silent = Millis(silent);
+                write!(f, "{instance} still silent after {silent}, sent {signal}")?;
+                if let Some(grace) = grace {
+                    write!(
+                        f,
+                        " (SAM_HANG_SIGNAL), SIGKILL follows in {}",
+                        Millis(grace)
+                    )?;
+                }
+                Ok(())
+            }
+            LogKind::KilledAfterHangSignal { hang_signal, after } => write!(
+                f,
+                "{instance} did not end within {} after {hang_signal} (SAM_HANG_SIGNAL), sent \
+                 SIGKILL",
+                Millis(after)
+            ),
+            LogKind::KilledWhileDying => write!(
+                f,
+                "{instance} is still dying, sent SIGKILL, its core file is incomplete \
+                 (SAM_CORE_GRACE)"
+            ),
+            LogKind::KilledAfterEnd => write!(
+                f,
+                "{instance} did not exit after its warning and end(), sent SIGKILL"
+            ),
+            LogKind::Aborted => write!(
+                f,
+                "the service manager sent SIGABRT to the supervisor, which sent SIGTERM to \
+                 {instance} and ends with it"
+            ),
+            LogKind::KilledAfterAbort { grace } => write!(
+                f,
+                "{instance} did not end within {} s after SIGTERM, sent SIGKILL, the supervisor \
+                 ends with it",
+                grace.as_secs()
+            ),
+            LogKind::KilledForQuorum { warned_by, after } => {
+                let after = Millis(after);
+                write!(f, "{instance} still runs {after} after the loss of quorum")?;
+                if let Some(signal) = warned_by {
+                    write!(f, " and {signal}")?;
+                }
+                f.write_str(", sent SIGKILL")
+            }
+
+            // Signals.
+            LogKind::SignalRefused { signal, errno } => {
+                let hint = match errno {
+                    libc::EPERM => " (usually it runs as another user)",
+                    libc::EAGAIN => " (too many signals are pending)",
+                    _ => "",
+                };
+                let consequence = match signal {
+                    Signal::KILL => "it runs on, trying again",
+                    _ => "the signal is lost",
+                };
+                let error = describe(errno);
+                write!(
+                    f,
+                    "{instance} cannot be sent {signal}: {error}{hint}, {consequence}"
+                )
+            }
+            LogKind::StopRequested {
+                signal,
+                sender,
+                delivery,
+            } => {
+                f.write_str("stopping: ")?;
+                write_signal(f, signal, sender)?;
+                write_delivery(f, &instance, signal, delivery)
+            }
+            LogKind::PassedOn { signal, sender } => {
+                write_signal(f, signal, sender)?;
+                write!(f, " passed on to {instance}")
+            }
+
+            // Exits.
+            LogKind::Lost {
+                status,
+                phase,
+                reason,
+                planned,
+                restarts,
+            } => {
+                if planned {
+                    f.write_str("stopped: ")?;
+                }
+                let circumstance = circumstance(phase, reason, planned);
+                write!(f, "{instance} {status}{circumstance}")?;
+                if restarts {
+                    f.write_str(" and is restarted")
+                } else {
+                    f.write_str(", the supervisor ends")
+                }
+            }
+            LogKind::Left { limit } => {
+                write!(
+                    f,
+                    "{instance} exited 0 and may have gone into the background, waiting "
+                )?;
+                if let Some(limit) = limit {
+                    write!(f, "at most {} ", Millis(limit))?;
+                }
+                f.write_str("for the process that goes on")
+            }
+            LogKind::Adopted { before } => write!(
+                f,
+                "{} went into the background: it exited 0, pid {} is supervised in its place",
+                InstanceLabel(self.id, before),
+                self.pid.map_or(0, Pid::as_raw)
+            ),
+            LogKind::OutOfReach => write!(
+                f,
+                "{instance} exited 0 and may go on in another process without supervision, the \
+                 supervisor ends (start it in the foreground)"
+            ),
+            LogKind::GroupEnded { ended, left } => {
+                write!(f, "ended {} that {instance} left behind", processes(ended))?;
+                if left > 0 {
+                    write!(f, ", {} could not be ended", processes(left))?;
+                }
+                Ok(())
+            }
+
+            // Restarts.
+            LogKind::Restarted { took } => {
+                let tenths = took.subsec_micros() % 1000 / 100;
+                write!(
+                    f,
+                    "restarted as {instance} in {}.{tenths} ms",
+                    took.as_millis()
+                )
+            }
+            LogKind::Delayed { pause } => {
+                write!(
+                    f,
+                    "{instance} is started in {} (restart delay)",
+                    Millis(pause)
+                )
+            }
+            LogKind::LaunchFailed { errno, pause } => {
+                write!(f, "{instance} could not be started: {}", describe(errno))?;
+                if errno == libc::EAGAIN {
+                    f.write_str(" (usually a limit of processes)")?;
+                }
+                write!(f, ", next try in {}", Millis(pause))
+            }
+            LogKind::LimitReached { limit } => write!(
+                f,
+                "restart limit reached ({}), the supervisor ends",
+                describe_limit(limit)
+            ),
+            LogKind::NoMoreProcesses => write!(
+                f,
+                "{instance} cannot be started: process 1 of its PID namespace has ended, the \
+                 supervisor ends"
+            ),
+
+            // corosync and the service manager.
+            LogKind::QuorumLost => f.write_str(
+                "quorum lost: a started instance has to stop, and the next one waits until quorum \
+                 is regained",
+            ),
+            LogKind::QuorumBack => f.write_str("quorum regained: instances may start"),
+            LogKind::CorosyncLost { loses_quorum } => {
+                f.write_str("connection to corosync lost, connecting again, ")?;
+                if loses_quorum {
+                    f.write_str("it counts as a loss of quorum")
+                } else {
+                    f.write_str("supervision goes on")
+                }
+            }
+            LogKind::CorosyncBack => f.write_str("connection to corosync regained"),
+            LogKind::CorosyncStalled { silent } => write!(
+                f,
+                "no answer from corosync for {}, connecting again, supervision goes on",
+                Millis(silent)
+            ),
+            LogKind::NotifyFailed { errno } => write!(
+                f,
+                "the service manager could not be told the state of the program (SAM_NOTIFY): {}, \
+                 trying again",
+                describe(errno)
+            ),
+        }
+    }
+}
+
+/// Writes which warning signal was sent, and when `next_signal` will follow.
+fn write_warning(
+    f: &mut Formatter<'_>,
+    signal: Option<Signal>,
+    next_signal: Signal,
+    delay: Millis,
+    condition: &str,
+) -> fmt::Result {
+    match signal {
+        Some(Signal::KILL) => return f.write_str(", sent SIGKILL, which is its warning signal"),
+        Some(signal) => write!(f, ", sent {signal}")?,
+        None => f.write_str(", no warning signal is set")?,
+    }
+    write!(f, ", {next_signal} follows in {delay} {condition}")
+}
+
+fn write_signal(f: &mut Formatter<'_>, signal: Signal, sender: Option<Pid>) -> fmt::Result {
+    match sender {
+        Some(sender) => write!(f, "{signal} from process {sender}"),
+        None => write!(f, "{signal}"),
+    }
+}
+
+/// Writes how a termination signal reached the instance, and what that means for a restart.
+fn write_delivery(
+    f: &mut Formatter<'_>,
+    instance: &InstanceLabel,
+    signal: Signal,
+    delivery: ForwardOutcome,
+) -> fmt::Result {
+    match delivery {
+        ForwardOutcome::Forwarded => write!(f, " passed on to {instance}")?,
+        ForwardOutcome::ByTerminal => write!(f, " sent to {instance} by the terminal")?,
+        ForwardOutcome::Withheld => {
+            write!(f, " not passed on to {instance} (SAM_FORWARD_SIGNALS=0)")?;
+        }
+        ForwardOutcome::NoInstance => {
+            return write!(
+                f,
+                " arrived while no instance ran, {instance} is not started, the supervisor ends"
+            );
+        }
+    }
+
+    if signal == Signal::QUIT {
+        f.write_str(", no restart will follow if it exits or dies of that")
+    } else {
+        f.write_str(", no restart will follow when it ends")
+    }
+}
+
+/// Returns the words that say when an instance exited, if that is worth saying.
+fn circumstance(phase: Phase, reason: Option<WarnReason>, planned: bool) -> &'static str {
+    match (reason, phase) {
+        (Some(WarnReason::Silent), _) => " after its silence",
+        (Some(WarnReason::NoQuorum), _) => " after the loss of quorum",
+        (Some(WarnReason::Aborted), _) => " after SIGABRT of the service manager",
+        (Some(WarnReason::Unhealthy), _) => " after it failed its health check",
+        (None, Phase::Registered) => " before sam_start",
+        (None, Phase::Waiting) => " before it was ready",
+        (None, Phase::Stopped) if !planned => " after sam_stop",
+        (None, Phase::Finalized) if !planned => " after sam_finalize",
+        (None, _) => "",
+    }
+}
+
+fn processes(count: usize) -> String {
+    let noun = if count == 1 { "process" } else { "processes" };
+    format!("{count} {noun}")
+}
+
+pub(super) fn describe_limit(RestartLimit { restarts, window }: RestartLimit) -> String {
+    let noun = if restarts == 1 { "restart" } else { "restarts" };
+    format!("{restarts} {noun} within {} s", window.as_secs())
+}
