@@ -1,4 +1,5 @@
-//! The environment variables SAM_..., by which an administrator configures supervision without a change of the program.
+//! The `SAM_*` environment variables, with which an administrator configures supervision without
+//! changing the program.
 
 pub mod environment;
 pub mod values;
@@ -15,12 +16,13 @@ use self::values::Parsed;
 /// The destination of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum LogTarget {
-    /// The first that is there: the journal if standard error goes to it, the syslog daemon, standard error.
+    /// The journal if standard error is connected to it, else the syslog daemon if there is one,
+    /// else standard error.
     #[default]
     Auto,
     /// The syslog daemon.
     Syslog,
-    /// The journal of systemd, with a field for each fact.
+    /// The journal of systemd, with structured fields.
     Journal,
     /// Standard error.
     Stderr,
@@ -28,7 +30,8 @@ pub enum LogTarget {
     Off,
 }
 
-/// A limit on restarts: at most `restarts` within a time of `window`. One more failure then ends the supervisor.
+/// A limit on restarts: at most `restarts` within a time of `window`. The supervisor gives up at the
+/// next failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RestartLimit {
     pub restarts: usize,
@@ -76,7 +79,7 @@ impl Default for RestartDelay {
     }
 }
 
-/// The signal that ends a hung instance in place of SIGKILL, so that the kernel can write a core file. SIGKILL follows
+/// The signal that kills a hung instance in place of SIGKILL, so that the kernel can write a core file. SIGKILL follows
 /// if the instance still exists after `timeout`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HangSignal {
@@ -87,7 +90,7 @@ pub struct HangSignal {
 /// The default of SAM_CORE_GRACE, which is enough for a core file of several GB.
 const CORE_GRACE: Duration = Duration::from_secs(30);
 
-/// Enough for a core file of some GB.
+/// The default of SAM_HANG_GRACE, which is enough for a core file of a few GB.
 const HANG_GRACE: Duration = Duration::from_secs(10);
 
 /// The messages that the supervisor sends to systemd, see sd_notify(3).
@@ -96,9 +99,9 @@ pub enum Notify {
     /// No messages.
     #[default]
     Nothing,
-    /// The state of the program, for `systemctl status`, and signs of life for the watchdog of systemd.
+    /// The state of the program, for `systemctl status`, and keep-alive pings for systemd's watchdog.
     State,
-    /// The messages of `State`, and two more: the program is ready, and the supervisor is about to end.
+    /// The messages of `State`, and also `READY=1` and `STOPPING=1`.
     Readiness,
 }
 
@@ -173,140 +176,188 @@ impl fmt::Display for Malformed {
     }
 }
 
-/// An environment variable: its name, and a function that returns the settings with its value.
-struct Variable(&'static str, fn(Settings, &str) -> Parsed<Settings>);
+/// An environment variable.
+struct Variable {
+    name: &'static str,
+    /// Parses a value, and stores it in the settings.
+    apply: fn(&mut Settings, &str) -> Parsed<()>,
+}
 
-/// All variables, in the order in which they are read. A variable that refines another one has to follow it, as
-/// SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
-const TABLE: [Variable; 17] = [
-    Variable("SAM_LOG", |to, text| {
-        Ok(Settings {
-            log: target(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_LOG_TIME", |to, text| values::switch(text).map(|_| to)), // see `environment`
-    Variable("SAM_NAME", |to, _| Ok(to)),                                  // see `environment`
-    Variable("SAM_RESTART_LIMIT", |to, text| {
-        let (restarts, window) = values::restart_limit(text)?;
-        let restart_limit = Some(RestartLimit { restarts, window });
-        // The limit ends a crash loop, and the sooner the better.
-        Ok(Settings {
-            restart_limit,
-            restart_delay: RestartDelay::NONE,
-            ..to
-        })
-    }),
-    Variable("SAM_RESTART_DELAY", |to, text| {
-        let (first, last) = values::restart_delay(text)?;
-        Ok(Settings {
-            restart_delay: RestartDelay::between(first, last),
-            ..to
-        })
-    }),
-    Variable("SAM_RESTART_RESET", |mut to, text| {
-        to.restart_delay.reset = values::time_or_ms(text)?.max(to.restart_delay.last);
-        Ok(to)
-    }),
-    Variable("SAM_RESTART_EARLY", |to, text| {
-        Ok(Settings {
-            restart_early: values::switch(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_STANDBY", |to, text| {
-        Ok(Settings {
-            standby: Some(values::switch(text)?),
-            ..to
-        })
-    }),
-    Variable("SAM_KILL_GROUP", |to, text| {
-        Ok(Settings {
-            kill_group: values::switch(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_WARN_SIGNAL", |to, text| {
-        let number = values::signal_or_none(text)?.map_or(0, Signal::number);
-        Ok(Settings {
-            warn_signal: Some(number),
-            ..to
-        })
-    }),
-    Variable("SAM_HANG_SIGNAL", |to, text| {
-        let hang_signal = HangSignal {
-            signal: values::signal(text)?,
-            timeout: HANG_GRACE,
-        };
-        Ok(Settings {
-            hang_signal: Some(hang_signal),
-            ..to
-        })
-    }),
-    Variable("SAM_HANG_GRACE", |to, text| {
-        let timeout = values::time_or_ms(text)?;
-        Ok(Settings {
-            hang_signal: to.hang_signal.map(|hang| HangSignal { timeout, ..hang }),
-            ..to
-        })
-    }),
-    Variable("SAM_CORE_GRACE", |to, text| {
-        Ok(Settings {
-            core_grace: Some(values::time_or_ms(text)?),
-            ..to
-        })
-    }),
-    Variable("SAM_DEBUG_HOLD", |to, text| {
-        Ok(Settings {
-            debug_hold: values::switch(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_FORWARD_SIGNALS", |to, text| {
-        Ok(Settings {
-            withhold_signals: !values::switch(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_NOTIFY", |to, text| {
-        Ok(Settings {
-            notify: notify(text)?,
-            ..to
-        })
-    }),
-    Variable("SAM_PRIORITY", |to, text| {
-        Ok(Settings {
-            priority: priority(text)?,
-            ..to
-        })
-    }),
+/// All variables, in the order in which they are read. A variable that refines another one must
+/// follow it, as SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
+const TABLE: &[Variable] = &[
+    Variable {
+        name: "SAM_LOG",
+        apply: |settings, text| {
+            settings.log = target(text)?;
+            Ok(())
+        },
+    },
+    // The next two are only validated here. The module `environment` reads them.
+    Variable {
+        name: "SAM_LOG_TIME",
+        apply: |_, text| {
+            values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_NAME",
+        apply: |_, _| Ok(()),
+    },
+    Variable {
+        name: "SAM_RESTART_LIMIT",
+        apply: |settings, text| {
+            let (restarts, window) = values::restart_limit(text)?;
+            settings.restart_limit = Some(RestartLimit { restarts, window });
+            // The default delay would only postpone the moment at which the limit stops a crash loop.
+            settings.restart_delay = RestartDelay::NONE;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_RESTART_DELAY",
+        apply: |settings, text| {
+            let (first, last) = values::restart_delay(text)?;
+            settings.restart_delay = RestartDelay::between(first, last);
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_RESTART_RESET",
+        apply: |settings, text| {
+            let delay = &mut settings.restart_delay;
+            delay.reset = values::time_or_ms(text)?.max(delay.last);
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_RESTART_EARLY",
+        apply: |settings, text| {
+            settings.restart_early = values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_STANDBY",
+        apply: |settings, text| {
+            settings.standby = Some(values::switch(text)?);
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_KILL_GROUP",
+        apply: |settings, text| {
+            settings.kill_group = values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_WARN_SIGNAL",
+        apply: |settings, text| {
+            let signal = values::signal_or_none(text)?;
+            settings.warn_signal = Some(signal.map_or(0, Signal::number));
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_HANG_SIGNAL",
+        apply: |settings, text| {
+            settings.hang_signal = Some(HangSignal {
+                signal: values::signal(text)?,
+                timeout: HANG_GRACE,
+            });
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_HANG_GRACE",
+        apply: |settings, text| {
+            let timeout = values::time_or_ms(text)?;
+            if let Some(hang_signal) = &mut settings.hang_signal {
+                hang_signal.timeout = timeout;
+            }
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_CORE_GRACE",
+        apply: |settings, text| {
+            settings.core_grace = Some(values::time_or_ms(text)?);
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_DEBUG_HOLD",
+        apply: |settings, text| {
+            settings.debug_hold = values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_FORWARD_SIGNALS",
+        apply: |settings, text| {
+            settings.withhold_signals = !values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_NOTIFY",
+        apply: |settings, text| {
+            settings.notify = notify(text)?;
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_PRIORITY",
+        apply: |settings, text| {
+            settings.priority = priority(text)?;
+            Ok(())
+        },
+    },
 ];
 
 /// Returns the names of all variables.
 pub fn variables() -> impl Iterator<Item = &'static str> {
-    TABLE.iter().map(|variable| variable.0)
+    TABLE.iter().map(|variable| variable.name)
 }
 
-/// Returns a flag and a log line for an unknown variable SAM_... The flag is `true` if the name looks misspelt.
-pub fn remark_on(name: &str) -> Option<(bool, String)> {
-    let letters = name
-        .strip_prefix("SAM_")
-        .filter(|_| variables().all(|known| known != name))?
-        .len();
-    let (distance, nearest) = variables()
-        .map(|known| (strsim::levenshtein(name, known), known))
-        .min()?;
-    // A third of the letters: SAM_HOME and the like belong to other programs.
-    let is_near = 3 * distance <= letters;
-    let hint = if is_near {
-        format!(", {nearest} may be meant")
-    } else {
-        String::new()
-    };
-    Some((
-        is_near,
-        format!("{name} is no variable of libsam-rs and has no effect{hint}"),
-    ))
+/// A variable that begins with `SAM_` but is not one of ours.
+#[derive(Debug, PartialEq, Eq)]
+pub struct UnknownVariable<'a> {
+    name: &'a str,
+    /// The closest known name, if this looks like a typo.
+    pub suggestion: Option<&'static str>,
+}
+
+impl<'a> UnknownVariable<'a> {
+    /// Returns `None` if `name` is a known variable, or lacks the prefix.
+    pub fn recognize(name: &'a str) -> Option<Self> {
+        let suffix = name.strip_prefix("SAM_")?;
+        let (distance, closest) = variables()
+            .map(|known| (strsim::levenshtein(name, known), known))
+            .min()?;
+        if distance == 0 {
+            return None;
+        }
+
+        // Names that differ in more than a third, such as SAM_HOME, belong to other programs.
+        let is_typo = 3 * distance <= suffix.len();
+        Some(UnknownVariable {
+            name,
+            suggestion: is_typo.then_some(closest),
+        })
+    }
+}
+
+impl fmt::Display for UnknownVariable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ignoring unknown variable {}", self.name)?;
+        if let Some(known) = self.suggestion {
+            write!(f, " (did you mean {known}?)")?;
+        }
+        Ok(())
+    }
 }
 
 impl Settings {
@@ -323,21 +374,21 @@ impl Settings {
     /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable is not set.
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
         let mut settings = Settings::default();
-        for Variable(variable, set) in TABLE {
-            let Some(value) = environment(variable) else {
+        for variable in TABLE {
+            let Some(value) = environment(variable.name) else {
                 continue;
             };
-            // Where this replaces something, no row accepts the replacement.
+
+            // No parser accepts the replacement character, so invalid UTF-8 is still an error.
             let text = String::from_utf8_lossy(&value);
-            settings = set(settings, &text).map_err(|expected| {
-                let value = text.chars().take(100).collect();
-                Malformed {
-                    variable,
-                    value,
+            if let Err(expected) = (variable.apply)(&mut settings, &text) {
+                return Err(Malformed {
+                    variable: variable.name,
+                    value: text.chars().take(100).collect(),
                     expected,
                     log: settings.log,
-                }
-            })?;
+                });
+            }
         }
         Ok(settings)
     }
@@ -600,10 +651,11 @@ mod tests {
             ("SAM_WARNSIGNAL", "SAM_WARN_SIGNAL"),
             ("SAM_LOGS", "SAM_LOG"),
         ] {
-            let (is_near, text) = remark_on(name).unwrap();
-            assert!(
-                is_near && text.ends_with(&format!(", {nearest} may be meant")),
-                "{text}"
+            let unknown = UnknownVariable::recognize(name).unwrap();
+            assert_eq!(unknown.suggestion, Some(nearest));
+            assert_eq!(
+                unknown.to_string(),
+                format!("ignoring unknown variable {name} (did you mean {nearest}?)")
             );
         }
         for of_others in [
@@ -613,10 +665,11 @@ mod tests {
             "SAM_PORT",
             "SAM_MODE",
         ] {
-            assert!(!remark_on(of_others).unwrap().0, "{of_others}");
+            let unknown = UnknownVariable::recognize(of_others).unwrap();
+            assert_eq!(unknown.suggestion, None, "{of_others}");
         }
         assert_eq!(
-            [remark_on("SAM_LOG"), remark_on("SAMBA"), remark_on("LOG")],
+            ["SAM_LOG", "SAMBA", "LOG"].map(UnknownVariable::recognize),
             [None, None, None]
         );
     }

@@ -92,7 +92,7 @@ pub fn misspelt_variable_is_named_in_the_log() {
         .expect_instances(1);
     let line = outcome.logged("setting")[0];
     assert!(
-        line.contains("SAM_RESTART_LIMT ") && line.contains("SAM_RESTART_LIMIT "),
+        line.contains("SAM_RESTART_LIMT ") && line.contains("did you mean SAM_RESTART_LIMIT?"),
         "{outcome}"
     );
 }

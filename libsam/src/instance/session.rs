@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::instance::take_over::take_over;
 use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
-use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, remark_on};
+use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, UnknownVariable};
 use crate::shared::control_page::{InstanceSide, Phase};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
@@ -108,18 +108,24 @@ pub fn initialize(
     )
 }
 
+fn log_unknown_variables(target: LogTarget) {
+    for name in program::variables() {
+        let Some(unknown) = UnknownVariable::recognize(&name) else {
+            continue;
+        };
+        let priority = match unknown.suggestion {
+            Some(_) => Priority::Warning,
+            None => Priority::Notice,
+        };
+        Log::of_program(target).say(priority, LogId::Setting, &unknown.to_string());
+    }
+}
+
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
     fork::look_up_symbols();
     thread::look_up_symbols();
-    for (is_near, text) in program::variables().filter_map(|name| remark_on(&name)) {
-        let priority = if is_near {
-            Priority::Warning
-        } else {
-            Priority::Notice
-        };
-        Log::of_program(rules.settings.log).say(priority, LogId::Setting, &text);
-    }
+    log_unknown_variables(rules.settings.log);
     if rules.policy.quorum {
         cluster_helper::probe()?;
     }
