@@ -49,31 +49,39 @@ impl CmapRequests {
     /// sign of life, which cmap shows as that of the last heartbeat. An earlier time than before has no effect.
     pub fn publish(&mut self, now: MonotonicTime, current: CmapRecord) -> Option<CmapRecord> {
         let state = current.state;
-        // In all other cases the watchdog is not to look at the age of the heartbeat.
-        let has_age =
-            state == CmapState::Failed || state == CmapState::Running && self.interval.is_some();
-        let same = self.requested.filter(|requested| requested.state == state);
+        let same_state = self.requested.filter(|requested| requested.state == state);
+        if same_state.is_some() && self.due.is_none_or(|due| now < due) {
+            return None;
+        }
 
-        let before = same.and_then(|requested| requested.last_updated);
-        let last_updated = current
-            .last_updated
-            .filter(|_| has_age)
-            .and_then(|at| before.max(Some(at)));
+        let interval = match state {
+            CmapState::Running => self.interval,
+            _ => None,
+        };
+        self.due =
+            interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
+        if same_state.is_none() {
+            // The cluster helper will report the new state when cmap shows it.
+            self.published = None;
+        }
+
+        // Without a time, the watchdog service ignores the age of the heartbeat.
+        let has_age = state == CmapState::Failed || interval.is_some();
+        let previous = same_state.and_then(|requested| requested.last_updated);
+        let last_updated = match current.last_updated {
+            Some(at) if has_age => previous.max(Some(at)),
+            _ => None,
+        };
+
         let record = CmapRecord {
             state,
             last_updated,
         };
-        if same.is_some() && self.due.is_none_or(|due| now < due) {
+        if self.requested == Some(record) {
             return None;
         }
-        let interval = self.interval.filter(|_| state == CmapState::Running);
-        self.due =
-            interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
-        if same.is_none() {
-            // The cluster helper reports the new state when cmap shows it.
-            self.published = None;
-        }
-        (self.requested.replace(record) != Some(record)).then_some(record)
+        self.requested = Some(record);
+        Some(record)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The decisions about a living instance: when to warn it and when to kill it, because of silence or a loss of quorum.
+//! Decides when to warn a running instance and when to kill it, for silence or a loss of quorum.
 
 use std::time::Duration;
 
@@ -15,9 +15,10 @@ use crate::time::MonotonicTime;
 pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
 
 /// The shortest and the longest pause between two checks for a debugger. Each check reads a file of /proc.
-const DEBUGGER_POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+const MIN_DEBUGGER_POLL: Duration = Duration::from_millis(10);
+const MAX_DEBUGGER_POLL: Duration = Duration::from_secs(1);
 
-/// The time that an instance has to end after SIGTERM if the service manager aborts the program. SIGKILL follows.
+/// The time that an instance has to exit after SIGTERM if the service manager aborts the program. SIGKILL follows.
 /// systemd itself kills all processes much later (TimeoutAbortSec= in systemd.service(5)).
 const ABORT_GRACE: Duration = Duration::from_secs(5);
 
@@ -25,8 +26,9 @@ const ABORT_GRACE: Duration = Duration::from_secs(5);
 /// the instance runs as another user.
 const KILL_RETRY: Duration = Duration::from_secs(1);
 
-/// The time before a warning at which the supervisor looks whether the instance has crashed. At the deadline, the look at
-/// /proc would delay the warning. After the warning, the instance may be dying of that.
+/// How long before a warning the supervisor checks in /proc whether the instance has crashed. A
+/// check at the deadline would delay the warning, and a later one could find the instance dying of
+/// the warning itself.
 pub const INSPECTION_LEAD: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -81,9 +83,9 @@ pub(super) struct WatchedInstance {
     pub(super) ready_at: MonotonicTime,
     /// `true` while a debugger traces the instance, so that its silence does not count (SAM_DEBUG_HOLD).
     pub(super) traced: bool,
-    /// The end of an instance that is dying, as the kernel told it before.
+    /// The exit status that /proc shows for an instance that is dying.
     pub(super) dying: Option<ExitStatus>,
-    /// `true` between the look that precedes a warning and the deadline, see [`INSPECTION_LEAD`].
+    /// `true` between the inspection that precedes a warning and the deadline, see [`INSPECTION_LEAD`].
     pub(super) is_inspected: bool,
     pub(super) health: Health,
     /// The time of the last sign of life: the start, a heartbeat, a new phase, or the presence of a debugger.
@@ -101,7 +103,7 @@ pub(super) struct WatchedInstance {
     pub(super) last_warning: Option<Warning>,
     /// The time at which the supervisor last received a termination signal.
     pub(super) stop_requested_at: Option<MonotonicTime>,
-    /// The time at which the supervisor decided to end the instance. Later signs of life do not count.
+    /// The time at which the supervisor decided to kill the instance. Later signs of life do not count.
     pub(super) end_decided_at: Option<MonotonicTime>,
     /// `true` if the kernel has refused to send a signal to the instance. Only the first refusal is logged.
     pub(super) is_refusing: bool,
@@ -120,7 +122,8 @@ impl WatchedInstance {
 
     pub(super) fn note_activity(&mut self, at: MonotonicTime) {
         if at > self.last_activity {
-            (self.last_activity, self.extension_used) = (at, false);
+            self.last_activity = at;
+            self.extension_used = false;
         }
     }
 
@@ -135,14 +138,16 @@ impl WatchedInstance {
     }
 
     fn warn(&mut self, health: Health, reason: WarnReason) {
-        (self.health, self.reason) = (health, Some(reason));
+        self.health = health;
+        self.reason = Some(reason);
         if let Health::Warned { at, .. } | Health::QuorumLost { at } = health {
             self.last_warning = Some(Warning { at, reason });
         }
     }
 
     fn recover(&mut self) {
-        (self.health, self.reason) = (Health::Healthy, None);
+        self.health = Health::Healthy;
+        self.reason = None;
     }
 }
 
@@ -184,11 +189,11 @@ impl Machine {
         let is_on_time = self
             .wake
             .is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
-        self.looks_for_debuggers()
-            || self.is_overdue(cx) && !(self.watch.is_inspected && is_on_time)
+        let has_fresh_result = self.watch.is_inspected && is_on_time;
+        self.looks_for_debuggers() || (self.is_overdue(cx) && !has_fresh_result)
     }
 
-    /// Returns the time of the look at an instance that stays silent after `last_activity`.
+    /// Returns when to inspect an instance that stays silent after `last_activity`.
     pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
         self.rules
             .interval
@@ -263,137 +268,177 @@ impl Machine {
         if traced != self.watch.traced {
             self.log(LogKind::Traced { traced }, cx);
         }
-        (self.watch.traced, self.watch.is_inspected) = (traced, true);
+        self.watch.traced = traced;
+        self.watch.is_inspected = true;
         if traced {
             // The silence begins when the debugger detaches.
             self.watch.note_activity(cx.now);
         }
+
         self.catch_up(cx);
-        if let Some(end) = dying.filter(|_| self.is_overdue(cx)) {
-            let grace = self.rules.settings.core_grace();
-            self.log(LogKind::Dying { end, grace }, cx);
-            (self.watch.dying, self.watch.health) = (
-                dying,
-                Health::Dying {
+        if let Some(end) = dying {
+            if self.is_overdue(cx) {
+                let grace = self.rules.settings.core_grace();
+                self.log(LogKind::Dying { end, grace }, cx);
+                self.watch.dying = Some(end);
+                self.watch.health = Health::Dying {
                     until: cx.now + grace,
-                },
-            );
+                };
+            }
         }
         self.evaluate(cx);
     }
 
     /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
     pub(super) fn refused(&mut self, signal: Signal, errno: i32, cx: &mut EventContext) {
-        if !std::mem::replace(&mut self.watch.is_refusing, true) {
+        if !self.watch.is_refusing {
+            self.watch.is_refusing = true;
             self.log(LogKind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {
             let retry_at = Some(cx.now + KILL_RETRY);
-            (self.watch.health, self.wake) = (Health::Killed { retry_at }, retry_at);
+            self.watch.health = Health::Killed { retry_at };
+            self.wake = retry_at;
         }
     }
 
-    /// Ends the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
+    /// Stops the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
     /// be healthy, and SIGABRT would make it dump core.
     pub(super) fn aborted(&mut self, cx: &mut EventContext) {
         self.termination = Some(super::Received::by_supervisor(Signal::TERM));
         self.quit_at = None;
         self.release_listeners(cx);
-        if !matches!(
+        if matches!(
             self.watch.health,
             Health::Aborted { .. } | Health::Killed { .. }
         ) {
-            self.log(LogKind::Aborted, cx);
-            cx.effects.push(Effect::Send(Signal::TERM));
-            self.watch.warn(
-                Health::Aborted {
-                    until: cx.now + ABORT_GRACE,
-                },
-                WarnReason::Aborted,
-            );
-            self.wake = self.deadline(None);
+            return;
         }
+
+        self.log(LogKind::Aborted, cx);
+        cx.effects.push(Effect::Send(Signal::TERM));
+        let until = cx.now + ABORT_GRACE;
+        self.watch
+            .warn(Health::Aborted { until }, WarnReason::Aborted);
+        self.wake = self.deadline(None);
     }
 
-    /// Checks the health of the instance: warns or kills it if that is due, and sets the time of the next check.
+    /// Warns or kills the instance if that is due, and schedules the next check.
     pub(super) fn evaluate(&mut self, cx: &mut EventContext) {
-        let now = cx.now;
         let lateness = self
             .wake
-            .map_or(Duration::ZERO, |wake| now.saturating_since(wake));
+            .map_or(Duration::ZERO, |wake| cx.now.saturating_since(wake));
         self.catch_up(cx);
-        match self.watch.health {
-            Health::Healthy | Health::Warned { .. } if cx.view.phase != Phase::Started => {}
-            Health::Healthy | Health::Warned { .. } if self.lacks_quorum() => {
-                self.warn_for_quorum(cx)
+
+        if !matches!(self.watch.health, Health::Healthy | Health::Warned { .. }) {
+            self.kill_when_grace_is_over(cx);
+        } else if cx.view.phase == Phase::Started {
+            if self.lacks_quorum() {
+                self.warn_for_quorum(cx);
+            } else {
+                self.check_silence(lateness, cx);
             }
-            Health::Healthy | Health::Warned { .. } => self.check_silence(lateness, cx),
-            _ => self.press_end(cx),
         }
-        // The control page is read every interval also while health checking is not started.
-        let begin = if cx.view.phase == Phase::Started {
+
+        self.schedule_next_check(cx);
+    }
+
+    fn schedule_next_check(&mut self, cx: &EventContext) {
+        let now = cx.now;
+
+        // `sam_start` does not wake the supervisor, so it reads the control page once per interval
+        // even while health checking is off.
+        let interval_start = if cx.view.phase == Phase::Started {
             self.watch.last_activity
         } else {
             now
         };
-        let inspection = self.inspection_after(begin).filter(|&at| at > now);
-        self.wake = self.deadline(inspection.or(self.next_tick(begin)));
-        self.watch.is_inspected &=
+        let inspection = self.inspection_after(interval_start).filter(|&at| at > now);
+        self.wake = self.deadline(inspection.or(self.next_tick(interval_start)));
+
+        let warning_is_imminent =
             self.watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
+        if !warning_is_imminent {
+            self.watch.is_inspected = false;
+        }
+
         if self.looks_for_debuggers() {
             let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
-            let poll = now + pause.clamp(DEBUGGER_POLL.0, DEBUGGER_POLL.1);
+            let poll = now + pause.clamp(MIN_DEBUGGER_POLL, MAX_DEBUGGER_POLL);
             self.wake = self.wake.map(|wake| wake.min(poll));
         }
     }
 
     /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
     pub(super) fn catch_up(&mut self, cx: &mut EventContext) {
-        let (now, view) = (cx.now, cx.view);
         self.review_end(cx);
         if self.watch.health.is_beyond_recovery() {
             return;
         }
+
         let last_activity = self.watch.last_activity_in(cx);
         self.watch.note_activity(last_activity);
         self.forget_old_quit();
-        if view.phase != Phase::Started {
-            return self.watch.recover();
+
+        if cx.view.phase != Phase::Started {
+            self.watch.recover();
+            return;
         }
-        match self.watch.health {
-            Health::QuorumLost { .. } => return,
-            Health::Warned { .. } if self.watch.traced => self.watch.recover(),
-            Health::Warned {
-                at,
-                last_activity: before,
-            } if last_activity > before => {
-                let silent = last_activity.saturating_since(before);
-                self.log(LogKind::Recovered { silent, at }, cx);
-                self.watch.recover();
-            }
-            Health::Warned { at, last_activity } if self.rules.settings.wrapper.is_some() => {
-                let at = past(now, view.postponed).map_or(at, |postponed| postponed.max(at));
-                self.watch.health = Health::Warned { at, last_activity };
-            }
-            _ => {}
+        if matches!(self.watch.health, Health::QuorumLost { .. }) {
+            return;
         }
-        let (Some(at), Some(_)) = (past(now, view.unhealthy), self.rules.interval) else {
+
+        self.review_warning(cx);
+        self.note_failed_check(cx);
+    }
+
+    /// Withdraws the warning of an instance that has recovered, or postpones its kill at the
+    /// request of a wrapper.
+    fn review_warning(&mut self, cx: &mut EventContext) {
+        let Health::Warned { at, last_activity } = self.watch.health else {
             return;
         };
-        if at < last_activity && Some(at) > self.watch.last_unhealthy {
-            self.log(LogKind::BrieflyUnhealthy, cx);
-        } else if at >= last_activity
-            && self.watch.health == Health::Healthy
-            && !self.end_is_final()
-        {
-            // The instance has warned itself, at that time.
+
+        if self.watch.traced {
+            self.watch.recover();
+        } else if self.watch.last_activity > last_activity {
+            let silent = self.watch.last_activity.saturating_since(last_activity);
+            self.log(LogKind::Recovered { silent, at }, cx);
+            self.watch.recover();
+        } else if self.rules.settings.wrapper.is_some() {
+            if let Some(postponed) = past(cx.now, cx.view.postponed) {
+                let at = at.max(postponed);
+                self.watch.health = Health::Warned { at, last_activity };
+            }
+        }
+    }
+
+    /// Takes note of a failed health check. The instance has sent itself the warning signal.
+    fn note_failed_check(&mut self, cx: &mut EventContext) {
+        let Some(interval) = self.rules.interval else {
+            return;
+        };
+        let Some(at) = past(cx.now, cx.view.unhealthy) else {
+            return;
+        };
+
+        let last_activity = self.watch.last_activity;
+        if at < last_activity {
+            if Some(at) > self.watch.last_unhealthy {
+                self.log(LogKind::BrieflyUnhealthy, cx);
+            }
+        } else if self.watch.health == Health::Healthy && !self.end_is_final() {
             self.watch
                 .warn(Health::Warned { at, last_activity }, WarnReason::Unhealthy);
             self.forget_quit();
-            let until = self.next_tick(at).unwrap_or(now);
-            let (after, then) = (until.saturating_since(now), self.kill_signal());
-            self.log(LogKind::Unhealthy { after, then }, cx);
+
+            let kind = LogKind::Unhealthy {
+                after: (at + interval).saturating_since(cx.now),
+                then: self.kill_signal(),
+            };
+            self.log(kind, cx);
         }
+
         self.watch.last_unhealthy = self.watch.last_unhealthy.max(Some(at));
     }
 
@@ -401,124 +446,133 @@ impl Machine {
         self.update_warn_signal(cx.view);
         self.watch
             .warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
-        let (signal, after) = (self.warn_signal, self.quorum_grace());
-        self.log(LogKind::QuorumWarning { signal, after }, cx);
-        cx.effects.extend(signal.map(Effect::Send));
+
+        let kind = LogKind::QuorumWarning {
+            signal: self.warn_signal,
+            after: self.quorum_grace(),
+        };
+        self.log(kind, cx);
+        cx.effects.extend(self.warn_signal.map(Effect::Send));
     }
 
-    /// Warns an instance that was silent for one interval, and kills it if it stays silent for another one.
+    /// Warns an instance that has been silent for one interval, and kills it after another one.
     fn check_silence(&mut self, lateness: Duration, cx: &mut EventContext) {
-        let now = cx.now;
-        let Some(interval) = self.rules.interval.filter(|_| !self.watch.traced) else {
+        let Some(interval) = self.rules.interval else {
             return;
         };
-        let last_activity = self.watch.last_activity;
-        if self
-            .deadline(Some(last_activity + interval))
-            .is_none_or(|deadline| now < deadline)
-        {
+        let deadline = self.deadline(Some(self.watch.last_activity + interval));
+        if self.watch.traced || deadline.is_none_or(|deadline| cx.now < deadline) {
             return;
         }
+
+        // Whatever delayed the supervisor may have delayed the instance too, so the instance gets
+        // that time back, once per deadline.
         if !self.watch.extension_used && lateness > interval / HEARTBEATS_PER_INTERVAL {
-            // Whatever delayed the supervisor may have delayed the instance as well, and the supervisor could not
-            // see its heartbeats. So the deadline is put off by that time, once per sign of life and health.
             self.watch.extension_used = true;
-            self.watch.not_before = Some(now + lateness.min(interval));
+            self.watch.not_before = Some(cx.now + lateness.min(interval));
             return;
         }
         self.watch.extension_used = false;
-        let (silent, then) = (now.saturating_since(last_activity), self.kill_signal());
+
         if self.watch.health == Health::Healthy {
-            self.update_warn_signal(cx.view);
-            self.watch.warn(
-                Health::Warned {
-                    at: now,
-                    last_activity,
-                },
-                WarnReason::Silent,
-            );
-            self.forget_quit();
-            let signal = self.warn_signal;
-            self.log(
-                LogKind::Warned {
-                    silent,
-                    limit: interval,
-                    signal,
-                    then,
-                },
-                cx,
-            );
-            cx.effects.extend(signal.map(Effect::Send));
+            self.warn_for_silence(interval, cx);
         } else {
-            self.watch.end_decided_at = Some(now);
-            let grace = self.rules.settings.hang_signal.map(|hang| hang.timeout);
-            self.log(
-                LogKind::Killed {
-                    silent,
-                    signal: then,
-                    grace,
-                },
-                cx,
-            );
-            cx.effects.push(Effect::Send(then));
-            if then != Signal::KILL {
-                // A stopped instance would not notice it.
-                cx.effects.push(Effect::Send(Signal::CONT));
-            }
-            self.watch.health = grace.map_or(Health::Killed { retry_at: None }, |_| {
-                self.hang_signal_sent(now)
-            });
+            self.kill_for_silence(cx);
         }
     }
 
-    /// Sends SIGKILL to an instance that has to end, once the time that it has for this is over.
-    fn press_end(&mut self, cx: &mut EventContext) {
-        let now = cx.now;
-        // Only a loss of quorum gives the instance less time, and only a debugger more.
-        let latest = self.lacks_quorum().then(|| now + self.quorum_grace());
-        match (&mut self.watch.health, latest) {
-            (Health::HangSignalSent { until } | Health::Dying { until }, Some(latest)) => {
-                *until = latest.min(*until);
-            }
-            (Health::HangSignalSent { .. }, None) if self.watch.traced => {
-                self.watch.health = self.hang_signal_sent(now)
-            }
-            _ => {}
+    fn warn_for_silence(&mut self, interval: Duration, cx: &mut EventContext) {
+        self.update_warn_signal(cx.view);
+        let last_activity = self.watch.last_activity;
+        let health = Health::Warned {
+            at: cx.now,
+            last_activity,
+        };
+        self.watch.warn(health, WarnReason::Silent);
+        self.forget_quit();
+
+        let kind = LogKind::Warned {
+            silent: cx.now.saturating_since(last_activity),
+            limit: interval,
+            signal: self.warn_signal,
+            then: self.kill_signal(),
+        };
+        self.log(kind, cx);
+        cx.effects.extend(self.warn_signal.map(Effect::Send));
+    }
+
+    fn kill_for_silence(&mut self, cx: &mut EventContext) {
+        let hang_signal = self.rules.settings.hang_signal;
+        let signal = self.kill_signal();
+        self.watch.end_decided_at = Some(cx.now);
+
+        let kind = LogKind::Killed {
+            silent: cx.now.saturating_since(self.watch.last_activity),
+            signal,
+            grace: hang_signal.map(|hang| hang.timeout),
+        };
+        self.log(kind, cx);
+
+        cx.effects.push(Effect::Send(signal));
+        if signal != Signal::KILL {
+            // A stopped instance would not notice the signal.
+            cx.effects.push(Effect::Send(Signal::CONT));
         }
+
+        self.watch.health = match hang_signal {
+            Some(_) => self.hang_signal_sent(cx.now),
+            None => Health::Killed { retry_at: None },
+        };
+    }
+
+    /// Sends SIGKILL to an instance that was given a time in which to exit, once that has passed.
+    fn kill_when_grace_is_over(&mut self, cx: &mut EventContext) {
+        let now = cx.now;
+        self.adjust_grace(now);
         if self.deadline(None).is_none_or(|deadline| now < deadline) {
             return;
         }
+
         match self.watch.health {
             Health::QuorumLost { at } => {
                 self.watch.end_decided_at = Some(now);
-                let after = now.saturating_since(at);
-                self.log(
-                    LogKind::KilledForQuorum {
-                        warned_by: self.warn_signal,
-                        after,
-                    },
-                    cx,
-                );
+                let kind = LogKind::KilledForQuorum {
+                    warned_by: self.warn_signal,
+                    after: now.saturating_since(at),
+                };
+                self.log(kind, cx);
             }
             Health::HangSignalSent { .. } => {
-                let after = now.saturating_since(self.watch.end_decided_at.unwrap_or(now));
-                self.log(
-                    LogKind::KilledAfterHangSignal {
-                        hang_signal: self.kill_signal(),
-                        after,
-                    },
-                    cx,
-                );
+                let kind = LogKind::KilledAfterHangSignal {
+                    hang_signal: self.kill_signal(),
+                    after: now.saturating_since(self.watch.end_decided_at.unwrap_or(now)),
+                };
+                self.log(kind, cx);
             }
             Health::Dying { .. } => self.log(LogKind::KilledWhileDying, cx),
             Health::ShuttingDown { .. } => self.log(LogKind::KilledAfterEnd, cx),
             Health::Aborted { .. } => {
-                self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx)
+                self.log(LogKind::KilledAfterAbort { grace: ABORT_GRACE }, cx);
             }
             _ => {}
         }
+
         cx.effects.push(Effect::Send(Signal::KILL));
         self.watch.health = Health::Killed { retry_at: None };
+    }
+
+    /// Shortens the time for a core file if quorum is lost, or else renews it for a debugger.
+    fn adjust_grace(&mut self, now: MonotonicTime) {
+        if self.lacks_quorum() {
+            let latest = now + self.quorum_grace();
+            if let Health::HangSignalSent { until } | Health::Dying { until } =
+                &mut self.watch.health
+            {
+                *until = latest.min(*until);
+            }
+        } else if self.watch.traced && matches!(self.watch.health, Health::HangSignalSent { .. }) {
+            self.watch.health = self.hang_signal_sent(now);
+        }
     }
 }
 

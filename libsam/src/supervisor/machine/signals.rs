@@ -37,81 +37,114 @@ impl Machine {
     /// Handles a signal for the program: passes it on to the instance, and remembers a termination signal. `shared` is
     /// `true` if the instance has received the signal, too.
     pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut EventContext) {
-        let (now, signal, sender) = (cx.now, received.signal, received.sender);
-        let is_first_end_signal = received.ends_program && self.note_termination(received, now);
-        self.note_fatal_signal(received, now);
+        let is_new_stop_request = received.ends_program && self.note_termination(received, cx.now);
+        self.note_fatal_signal(received, cx.now);
         if self.end_is_final() {
             self.release_listeners(cx);
         }
-        // Job control: a shell waits for the supervisor, so the supervisor stops when the instance has stopped.
-        if Signal::JOB_CONTROL.contains(&signal) {
-            self.stop_received = Some(now);
-        } else if signal == Signal::CONT {
+
+        // A shell waits for the supervisor, so the supervisor has to stop when the instance does.
+        if Signal::JOB_CONTROL.contains(&received.signal) {
+            self.stop_received = Some(cx.now);
+        } else if received.signal == Signal::CONT {
             self.stop_received = None;
         }
+
         match self.state {
             State::Watching => {
-                if signal == Signal::CONT && self.watch.end_decided_at.is_none() {
-                    // The supervisor may have been stopped, and the instance with it. It may as well be a lie, because
-                    // every process of the session may send this signal, the instance too.
-                    self.watch.note_activity(self.watch.last_activity_in(cx));
-                    if !std::mem::replace(&mut self.watch.extension_used, true) {
-                        self.watch.not_before = self.next_tick(now);
-                    }
-                }
-                let delivery = if shared {
-                    ForwardOutcome::ByTerminal
-                } else {
-                    self.delivery(received, now)
-                };
-                if delivery == ForwardOutcome::Forwarded {
-                    cx.effects.push(Effect::Forward(received));
-                    if signal == Signal::ABRT {
-                        // It usually ends the instance, and nothing else tells who wanted that.
-                        self.log(LogKind::PassedOn { signal, sender }, cx);
-                    }
-                }
-                if self.wrapper_may_miss(received, delivery) {
-                    cx.effects.push(Effect::NoteDelivered(signal));
-                }
-                if is_first_end_signal {
-                    self.log(
-                        LogKind::StopRequested {
-                            signal,
-                            sender,
-                            delivery,
-                        },
-                        cx,
-                    );
+                let delivery = self.forward(received, shared, cx);
+                if is_new_stop_request {
+                    self.log_stop_request(received, delivery, cx);
                 }
             }
-            State::Pausing if received.ends_program => {
-                self.log(
-                    LogKind::StopRequested {
-                        signal,
-                        sender,
-                        delivery: ForwardOutcome::NoInstance,
-                    },
-                    cx,
-                );
-                // Raising a stop signal would suspend the supervisor instead of terminating it.
-                let status = if Signal::JOB_CONTROL.contains(&signal) {
-                    ExitStatus::Exited(128 + signal.number())
-                } else {
-                    ExitStatus::Killed {
-                        signal,
-                        core: false,
-                    }
-                };
-                self.close(status, CmapState::Gone, cx);
-            }
-            // Some servers handle SIGTTIN as a command, and nobody would continue them.
-            State::Pausing if Signal::JOB_CONTROL.contains(&signal) && received.is_default => {
-                cx.effects.push(Effect::Suspend(signal))
-            }
-            // The search for a daemonized child passes the signal on, or ends the program.
+            State::Pausing => self.signal_between_instances(received, cx),
+            // The search for a daemonized child deals with the signal when it is over.
             _ => {}
         }
+    }
+
+    /// Passes a signal on to the running instance, unless it gets the signal in another way.
+    fn forward(
+        &mut self,
+        received: Received,
+        shared: bool,
+        cx: &mut EventContext,
+    ) -> ForwardOutcome {
+        let Received { signal, sender, .. } = received;
+        if signal == Signal::CONT {
+            self.allow_for_suspension(cx);
+        }
+
+        let delivery = if shared {
+            ForwardOutcome::ByTerminal
+        } else {
+            self.delivery(received, cx.now)
+        };
+        if delivery == ForwardOutcome::Forwarded {
+            cx.effects.push(Effect::Forward(received));
+            if signal == Signal::ABRT {
+                // It usually kills the instance, and nothing else would show who sent it.
+                self.log(LogKind::PassedOn { signal, sender }, cx);
+            }
+        }
+
+        if self.wrapper_may_miss(received, delivery) {
+            cx.effects.push(Effect::NoteDelivered(signal));
+        }
+        delivery
+    }
+
+    /// Gives the instance a full interval after SIGCONT, because it may have been stopped together
+    /// with the supervisor. It gets that only once per deadline, because any process of the session
+    /// can send SIGCONT, including a hung instance.
+    fn allow_for_suspension(&mut self, cx: &EventContext) {
+        if self.watch.end_decided_at.is_some() {
+            return;
+        }
+
+        self.watch.note_activity(self.watch.last_activity_in(cx));
+        if !self.watch.extension_used {
+            self.watch.extension_used = true;
+            self.watch.not_before = self.next_tick(cx.now);
+        }
+    }
+
+    /// Handles a signal that arrives during the delay before a restart.
+    fn signal_between_instances(&mut self, received: Received, cx: &mut EventContext) {
+        let signal = received.signal;
+        let is_job_control = Signal::JOB_CONTROL.contains(&signal);
+
+        if received.ends_program {
+            self.log_stop_request(received, ForwardOutcome::NoInstance, cx);
+
+            // Raising a stop signal would suspend the supervisor instead of terminating it.
+            let status = if is_job_control {
+                ExitStatus::Exited(128 + signal.number())
+            } else {
+                ExitStatus::Killed {
+                    signal,
+                    core: false,
+                }
+            };
+            self.close(status, CmapState::Gone, cx);
+        } else if is_job_control && received.is_default {
+            // Only by default: some servers treat SIGTTIN as a command, and nobody would continue them.
+            cx.effects.push(Effect::Suspend(signal));
+        }
+    }
+
+    fn log_stop_request(
+        &mut self,
+        received: Received,
+        delivery: ForwardOutcome,
+        cx: &mut EventContext,
+    ) {
+        let kind = LogKind::StopRequested {
+            signal: received.signal,
+            sender: received.sender,
+            delivery,
+        };
+        self.log(kind, cx);
     }
 
     /// Returns `true` if a supervisor that exits now runs the exit handlers of the application.

@@ -16,18 +16,24 @@ const HEAD_START: Duration = Duration::from_millis(2);
 impl Machine {
     /// Returns the time at which the next spare has to be forked. `None` if no spare is needed.
     pub(super) fn spare_due(&self) -> Option<MonotonicTime> {
-        self.spare_from.filter(|_| self.wants_spare())
+        if self.wants_spare() {
+            self.spare_from
+        } else {
+            None
+        }
     }
 
     /// Returns `true` after two slow forks in a row, unless SAM_STANDBY decides. For a warned instance one is enough, if
     /// the fork is over well before the kill.
     fn wants_spare(&self) -> bool {
-        let [last, before] = self.fork_times;
-        let fits = self.activity().0 == Activity::Warned && last <= self.quorum_grace() / 4;
-        self.rules
-            .settings
-            .standby
-            .unwrap_or(last >= SLOW_FORK && (before >= SLOW_FORK || fits))
+        if let Some(standby) = self.rules.settings.standby {
+            return standby;
+        }
+
+        let [last, previous] = self.fork_times;
+        let is_warned = self.activity().0 == Activity::Warned;
+        let is_ready_in_time = last <= self.quorum_grace() / 4;
+        last >= SLOW_FORK && (previous >= SLOW_FORK || (is_warned && is_ready_in_time))
     }
 
     /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
@@ -37,8 +43,11 @@ impl Machine {
             self.rules.settings.standby.get_or_insert(false);
         }
 
+        if self.has_released {
+            return;
+        }
+
         match event {
-            _ if self.has_released => return,
             Event::SpareMade => self.spare_retry = Backoff::default(),
             Event::SpareLost => {
                 self.spare_from = Some(cx.now + self.spare_retry.advance(RETRY_PAUSES))
@@ -46,6 +55,7 @@ impl Machine {
             Event::Launched(_) => self.spare_from = Some(cx.now + HEAD_START),
             _ => {}
         }
+
         let is_healthy = self.activity().0 == Activity::Watched;
         if self.state == State::Watching && self.spare_due().is_some_and(|at| cx.now >= at) {
             self.spare_from = None;
