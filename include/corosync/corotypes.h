@@ -175,6 +175,19 @@ extern int cs_posix_clock_gettime(int clock_id, struct cs_posix_timespec *now) _
 #ifdef __cplusplus
 }
 #endif
+#elif !defined CLOCK_MONOTONIC
+/* musl hides the function, too, but not struct timespec. On 32-bit machines, the symbol has another name since 1.2. */
+#ifdef __cplusplus
+extern "C" {
+#endif
+#if defined _REDIR_TIME64 && _REDIR_TIME64
+extern int cs_posix_clock_gettime(int clock_id, struct timespec *now) __asm__("__clock_gettime64");
+#else
+extern int cs_posix_clock_gettime(int clock_id, struct timespec *now) __asm__("clock_gettime");
+#endif
+#ifdef __cplusplus
+}
+#endif
 #endif
 
 /* Returns the time of CLOCK_MONOTONIC in nanoseconds. */
@@ -182,6 +195,9 @@ static __inline__ uint64_t cs_timestamp_get(void)
 {
 #if defined __GLIBC__ && !defined __USE_POSIX199309
   struct cs_posix_timespec now;
+  cs_posix_clock_gettime(1, &now);
+#elif !defined CLOCK_MONOTONIC
+  struct timespec now;
   cs_posix_clock_gettime(1, &now);
 #else
   struct timespec now;

@@ -1,5 +1,5 @@
 //! Restarts a program that crashes or hangs, and keeps its data and its listening sockets. The
-//! crate needs Linux with glibc.
+//! crate needs Linux, with glibc or musl.
 //!
 //! The program supervises itself, so it needs no daemon and no shared library.
 //! [`Supervisor::register`] turns the process into a *supervisor*, which forks an [`Instance`] to
@@ -129,28 +129,41 @@
     warn(clippy::unwrap_used, clippy::expect_used, clippy::panic)
 )]
 
-#[cfg(not(loom))]
+// The modules are left out on other systems, so that their errors do not bury this one.
+#[cfg(not(target_os = "linux"))]
+compile_error!("libsam supports only Linux, with glibc or musl");
+
+#[cfg(all(target_os = "linux", not(loom)))]
 mod api;
-#[cfg(not(loom))]
+#[cfg(all(target_os = "linux", not(loom)))]
 mod cluster;
-#[cfg(all(feature = "internal", not(loom)))]
+#[cfg(all(target_os = "linux", feature = "internal", not(loom)))]
 pub mod engine;
+#[cfg(target_os = "linux")]
 mod error;
-#[cfg(all(any(test, fuzzing), not(loom)))]
+#[cfg(all(target_os = "linux", any(test, fuzzing), not(loom)))]
 pub mod fuzz_targets;
-#[cfg(not(loom))]
+#[cfg(all(target_os = "linux", not(loom)))]
 mod instance;
+#[cfg(target_os = "linux")]
 mod log;
+#[cfg(target_os = "linux")]
 mod policy;
+#[cfg(target_os = "linux")]
 mod settings;
+#[cfg(target_os = "linux")]
 mod shared;
+#[cfg(target_os = "linux")]
 mod signal;
-#[cfg(not(loom))]
+#[cfg(all(target_os = "linux", not(loom)))]
 mod supervisor;
+#[cfg(target_os = "linux")]
 #[allow(unsafe_code)]
 mod sys;
+#[cfg(target_os = "linux")]
 mod time;
+#[cfg(target_os = "linux")]
 mod wrapper;
 
-#[cfg(not(loom))]
+#[cfg(all(target_os = "linux", not(loom)))]
 pub use api::*;

@@ -45,6 +45,7 @@ fn read(clock: libc::clockid_t) -> u64 {
 }
 
 /// Converts a duration for a system call. On a 32-bit machine, a duration of more than 68 years becomes 68 years.
+#[cfg_attr(target_env = "musl", allow(deprecated))] // the libc crate plans to widen time_t
 pub fn time_spec(duration: Duration) -> TimeSpec {
     let seconds = duration.as_secs().try_into().unwrap_or(libc::time_t::MAX);
     TimeSpec::new(seconds, duration.subsec_nanos() as _)

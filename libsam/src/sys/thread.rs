@@ -20,7 +20,15 @@ const CANCEL_ENABLE: c_int = 0;
 const CANCEL_DISABLE: c_int = 1;
 const CANCEL_DEFERRED: c_int = 0;
 
-/// The stack sizes to try if the default one, usually 8 MiB, is refused. After mlockall(2) with
+/// The stack size to try first, or `None` for the C library's default. glibc follows `RLIMIT_STACK`,
+/// which is usually 8 MiB. musl's default of 128 KiB is too small for many callbacks.
+const PREFERRED_STACK: Option<usize> = if cfg!(target_env = "musl") {
+    Some(8 * 1024 * 1024)
+} else {
+    None
+};
+
+/// The stack sizes to try if the preferred one, usually 8 MiB, is refused. After mlockall(2) with
 /// `MCL_FUTURE`, a whole stack counts against `RLIMIT_MEMLOCK`, which is usually 8 MiB, too.
 const SMALLER_STACKS: [usize; 2] = [256 * 1024, 32 * 1024];
 
@@ -98,7 +106,7 @@ pub fn cancellable<T: Copy>(body: impl FnOnce() -> T + Copy) -> T {
 /// Starts a thread that runs `body`. The thread can be cancelled only in [`cancellable`]. Returns an `errno` if it
 /// fails.
 pub fn spawn_detached(body: fn()) -> Result<(), i32> {
-    let mut result = spawn_with_stack(body, None);
+    let mut result = spawn_with_stack(body, PREFERRED_STACK);
     for size in SMALLER_STACKS {
         if result == Err(libc::EAGAIN) {
             result = spawn_with_stack(body, Some(size));
