@@ -62,7 +62,7 @@ demo    = $(target)/demo
 stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 
 building = all library static-library static demo test-packages explore models miri lint dist \
-    check-fresh check-builds check-old-glibc check-release
+    check-fresh check-builds check-old-glibc check-musl check-release
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
     check-packages check-upgrade check-systemd check-programs check-architectures clean
@@ -288,6 +288,9 @@ check-builds:
 # QUICK=1 links the library of the ordinary build again, and runs fewer tests.
 check-old-glibc: $(if $(QUICK),library)
 	CARGO='$(CARGO)' scripts/ci/check-old-glibc $(abspath $(target)) $(if $(QUICK),$(archive))
+
+check-musl:
+	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
 # The commits that count as releases. Version 0.2.0 has a different status page.
 OLD = dfe09fb 8951aa7

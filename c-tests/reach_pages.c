@@ -49,10 +49,24 @@ static void look_through(const char *link)
 	}
 }
 
+/* Appends the descriptors and the mapped files of a process to links, as far as they can be listed. */
+static void add_links(pid_t process, glob_t *links)
+{
+	const char *directories[] = {"fd", "map_files"};
+
+	for (size_t i = 0; i < 2; i++) {
+		char pattern[64];
+		int result;
+
+		sprintf(pattern, "/proc/%d/%s/*", (int)process, directories[i]);
+		result = glob(pattern, links->gl_pathc > 0 ? GLOB_APPEND : 0, NULL, links);
+		EXPECT(result == 0 || result == GLOB_NOMATCH);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	struct mapping found[32];
-	char pattern[64];
 	glob_t links = {0};
 	int mappings;
 
@@ -70,8 +84,9 @@ int main(int argc, char **argv)
 	while (mappings-- > 0) {
 		look_beyond(found[mappings]);
 	}
-	sprintf(pattern, "/proc/{%d,self}/{fd,map_files}/*", (int)getppid());
-	EXPECT(glob(pattern, GLOB_BRACE, NULL, &links) == 0);
+	add_links(getppid(), &links);
+	add_links(getpid(), &links);
+	EXPECT(links.gl_pathc > 0);
 	for (size_t i = 0; i < links.gl_pathc; i++) {
 		look_through(links.gl_pathv[i]);
 	}

@@ -7,6 +7,18 @@
 
 #include <poll.h>
 
+/* musl does not have this macro. */
+#ifndef TEMP_FAILURE_RETRY
+#define TEMP_FAILURE_RETRY(call) \
+	({ \
+		long result; \
+		do { \
+			result = (call); \
+		} while (result == -1 && errno == EINTR); \
+		result; \
+	})
+#endif
+
 struct shared *shared;
 struct command commands[256], *commands_end = commands;
 __thread int is_quiet;

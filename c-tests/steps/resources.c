@@ -43,7 +43,8 @@ COMMAND(priority, "<priority>")
 {
 	struct sched_param parameters = {.sched_priority = (int)number(&at)};
 
-	NEED(sched_setscheduler(0, SCHED_RR, &parameters) == 0, "have a real-time priority");
+	/* musl's wrappers of the scheduler's system calls always fail. */
+	NEED(syscall(SYS_sched_setscheduler, 0, SCHED_RR, &parameters) == 0, "have a real-time priority");
 }
 
 COMMAND(priority_of, "<process>")
@@ -52,8 +53,8 @@ COMMAND(priority_of, "<process>")
 	struct sched_param parameters;
 	pid_t target = existing_process(&at);
 
-	sched_getparam(target, &parameters);
-	observe("%s %d", names[sched_getscheduler(target) % 3], parameters.sched_priority);
+	syscall(SYS_sched_getparam, target, &parameters);
+	observe("%s %d", names[syscall(SYS_sched_getscheduler, target) % 3], parameters.sched_priority);
 }
 
 /* Locks all future mappings, with a limit of 1 MiB that applies to an unprivileged user. */

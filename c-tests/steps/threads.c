@@ -51,7 +51,15 @@ static void before_next_fork(void)
 }
 
 /* next_fork { STATEMENTS }: they are executed before the next fork(3) of this thread, in a handler. */
-BRIEF(next_fork, "<block>", (at_next_fork = at, pthread_atfork(before_next_fork, NULL, NULL)))
+COMMAND(next_fork, "<block>")
+{
+#ifndef __GLIBC__
+	/* The block waits for the fork of another thread, which would deadlock: musl holds a lock while the handlers run. */
+	GIVE_UP(77, "left out: musl lets no other thread fork during a fork handler");
+#endif
+	at_next_fork = at;
+	pthread_atfork(before_next_fork, NULL, NULL);
+}
 
 BRIEF(end_thread, "", pthread_exit(NULL))
 BRIEF(cancel, "", pthread_cancel(pthread_self()))
