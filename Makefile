@@ -268,7 +268,8 @@ rpm: need-rpm dist
 check-release:
 	scripts/ci/run-commands 'make faults' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
-	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-packages' 'make check-architectures'
+	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
+	    'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
