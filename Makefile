@@ -49,11 +49,11 @@ archive = $(built)/archive/libsam.a
 static  = $(built)/static
 programs = sam-run sam-status
 # The C compiler links the library, because rustc cannot set symbol versions. --gc-sections drops half of the standard
-# library. libpthread and libdl are needed before glibc 2.34.
+# library. Panics need --eh-frame-hdr, which musl-gcc omits. libpthread and libdl are needed before glibc 2.34.
 exports = src/capi/exports.map
 link    = $(CC) -shared $(LDFLAGS) -static-libgcc -Wl,-soname,$(soname),--version-script=$(exports) \
-    -Wl,-z,defs,-z,now,-z,relro,-z,nodelete,--gc-sections $(shell sed -n 's/^ *\(sam_.*\);/-Wl,-u,\1/p' $(exports)) $(archive) \
-    -Wl,--as-needed -lpthread -ldl
+    -Wl,-z,defs,-z,now,-z,relro,-z,nodelete,--gc-sections,--eh-frame-hdr \
+    $(shell sed -n 's/^ *\(sam_.*\);/-Wl,-u,\1/p' $(exports)) $(archive) -Wl,--as-needed -lpthread -ldl
 # Records when the library and the programs were last built.
 stamp   = $(built)/libsam.stamp
 sources = Cargo.toml Cargo.lock build.rs $(exports) libsam/Cargo.toml \
@@ -65,7 +65,7 @@ building = all library static-library static demo test-packages explore models m
     check-fresh check-builds check-old-glibc check-musl check-release
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
-    check-packages check-upgrade check-systemd check-programs check-architectures clean
+    check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean
 
 # Use $(CC) as cargo's linker for the target, unless the user has already set one.
 ifneq ($(TARGET),)
@@ -158,6 +158,12 @@ demo:
 # only where it differs.
 faults: test-packages stage
 	SAM_COMPARE=all SAM_TESTS=behaviour SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
+
+# Compares both libraries on random combinations of a daemon's habits. DROP_IN_SEED=n chooses other combinations.
+DROP_IN_COUNT ?= 2000
+check-drop-in: test-packages stage
+	DROP_IN_COUNT='$(DROP_IN_COUNT)' SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-drop-in.log \
+	    'pytest tests/drop_in/test_combinations.py'
 
 # Injects random faults into hundreds of supervised programs: make soak SECONDS=3600. SEED=n repeats a run, and
 # SAM_STANDBY=1 enables spares, here and in `make faults`. `make check` runs a smaller soak test.
@@ -266,7 +272,7 @@ rpm: need-rpm dist
 
 # CONTRIBUTING.md says when to run each of the following checks, and each script begins with a description.
 check-release:
-	scripts/ci/run-commands 'make faults' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
+	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
 	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
 	    'make check-architectures'
