@@ -1,8 +1,8 @@
 //! The log of a supervisor: one line per recovery step.
 //!
-//! The environment variable SAM_LOG selects syslog, the systemd journal or standard error. Without it, the log goes to
-//! a place where the line is read. The supervisor never waits for the log, because it must not be late. A line that the
-//! log does not take at once is lost. The number of lost lines is written before the next line that succeeds.
+//! SAM_LOG selects syslog, the systemd journal or standard error; the default is whichever of them
+//! somebody reads. The supervisor never waits for the log. A line that cannot be written at once is
+//! dropped, and the next line that succeeds is preceded by the number of dropped ones.
 
 mod id;
 mod stderr_writer;
@@ -35,9 +35,9 @@ pub enum Priority {
     Error = 3,
     /// Trouble that may need attention, such as a silent instance.
     Warning = 4,
-    /// A step that an administrator may want to know, such as a restart.
+    /// An event worth knowing about, such as a restart.
     Notice = 5,
-    /// A planned step, such as the end after a termination signal.
+    /// A planned event, such as an exit on request.
     Info = 6,
 }
 
@@ -48,7 +48,7 @@ pub struct Entry {
     pub id: LogId,
     /// The text of the line, without the prefix `sam: `.
     pub text: String,
-    /// Further facts for the journal: the names of its fields without the prefix `SAM_`, and their values.
+    /// The journal fields, named without the prefix `SAM_`.
     pub fields: Vec<(&'static str, String)>,
 }
 
@@ -61,7 +61,7 @@ pub struct Log {
     /// SAM_LOG_TIME. Without it, lines on standard error begin with the time only on a terminal.
     shows_time: Option<bool>,
     program: String,
-    /// The process that lines are said to be of.
+    /// The pid that the lines show.
     pub pid: i32,
     /// The socket for the journal and for syslog. It stays open, because the process may have no free descriptor
     /// later. If it is `None`, the next line that needs a socket opens one.
@@ -86,35 +86,37 @@ impl Log {
 
     /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
     pub fn of_program(target: LogTarget) -> Log {
-        let needs_socket = !matches!(target, LogTarget::Stderr | LogTarget::Off);
-        let socket = needs_socket.then(datagram_socket).and_then(Result::ok);
+        let socket = match target {
+            LogTarget::Stderr | LogTarget::Off => None,
+            _ => datagram_socket().ok(),
+        };
         let stderr_is_journal = matches!(target, LogTarget::Auto | LogTarget::Journal)
             && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(&stream));
-        let shows_time = environment::log_time();
-        let (program, pid) = (environment::program_name(), process::own_pid().as_raw());
+
         Log {
             target,
             stderr_is_journal,
-            shows_time,
-            program,
-            pid,
+            shows_time: environment::log_time(),
+            program: environment::program_name(),
+            pid: process::own_pid().as_raw(),
             socket,
             ..Log::default()
         }
     }
 
-    /// Waits at the end of the supervisor until all lines are taken, for two seconds at most.
+    /// Waits up to two seconds for all lines to be read. The supervisor calls this before it exits.
     pub fn finish(&mut self) {
         self.writer.finish();
         let Some(socket) = &self.socket else { return };
         clock::poll_until(END_TIMEOUT, || !has_unread(socket));
-        // The journal looks for the unit of a sender right after it has read a line, and finds none if the sender has ended.
-        // `journalctl -u` would not show the line.
+
+        // journald looks up the sender's unit just after it has read a line. If the sender has exited
+        // by then, `journalctl -u` does not show the line.
         std::thread::sleep(Duration::from_millis(1));
     }
 
-    /// Writes a line for a process that may end at once. If the journal reads standard error, the line goes there:
-    /// journald cannot find the systemd unit of a sender that has ended, but it knows the unit of standard error.
+    /// Writes a line for a process that may exit at once. If the journal reads standard error, the line goes there:
+    /// journald cannot find the systemd unit of a sender that has exited, but it knows the unit of standard error.
     pub fn say(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         let entry = Entry {
             priority,
@@ -122,9 +124,10 @@ impl Log {
             text: text.to_string(),
             fields: vec![],
         };
-        if !(self.stderr_is_journal && self.write_to_journal_stream(&entry).is_ok()) {
-            self.write(&entry);
+        if self.stderr_is_journal && self.write_to_journal_stream(&entry).is_ok() {
+            return;
         }
+        self.write(&entry);
     }
 
     /// Writes a line as [`Log::say`] does, and also to standard error if no log takes it.
@@ -142,32 +145,31 @@ impl Log {
         if self.target == LogTarget::Off {
             return;
         }
-        if self.lost > 0 {
-            let lines_were = if self.lost == 1 {
-                "line of this log was"
-            } else {
-                "lines of this log were"
-            };
-            let text = format!(
-                "{} {lines_were} lost before this line: the log took no lines, supervision went on",
-                self.lost
-            );
-            let (priority, id) = (Priority::Warning, LogId::LinesLost);
-            if self
-                .send(&Entry {
-                    priority,
-                    id,
-                    text,
-                    fields: vec![],
-                })
-                .is_ok()
-            {
-                self.lost = 0;
-            }
-        }
-        if self.lost > 0 || self.send(entry).is_err() {
+
+        if self.report_lost_lines().is_err() || self.send(entry).is_err() {
             self.lost += 1;
         }
+    }
+
+    fn report_lost_lines(&mut self) -> io::Result<()> {
+        let lines_were = match self.lost {
+            0 => return Ok(()),
+            1 => "line of this log was",
+            _ => "lines of this log were",
+        };
+        let text = format!(
+            "{} {lines_were} lost before this line: the log took no lines, supervision went on",
+            self.lost
+        );
+
+        self.send(&Entry {
+            priority: Priority::Warning,
+            id: LogId::LinesLost,
+            text,
+            fields: vec![],
+        })?;
+        self.lost = 0;
+        Ok(())
     }
 
     fn send(&mut self, entry: &Entry) -> io::Result<()> {
@@ -175,24 +177,34 @@ impl Log {
             LogTarget::Off => Ok(()),
             LogTarget::Stderr => self.write_to_stderr(&entry.text),
             LogTarget::Syslog => self.write_to_syslog(entry),
-            // A sandbox may hide the socket of the journal, but it leaves standard error.
-            LogTarget::Journal | LogTarget::Auto if self.stderr_is_journal => self
-                .write_to_journal(entry)
-                .or_else(unless_full(|| self.write_to_journal_stream(entry))),
-            LogTarget::Journal => self.write_to_journal(entry),
-            // In a container, standard error often is the only log. It belongs to the program, which may print something
-            // there that others read. So it gets only what went wrong and whether that is over, and nothing if the program
-            // has opened a file of its own in its place.
-            LogTarget::Auto => self.write_to_syslog(entry).or_else(unless_full(|| {
-                if !stderr::is_as_at_start() {
-                    Err(io::ErrorKind::NotFound.into())
-                } else if entry.priority <= Priority::Warning || entry.id.ends_trouble() {
-                    self.write_to_stderr(&entry.text)
-                } else {
-                    Ok(())
+            LogTarget::Journal | LogTarget::Auto if self.stderr_is_journal => {
+                match self.write_to_journal(entry) {
+                    // A sandbox may hide the journal's socket, but it leaves standard error alone.
+                    Err(error) if !is_full(&error) => self.write_to_journal_stream(entry),
+                    result => result,
                 }
-            })),
+            }
+            LogTarget::Journal => self.write_to_journal(entry),
+            LogTarget::Auto => match self.write_to_syslog(entry) {
+                Err(error) if !is_full(&error) => self.fall_back_to_stderr(entry),
+                result => result,
+            },
         }
+    }
+
+    /// Writes to standard error because there is no log daemon, as in most containers.
+    ///
+    /// Standard error belongs to the program, and others may parse it. So it gets only problems and
+    /// their resolution, and nothing if the program has redirected it to a file of its own.
+    fn fall_back_to_stderr(&mut self, entry: &Entry) -> io::Result<()> {
+        if !stderr::is_as_at_start() {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+
+        if entry.priority <= Priority::Warning || entry.id.is_recovery() {
+            self.write_to_stderr(&entry.text)?;
+        }
+        Ok(())
     }
 
     fn write_to_journal(&mut self, entry: &Entry) -> io::Result<()> {
@@ -204,30 +216,37 @@ impl Log {
             // Without a daemon, the local date is not worth its cost: it writes two pages of the C library.
             nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK)?;
         }
-        let (date, priority) = (clock::local_date(), (DAEMON << 3) | entry.priority as u8);
-        let (program, pid, text) = (&self.program, self.pid, &entry.text);
-        self.send_to_syslog(
-            format!("<{priority}>{date} {program}[{pid}]: sam: {text}\0").as_bytes(),
-        )
+
+        let priority = (DAEMON << 3) | entry.priority as u8;
+        let date = clock::local_date();
+        let record = format!(
+            "<{priority}>{date} {}[{}]: sam: {}\0",
+            self.program, self.pid, entry.text
+        );
+        self.send_to_syslog(record.as_bytes())
     }
 
     /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a datagram.
     fn send_to_syslog(&mut self, record: &[u8]) -> io::Result<()> {
-        match self.stream.as_ref().map(|stream| stream.send(record)) {
-            Some(sent @ (Ok(()) | Err(Errno::EAGAIN))) => return Ok(sent?),
-            // After a restart of the syslog daemon the old connection fails, and the new socket may be of the other type.
-            _ => self.stream = None,
+        if let Some(stream) = &self.stream {
+            match stream.send(record) {
+                Ok(()) => return Ok(()),
+                Err(Errno::EAGAIN) => return Err(Errno::EAGAIN.into()),
+                // The daemon was restarted, and its new socket may be of the other type.
+                Err(_) => self.stream = None,
+            }
         }
-        let sent = self.send_to(SYSLOG, &record[..record.len() - 1]);
-        // EPROTOTYPE: the socket is not for datagrams (connect(2)).
-        if !sent
-            .as_ref()
-            .is_err_and(|error| error.raw_os_error() == Some(libc::EPROTOTYPE))
-        {
-            return sent;
+
+        match self.send_to(SYSLOG, &record[..record.len() - 1]) {
+            // The daemon has a stream socket.
+            Err(error) if error.raw_os_error() == Some(libc::EPROTOTYPE) => {
+                let stream = Stream::connect(SYSLOG)?;
+                stream.send(record)?;
+                self.stream = Some(stream);
+                Ok(())
+            }
+            result => result,
         }
-        let stream = Stream::connect(SYSLOG)?;
-        Ok(stream.send(record).map(|()| self.stream = Some(stream))?)
     }
 
     fn write_to_stderr(&mut self, text: &str) -> io::Result<()> {
@@ -249,35 +268,27 @@ impl Log {
     }
 
     fn write_line(&mut self, line: &str) -> io::Result<()> {
-        let line = line.as_bytes();
-        Ok(if self.uses_writer {
-            self.writer.send(line)
+        if self.uses_writer {
+            self.writer.send(line.as_bytes())?;
         } else {
-            stderr::write(line, PollTimeout::ZERO)
-        }?)
+            stderr::write(line.as_bytes(), PollTimeout::ZERO)?;
+        }
+        Ok(())
     }
 
     fn send_to(&mut self, address: &str, datagram: &[u8]) -> io::Result<()> {
-        let socket = self.socket.take().map_or_else(datagram_socket, Ok)?;
-        self.socket
-            .insert(socket)
-            .send_to(datagram, address)
-            .map(drop)
+        let socket = match &mut self.socket {
+            Some(socket) => socket,
+            None => self.socket.insert(datagram_socket()?),
+        };
+        socket.send_to(datagram, address)?;
+        Ok(())
     }
 }
 
-/// Returns a function that handles a failed write by `otherwise`. If the log daemon is there and has no room, the
-/// function returns the error instead.
-fn unless_full(
-    otherwise: impl FnOnce() -> io::Result<()>,
-) -> impl FnOnce(io::Error) -> io::Result<()> {
-    |error| {
-        if error.kind() == io::ErrorKind::WouldBlock {
-            Err(error)
-        } else {
-            otherwise()
-        }
-    }
+/// Returns `true` if `error` means that the log daemon exists but has no room for a line.
+fn is_full(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::WouldBlock
 }
 
 /// Returns the message of a panic.
@@ -300,8 +311,11 @@ pub fn datagram_socket() -> io::Result<UnixDatagram> {
 /// Returns a log entry as a datagram in the native protocol of systemd-journald(8). No value has a line break, which
 /// would need another form.
 fn journal_entry(program: &str, entry: &Entry) -> String {
-    let (message, priority) = (&entry.text, entry.priority as u8);
-    let (id, step) = (entry.id.message_id(), entry.id.name());
+    let message = &entry.text;
+    let priority = entry.priority as u8;
+    let id = entry.id.message_id();
+    let step = entry.id.name();
+
     let mut text = format!(
         "MESSAGE=sam: {message}\nPRIORITY={priority}\nSYSLOG_FACILITY={DAEMON}\nSYSLOG_IDENTIFIER={program}\n\
          MESSAGE_ID={id}\nSAM_STEP={step}\n"

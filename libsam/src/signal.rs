@@ -1,4 +1,4 @@
-//! Signals, and the ways in which a process ends.
+//! Signals, and exit statuses.
 
 use std::fmt;
 
@@ -43,11 +43,11 @@ impl Signal {
     pub const PROF: Signal = Signal(libc::SIGPROF);
     pub const WINCH: Signal = Signal(libc::SIGWINCH);
 
-    /// The signals by which users and service managers end a program. No restart follows them, see
+    /// The signals by which users and service managers stop a program. No restart follows them, see
     /// [`Received::ends_program`].
     #[doc(hidden)]
     pub const TERMINATION: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
-    /// The signals by which a terminal stops a program, such as SIGTSTP after Ctrl-Z.
+    /// The signals by which a terminal suspends a program, such as SIGTSTP after Ctrl-Z.
     #[doc(hidden)]
     pub const JOB_CONTROL: [Signal; 3] = [Signal::TSTP, Signal::TTIN, Signal::TTOU];
 
@@ -75,15 +75,19 @@ impl Signal {
     }
 
     fn from_real_time_name(name: &str) -> Option<Signal> {
-        let (least, most) = (libc::SIGRTMIN(), libc::SIGRTMAX());
-        let from_end = |end, number| Some((number, name.strip_prefix(end)?));
-        let (end, distance) = from_end("RTMIN", least).or_else(|| from_end("RTMAX", most))?;
-        let number = match distance {
-            "" => end,
-            _ if distance.starts_with(['+', '-']) => end + i32::from(distance.parse::<i8>().ok()?),
-            _ => return None,
+        let range = libc::SIGRTMIN()..=libc::SIGRTMAX();
+        let (base, offset) = match name.strip_prefix("RTMIN") {
+            Some(offset) => (*range.start(), offset),
+            None => (*range.end(), name.strip_prefix("RTMAX")?),
         };
-        (least..=most).contains(&number).then_some(Signal(number))
+
+        let offset: i8 = match offset.chars().next() {
+            None => 0,
+            Some('+' | '-') => offset.parse().ok()?,
+            Some(_) => return None,
+        };
+        let number = base + i32::from(offset);
+        range.contains(&number).then_some(Signal(number))
     }
 
     /// Returns `true` if the default action terminates the process, see signal(7).
@@ -112,6 +116,7 @@ impl fmt::Display for Signal {
     }
 }
 
+/// A signal that the supervisor has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Received {
     pub signal: Signal,

@@ -1,8 +1,8 @@
-//! The cluster helper: the process that calls corosync's libraries, which may block it for any time. No other process
-//! waits for the helper.
+//! The cluster helper: the process that calls corosync's libraries. They may block it indefinitely,
+//! so no other process waits for it.
 //!
-//! The helper ends after its supervisor has ended. With CMAP, it first writes to cmap how the program ended, unless
-//! corosync has ended, too. While corosync blocks a call, the helper does not notice the end of the supervisor.
+//! The helper exits after its supervisor has. With CMAP, it first publishes the program's final
+//! state, if corosync is still there. It cannot notice the supervisor's exit while it is blocked.
 
 use std::os::fd::AsFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -32,7 +32,7 @@ pub fn probe(mailbox: &Mailbox) {
     mailbox.set_connection_result(Quorum::connect().map(drop));
 }
 
-/// Runs the cluster helper, and ends its process when the supervisor has ended. The process exits at once with code 1
+/// Runs the cluster helper, and exits when the supervisor has. The process exits at once with code 1
 /// if the helper panics or cannot start its second thread.
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
@@ -43,9 +43,10 @@ pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         }
 
         let talk = || talk(mailbox, supervisor, rules);
-        let done = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
-        // The end of the scope would wait for the listener, which has none.
-        process::exit_now((!done).into());
+        let succeeded = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
+
+        // Leaving the scope would wait for the listener, which never returns.
+        process::exit_now(if succeeded { 0 } else { 1 });
     });
 }
 
@@ -61,34 +62,51 @@ fn listen(mailbox: &Mailbox) {
 }
 
 /// Stores the state of quorum in the mailbox, and writes to cmap what the supervisor requests in the mailbox. Returns
-/// after the supervisor has ended.
+/// after the supervisor has exited.
 fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
-    let (mut quorum, mut cmap, mut keys) = (None, None, CmapKeys::new(rules, supervisor, mailbox));
+    let mut quorum = None;
+    let mut cmap = None;
+    let mut keys = CmapKeys::new(rules, supervisor, mailbox);
+
     loop {
         mailbox.record_sign_of_life();
-        let mut is_done = !rules.policy.quorum || update_quorum(&mut quorum, mailbox);
+        let mut must_retry = false;
+        if rules.policy.quorum {
+            must_retry |= !update_quorum(&mut quorum, mailbox);
+        }
+
         let mut can_publish = false;
         if rules.policy.cmap {
             let connection = connected(&mut cmap, Cmap::connect);
-            // If corosync refuses, nobody can read cmap, so the helper does not wait to write the end of the program there.
+            // If corosync refuses us, nobody can read cmap, so the final state is not worth a wait.
             can_publish = matches!(connection, Ok(_) | Err(TRY_AGAIN));
+
             let result = connection.and_then(|cmap| keys.publish(cmap, mailbox));
             if result != Err(TRY_AGAIN) {
                 mailbox.set_connection_result(result);
                 if result.is_err() {
-                    lose(&mut cmap, &mut keys, mailbox);
+                    disconnect(&mut cmap, &mut keys, mailbox);
                 }
             }
-            is_done &= result.is_ok();
+            must_retry |= result.is_err();
         }
-        mailbox.set_lost(
-            rules.policy.quorum && quorum.is_none() || rules.policy.cmap && cmap.is_none(),
-        );
-        if process::parent() != Some(supervisor) && !(can_publish && mailbox.owes_final_state()) {
+
+        let lacks_quorum_service = rules.policy.quorum && quorum.is_none();
+        let lacks_cmap_service = rules.policy.cmap && cmap.is_none();
+        mailbox.set_lost(lacks_quorum_service || lacks_cmap_service);
+
+        let is_orphan = process::parent() != Some(supervisor);
+        if is_orphan && !(can_publish && mailbox.owes_final_state()) {
             return;
         }
-        if !sleep(mailbox, &quorum, &cmap, is_done) {
-            lose(&mut cmap, &mut keys, mailbox);
+
+        let timeout_ms = if must_retry {
+            RETRY_PAUSE_MS
+        } else {
+            SIGN_OF_LIFE_PERIOD_MS
+        };
+        if sleep(mailbox, quorum.as_ref(), cmap.as_ref(), timeout_ms) == Wakeup::CmapHungUp {
+            disconnect(&mut cmap, &mut keys, mailbox);
         }
     }
 }
@@ -121,37 +139,45 @@ fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
     connection.is_some()
 }
 
-/// Drops a connection that has failed, and notes that cmap has no keys: they end with corosync.
-fn lose(cmap: &mut Option<Cmap>, keys: &mut CmapKeys, mailbox: &Mailbox) {
-    (*cmap, keys.written) = (None, None);
+/// Drops a failed connection to cmap. The keys are gone too, because they do not outlive corosync.
+fn disconnect(cmap: &mut Option<Cmap>, keys: &mut CmapKeys, mailbox: &Mailbox) {
+    *cmap = None;
+    keys.written = None;
     mailbox.set_published(None);
 }
 
-/// Sleeps until the supervisor or corosync has news, for a second at most. If `done` is `false`, sleeps for 100 ms at
-/// most, because corosync has to be asked again. Returns `false` if cmap has hung up.
-fn sleep(mailbox: &Mailbox, quorum: &Option<Quorum>, cmap: &Option<Cmap>, done: bool) -> bool {
+#[derive(PartialEq, Eq)]
+enum Wakeup {
+    CmapHungUp,
+    Other,
+}
+
+/// Sleeps until the supervisor or corosync has news, or the timeout expires.
+fn sleep(
+    mailbox: &Mailbox,
+    quorum: Option<&Quorum>,
+    cmap: Option<&Cmap>,
+    timeout_ms: u16,
+) -> Wakeup {
     let mut fds = vec![PollFd::new(
         mailbox.helper_waker.0.as_fd(),
         PollFlags::POLLIN,
     )];
-    fds.extend(
-        quorum
-            .as_ref()
-            .map(|quorum| PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN)),
-    );
-    // cmap sends nothing. The descriptor tells of the end of the connection alone.
-    fds.extend(
-        cmap.as_ref()
-            .map(|cmap| PollFd::new(cmap.0.as_fd(), PollFlags::empty())),
-    );
-    let _ = poll(
-        &mut fds,
-        PollTimeout::from(if done {
-            SIGN_OF_LIFE_PERIOD_MS
-        } else {
-            RETRY_PAUSE_MS
-        }),
-    );
+    if let Some(quorum) = quorum {
+        fds.push(PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN));
+    }
+    if let Some(cmap) = cmap {
+        // cmap sends nothing, so only a hang-up is of interest.
+        fds.push(PollFd::new(cmap.0.as_fd(), PollFlags::empty()));
+    }
+
+    // After an error, the caller simply does another round.
+    let _ = poll(&mut fds, PollTimeout::from(timeout_ms));
     mailbox.helper_waker.drain();
-    cmap.is_none() || fds.last().and_then(PollFd::any) != Some(true)
+
+    if cmap.is_some() && fds.last().and_then(PollFd::any) == Some(true) {
+        Wakeup::CmapHungUp
+    } else {
+        Wakeup::Other
+    }
 }

@@ -29,7 +29,7 @@ macro_rules! log_ids {
 
 log_ids! {
     Started = "started", "44e6ea234ee74afb586a448def0708d4";
-    /// A program with a real-time priority may keep the supervisor off its processor.
+    /// A program with a real-time priority may keep the supervisor off the CPU.
     Priority = "priority", "e0f985ef1b294d85bf4dd189b976529c";
     /// Threads that the program started before `sam_register` do not exist in the instances.
     Threads = "threads", "7ae31f60cc8997062ffb57c84cb4faea";
@@ -44,7 +44,7 @@ log_ids! {
     Diagnosis = "diagnosis", "8facb84f4cd6f5696c01802a7540bd42";
     Recovered = "recovered", "ee2275cc85ccd3ce2e37b58538f30b13";
     Killed = "killed", "12e1edcbebd54166ba6cf97021111bfe";
-    /// The instance has crashed or exited, and the kernel needs time to end it.
+    /// The instance has crashed or exited, and the kernel is still writing its core file or freeing its memory.
     Dying = "dying", "d0d06879dd3640d3ba94842282179b3b";
     Aborted = "aborted", "8b8daf11d100b77e6034befb7c7740ce";
     Held = "held", "7240391e8e772171f9ab5d8183f9a48d";
@@ -53,7 +53,7 @@ log_ids! {
     PassedOn = "passed-on", "e6e339607bf24ca889bd5d5eb3a0375b";
     Refused = "refused", "fa9e1466480c3f4b48629295dd203996";
     GroupEnded = "group-ended", "9e4a87f734bc80dc9d537366fdf026e7";
-    /// The instance exited with 0, and a process that it forked may go on as the instance.
+    /// The instance exited with 0, and a process that it forked may take its place.
     Left = "left", "a3e7e0e861b3320a88c80004a3e3ef28";
     /// A process that the instance forked is the instance now.
     Adopted = "adopted", "792aa93363efe0040d6a259d50c9dbda";
@@ -76,8 +76,8 @@ log_ids! {
 }
 
 impl LogId {
-    /// Returns `true` if the line reports the end of a trouble, such as quorum that is regained.
-    pub fn ends_trouble(self) -> bool {
+    /// Returns `true` if the line reports that a problem is over, such as a loss of quorum.
+    pub fn is_recovery(self) -> bool {
         matches!(
             self,
             LogId::Recovered | LogId::QuorumBack | LogId::CorosyncBack

@@ -15,12 +15,12 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
 use crate::sys::{clock, proc, signals};
 
-/// The longest wait until a spare, a process forked in advance, has become the instance. That usually takes some 50 us.
+/// The longest wait until a spare, a process forked in advance, has become the instance. That usually takes about 50 µs.
 /// After this time the supervisor kills the spare, and forks a new instance.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The longest time that a supervisor with nothing left to supervise waits for the spare, which it has killed. The spare ends within some
-/// ms, unless the kernel holds it.
+/// The longest time that an exiting supervisor waits for the spare that it has killed. That takes a
+/// few milliseconds, unless the kernel holds the spare.
 const SPARE_END_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The time that the child of daemon(3) has to leave the session after its parent has exited.
@@ -37,7 +37,7 @@ pub struct Child {
     pub control_page: SupervisorSide,
     /// The start of the instance, as the time since boot. The clock is read shortly before the start.
     pub born: Duration,
-    /// The real user id of the process and the time of its end since boot. `None` while the process lives.
+    /// The real user id of the process and the time of its exit since boot. `None` while the process lives.
     exited: Option<(u32, Duration)>,
     /// `true` once the pidfd was readable.
     is_zombie: bool,
@@ -57,7 +57,7 @@ impl Child {
 }
 
 pub struct Children {
-    /// The latest instance, also after its end.
+    /// The latest instance, even if it has exited.
     pub instance: Option<Child>,
     pub spare: Option<Child>,
     killed_spare: Option<Pid>,
@@ -73,7 +73,7 @@ pub struct Children {
     pub are_apart: bool,
     /// `true` if the program had children before `sam_register`. Without /proc, `left_alone` lacks them.
     had_children: bool,
-    /// `true` if process 1 of that namespace was an instance and has ended, so that no other one can follow.
+    /// `true` if process 1 of that namespace was an instance and has exited, so that no other one can follow.
     pub namespace_has_ended: bool,
     pub oom_score: OomScore,
     robust_list: RobustList,
@@ -104,7 +104,7 @@ impl Children {
         })
     }
 
-    /// Returns the instance, unless it has ended.
+    /// Returns the instance, unless it has exited.
     pub fn living(&self) -> Option<&Child> {
         self.instance
             .as_ref()
@@ -123,34 +123,24 @@ impl Children {
 
     /// Returns an unused page: a memory file that sam-status can read, or anonymous memory if the kernel refuses a file.
     fn take_control_page(&mut self) -> nix::Result<SupervisorSide> {
-        let make = || SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new());
-        self.next_control_page
-            .take()
-            .map_or_else(|| make().map(SupervisorSide::on), Ok)
+        if let Some(page) = self.next_control_page.take() {
+            return Ok(page);
+        }
+
+        let page = SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new())?;
+        Ok(SupervisorSide::on(page))
     }
 
     /// Starts the instance `id`: releases the spare if there is one, and forks otherwise.
     pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         let warn_number = warn_signal.map_or(0, Signal::number);
-        self.namespace_has_ended |= self
-            .instance
-            .iter()
-            .any(|last| last.control_page.is_of_process_1());
-        if let Some(spare) = self
-            .spare
-            .as_mut()
-            .filter(|spare| wait::is_alive(spare.process.pid))
-        {
-            spare.born = clock::since_boot();
-            spare.control_page.prepare(warn_number);
-            spare.control_page.mark_at_exit(&self.robust_list);
-            spare.control_page.release(id);
-            if spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
-                let pid = spare.process.pid;
-                self.instance = self.spare.take();
-                return Ok(ForkResult::Parent(pid));
-            }
+        if let Some(last) = &self.instance {
+            self.namespace_has_ended |= last.control_page.is_of_process_1();
         }
+        if let Some(pid) = self.release_spare(id, warn_number) {
+            return Ok(ForkResult::Parent(pid));
+        }
+
         self.kill_spare();
         let control_page = self.take_control_page()?;
         control_page.prepare(warn_number);
@@ -160,9 +150,29 @@ impl Children {
         self.fork(control_page, false)
     }
 
+    /// Makes the spare the instance `id`. Returns `None` if there is none, or it does not respond.
+    fn release_spare(&mut self, id: u32, warn_number: i32) -> Option<Pid> {
+        let spare = self.spare.as_mut()?;
+        let pid = spare.process.pid;
+        if !wait::is_alive(pid) {
+            return None;
+        }
+
+        spare.born = clock::since_boot();
+        spare.control_page.prepare(warn_number);
+        spare.control_page.mark_at_exit(&self.robust_list);
+        spare.control_page.release(id);
+        if !spare.control_page.wait_for_takeover(TAKEOVER_TIMEOUT) {
+            return None;
+        }
+
+        self.instance = self.spare.take();
+        Some(pid)
+    }
+
     pub fn fork_spare(&mut self) -> nix::Result<ForkResult> {
-        self.take_control_page()
-            .and_then(|control_page| self.fork(control_page, true))
+        let control_page = self.take_control_page()?;
+        self.fork(control_page, true)
     }
 
     fn fork(
@@ -200,7 +210,7 @@ impl Children {
         } else {
             &mut self.instance
         };
-        // So that no later instance can write to it. Where the kernel refuses, they have a page that they never read.
+        // Keep later instances from writing to it. If the kernel refuses, they inherit a page that they never use.
         let _ = control_page.0.keep_to_this_process();
         *place = Some(Child {
             process: ProcessHandle::open(pid),
@@ -219,12 +229,12 @@ impl Children {
     }
 
     pub fn kill_spare(&mut self) {
-        // If another thread of the application has reaped the spare, the pid may be another process's by now.
-        if let Some(spare) = self
-            .spare
-            .take()
-            .filter(|spare| wait::is_alive(spare.process.pid))
-        {
+        let Some(spare) = self.spare.take() else {
+            return;
+        };
+
+        // If another thread of the application has reaped the spare, its pid may have been reused.
+        if wait::is_alive(spare.process.pid) {
             let _ = spare.process.send(Signal::KILL);
             self.killed_spare = Some(spare.process.pid);
         }
@@ -236,18 +246,19 @@ impl Children {
         }
     }
 
-    /// Sends a signal to the instance, with its value. An instance that has ended is no error.
+    /// Sends a signal to the instance, with its value. An instance that has exited is not an error.
     pub fn forward(&self, received: Received) -> nix::Result<()> {
-        let sent = self
-            .living()
-            .map_or(Ok(()), |instance| match received.value {
-                Some(value) => signals::queue(instance.process.pid, received.signal, value),
-                None => instance.process.send(received.signal),
-            });
-        if sent == Err(Errno::ESRCH) {
-            Ok(())
-        } else {
-            sent
+        let Some(instance) = self.living() else {
+            return Ok(());
+        };
+
+        let result = match received.value {
+            Some(value) => signals::queue(instance.process.pid, received.signal, value),
+            None => instance.process.send(received.signal),
+        };
+        match result {
+            Err(Errno::ESRCH) => Ok(()),
+            result => result,
         }
     }
 
@@ -284,19 +295,19 @@ impl Children {
 
     /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
     pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
-        let pid = self
-            .living()
-            .map(|it| it.process.pid)
-            .filter(|&pid| wait::is_reaped_by_another(pid));
-        let died =
-            pid.and_then(|pid| self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown)));
+        let died = match self.living().map(|instance| instance.process.pid) {
+            Some(pid) if wait::is_reaped_by_another(pid) => {
+                self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown))
+            }
+            _ => None,
+        };
         let spare = self
             .spare
             .take_if(|spare| wait::is_reaped_by_another(spare.process.pid));
         died.into_iter().chain(spare.map(|_| Event::SpareLost))
     }
 
-    /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are no orphans.
+    /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are not orphans.
     pub fn find_daemonized_child(&self, others: &[Pid]) -> DaemonizedChild {
         let Some(Child {
             control_page,

@@ -1,5 +1,5 @@
 //! The supervisor's handle on the cluster helper, the process that talks to corosync. Starts the helper, and replaces
-//! one that has ended or that corosync blocks. While it supervises, the supervisor never waits for the helper.
+//! one that has exited or that corosync blocks. While it supervises, the supervisor never waits for the helper.
 
 use std::os::fd::AsRawFd;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 /// a change of corosync's membership takes.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pauses before the supervisor starts another cluster helper. They grow if the helpers keep ending.
+/// The pauses before the supervisor starts another cluster helper. They grow if the helpers keep exiting.
 const RESTART_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
 
 /// The supervisor's handle on the cluster helper: the state of that process, and the memory that both share.
@@ -41,7 +41,7 @@ pub struct ClusterHelper {
     rules: Rules,
     /// `None` between two helpers.
     pub pid: Option<Pid>,
-    /// The time for [`check`](ClusterHelper::check). `None` while a helper that was killed has not ended.
+    /// The time for [`check`](ClusterHelper::check). `None` while a helper that was killed has not exited.
     pub wake_at: Option<MonotonicTime>,
     backoff: Backoff,
     was_lost: bool,
@@ -58,15 +58,15 @@ pub fn probe() -> Result<()> {
     let _child_signal = ChildSignal::reset_to_default()?;
     let child = fork(&mailbox, || helper::probe(&mailbox))?;
     let result = mailbox.wait_for_connection(CONNECT_TIMEOUT);
-    end(child);
+    kill_and_reap(child);
     result.map_err(|refusal| match refusal {
         MISSING => Error::NotInstalled(LIBQUORUM),
         Refusal(code) => Error::Corosync(code),
     })
 }
 
-/// Fails if new processes are in another PID namespace. A cluster helper there would not notice the end of its
-/// supervisor. As process 1 of the namespace, it would take every instance with it when it ends.
+/// Fails if new processes are in another PID namespace. A cluster helper there would not notice the exit of its
+/// supervisor. As PID 1 of the namespace, it would take every instance with it when it exits.
 fn new_mailbox() -> Result<Mailbox> {
     if process::children_are_apart() {
         Err(Error::NewNamespace("PID"))
@@ -87,7 +87,7 @@ fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {
     fork(mailbox, || helper::serve(mailbox, supervisor, rules))
 }
 
-fn end(pid: Pid) {
+fn kill_and_reap(pid: Pid) {
     // If another thread of the application has reaped the child, the pid may be another process's by now.
     if wait::is_alive(pid) {
         let _ = signals::kill(pid, Signal::KILL);
@@ -109,18 +109,17 @@ impl ClusterHelper {
         });
         let pid = start(&mailbox, rules)?;
         let wake_at = Some(clock::now() + STALL_TIMEOUT);
-        if let Some(Err(refusal)) = rules
-            .policy
-            .cmap
-            .then(|| mailbox.wait_for_connection(CONNECT_TIMEOUT))
-        {
-            end(pid);
-            return Err(if refusal == MISSING {
-                Error::NotInstalled(LIBCMAP)
-            } else {
-                Error::Unreachable
-            });
+
+        if rules.policy.cmap {
+            if let Err(refusal) = mailbox.wait_for_connection(CONNECT_TIMEOUT) {
+                kill_and_reap(pid);
+                return Err(match refusal {
+                    MISSING => Error::NotInstalled(LIBCMAP),
+                    _ => Error::Unreachable,
+                });
+            }
         }
+
         Ok(ClusterHelper {
             mailbox,
             rules,
@@ -131,11 +130,11 @@ impl ClusterHelper {
         })
     }
 
-    /// Kills the cluster helper at the end of the supervisor. If cmap does not show yet how the program has ended, lets
-    /// the helper run until it has written that.
+    /// Kills the cluster helper when the supervisor exits, unless it still has to publish the
+    /// program's final state.
     pub fn close(self) {
         if !self.mailbox.owes_final_state() {
-            self.pid.into_iter().for_each(end);
+            self.kill();
         }
     }
 
@@ -148,7 +147,13 @@ impl ClusterHelper {
             });
             clock::poll_until(WITHDRAW_TIMEOUT, || !self.mailbox.owes_final_state());
         }
-        self.pid.into_iter().for_each(end);
+        self.kill();
+    }
+
+    fn kill(self) {
+        if let Some(pid) = self.pid {
+            kill_and_reap(pid);
+        }
     }
 
     /// Lets the helper keep up with the priority of the supervisor. A helper that a real-time program starves
@@ -164,29 +169,30 @@ impl ClusterHelper {
         self.mailbox.report()
     }
 
-    /// Plans another cluster helper if `pid` is that of the present one. To be called for each child that has ended.
+    /// Schedules a new cluster helper if `pid` is the current one. Call this for each child that exits.
     pub fn ended(&mut self, pid: Pid) {
         if self.pid == Some(pid) {
-            (self.pid, self.wake_at) = (
-                None,
-                Some(clock::now() + self.backoff.advance(RESTART_PAUSES)),
-            );
+            self.pid = None;
+            self.wake_at = Some(clock::now() + self.backoff.advance(RESTART_PAUSES));
         }
     }
 
-    /// Kills the cluster helper if corosync blocks it, and starts the next one if it has ended. Returns the event to
-    /// log, such as a lost connection to corosync, if there is one.
+    /// Kills a cluster helper that corosync has blocked, or replaces one that has exited. Returns an
+    /// event to log, such as a lost connection.
     pub fn check(&mut self) -> Option<LogKind> {
         let now = clock::now();
+        let is_due = self.wake_at.is_some_and(|at| now >= at);
+        if !is_due {
+            return self.connection_change();
+        }
+
         let last_sign = self.mailbox.last_sign_of_life();
         match self.pid {
-            _ if self.wake_at.is_none_or(|at| now < at) => {}
             Some(pid) if now >= last_sign + STALL_TIMEOUT => {
                 let _ = signals::kill(pid, Signal::KILL);
                 self.wake_at = None;
-                return Some(LogKind::CorosyncStalled {
-                    silent: now.saturating_since(last_sign),
-                });
+                let silent = now.saturating_since(last_sign);
+                return Some(LogKind::CorosyncStalled { silent });
             }
             Some(_) => {
                 self.backoff = Backoff::default();
@@ -194,22 +200,29 @@ impl ClusterHelper {
             }
             None => {
                 self.pid = start(&self.mailbox, self.rules).ok();
-                self.wake_at = Some(
-                    now + if self.pid.is_some() {
-                        STALL_TIMEOUT
-                    } else {
-                        RESTART_PAUSES[0]
-                    },
-                );
+                let pause = match self.pid {
+                    Some(_) => STALL_TIMEOUT,
+                    None => RESTART_PAUSES[0],
+                };
+                self.wake_at = Some(now + pause);
             }
         }
+        self.connection_change()
+    }
+
+    /// Returns an event if the connection to corosync was lost or regained since the last call.
+    fn connection_change(&mut self) -> Option<LogKind> {
         let ClusterReport { quorum, lost, .. } = self.mailbox.report();
-        let loses_quorum = quorum == QuorumState::Gone;
-        let kind = if lost {
-            LogKind::CorosyncLost { loses_quorum }
+        if lost == self.was_lost {
+            return None;
+        }
+
+        self.was_lost = lost;
+        if lost {
+            let loses_quorum = quorum == QuorumState::Gone;
+            Some(LogKind::CorosyncLost { loses_quorum })
         } else {
-            LogKind::CorosyncBack
-        };
-        (std::mem::replace(&mut self.was_lost, lost) != lost).then_some(kind)
+            Some(LogKind::CorosyncBack)
+        }
     }
 }

@@ -23,9 +23,15 @@ use crate::time::{self, MonotonicTime};
 /// The most log lines that wait while the supervisor has more urgent work. If there are more, it writes them at once.
 const MAX_PENDING_LOG: usize = 4;
 
-/// The facts on the status page that can change without a log event: the activity and its end, whether the end of the
-/// program is final, and the pids of instance and spare.
-type StatusPageFingerprint = (Activity, Option<MonotonicTime>, bool, [Option<i32>; 2]);
+/// The facts on the status page that can change without a log event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct StatusPageFingerprint {
+    activity: Activity,
+    until: Option<MonotonicTime>,
+    end_is_final: bool,
+    pid: Option<i32>,
+    spare_pid: Option<i32>,
+}
 
 /// The latest diagnosis of a hang.
 struct Diagnosis {
@@ -190,7 +196,10 @@ impl Reporter {
         let Some(manager) = &mut self.service_manager else {
             return;
         };
-        let (instance, view, now) = (children.living(), children.view(), clock::now());
+        let instance = children.living();
+        let view = children.view();
+        let now = clock::now();
+
         let stage = match (machine.activity().0, instance.map(|_| view.phase)) {
             (Activity::Over, _) => ProgramStage::IsOver,
             // The next version has a supervisor of its own, whose messages the service manager may ignore.
@@ -201,23 +210,22 @@ impl Reporter {
         };
         let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
-        let program = machine
-            .rules
-            .settings
-            .wrapper
-            .map(|_| view.program.map(Pid::from_raw));
-        let label = instance
-            .map(|it| InstanceLabel(Some(machine.id), program.unwrap_or(Some(it.process.pid))));
-        let status = self.history.line(label, machine.restarted);
-        if let Err(error) = manager.tell(
-            now,
-            &ServiceStatus {
-                status,
-                stage,
-                has_started: machine.has_started,
-                last_heartbeat,
-            },
-        ) {
+
+        let label = instance.map(|instance| {
+            let pid = match machine.rules.settings.wrapper {
+                Some(_) => view.program.map(Pid::from_raw),
+                None => Some(instance.process.pid),
+            };
+            InstanceLabel(Some(machine.id), pid)
+        });
+        let status = ServiceStatus {
+            status: self.history.line(label, machine.restarted),
+            stage,
+            has_started: machine.has_started,
+            last_heartbeat,
+        };
+
+        if let Err(error) = manager.tell(now, &status) {
             let errno = error.raw_os_error().unwrap_or(0);
             self.log
                 .write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
@@ -230,12 +238,24 @@ impl Reporter {
         };
         let (activity, until) = machine.activity();
         let instance = children.living();
-        let [pid, spare_pid] =
-            [instance, children.spare.as_ref()].map(|it| Some(it?.process.pid.as_raw()));
-        let facts = (activity, until, machine.end_is_final(), [pid, spare_pid]);
-        if self.shown.replace(facts) == Some(facts) {
+        let pid = instance.map(|instance| instance.process.pid.as_raw());
+        let spare_pid = children
+            .spare
+            .as_ref()
+            .map(|spare| spare.process.pid.as_raw());
+
+        let fingerprint = StatusPageFingerprint {
+            activity,
+            until,
+            end_is_final: machine.end_is_final(),
+            pid,
+            spare_pid,
+        };
+        if self.shown == Some(fingerprint) {
             return;
         }
+        self.shown = Some(fingerprint);
+
         let (control_page_fd, control_page_inode) =
             instance.and_then(|it| it.control_page.0.file()).unzip();
         let (last, last_at) = self.history.last.unzip();
@@ -249,6 +269,7 @@ impl Reporter {
         let wrapper = machine.rules.settings.wrapper;
         let alias = wrapper.and_then(|wrapper| wrapper.alias.as_ref());
         let diagnosis = self.diagnosis.as_deref();
+
         let status: Status<&dyn Display> = Status {
             library: Some(&env!("CARGO_PKG_VERSION")),
             policy: Some(&machine.rules.policy),

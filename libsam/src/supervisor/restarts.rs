@@ -1,14 +1,13 @@
 //! The limit on the number of restarts (SAM_RESTART_LIMIT), and the delay before each (SAM_RESTART_DELAY).
 
 use std::collections::{TryReserveError, VecDeque};
-use std::mem;
 use std::time::Duration;
 
 use super::backoff::Backoff;
 use crate::settings::{RestartDelay, RestartLimit};
 use crate::time::MonotonicTime;
 
-/// An instance that fails within this time after its start counts for a crash loop.
+/// An instance that fails within this time after its start counts towards a crash loop.
 const LOOP_TIME: Duration = Duration::from_secs(1);
 
 /// The number of such instances that are replaced at once. If one more fails, it is a crash loop.
@@ -24,10 +23,10 @@ pub struct RestartLimiter {
     limit: Option<RestartLimit>,
     delay: RestartDelay,
     backoff: Backoff,
-    /// The number of instances that failed within [`LOOP_TIME`], up to [`LOOP_LENGTH`], since the program was well for
+    /// The number of instances that failed within [`LOOP_TIME`], up to [`LOOP_LENGTH`], since the program was last healthy for
     /// the time of `RestartDelay::reset`.
     in_loop: u32,
-    /// The time for which instances ran that ended with success, since the last failure.
+    /// The total running time of the instances that have exited with 0 since the last failure.
     succeeded: Duration,
     /// The times of the latest restarts, as many as the limit allows. Empty if there is no limit.
     latest: VecDeque<MonotonicTime>,
@@ -59,19 +58,20 @@ impl RestartLimiter {
         let Some(limit) = self.limit else {
             return Ok(());
         };
-        while self
-            .latest
-            .front()
-            .is_some_and(|&at| now.saturating_since(at) >= limit.window)
-        {
+
+        let has_expired = |&at: &MonotonicTime| now.saturating_since(at) >= limit.window;
+        while self.latest.front().is_some_and(has_expired) {
             self.latest.pop_front();
         }
-        (self.latest.len() < limit.restarts)
-            .then(|| self.latest.push_back(now))
-            .ok_or(limit)
+        if self.latest.len() >= limit.restarts {
+            return Err(limit);
+        }
+
+        self.latest.push_back(now);
+        Ok(())
     }
 
-    /// Returns the delay before the next instance. `ran` is the time for which the last one was well.
+    /// Returns the delay before the next instance. `ran` is the time for which the last one was healthy.
     pub fn delay_after(&mut self, ran: Duration, has_failed: bool) -> Duration {
         let RestartDelay {
             first,
@@ -83,12 +83,18 @@ impl RestartLimiter {
             self.succeeded += ran;
             return Duration::ZERO;
         }
-        if mem::take(&mut self.succeeded) + ran >= reset {
+
+        let healthy_for = self.succeeded + ran;
+        self.succeeded = Duration::ZERO;
+        if healthy_for >= reset {
             self.backoff = Backoff::default();
             self.in_loop = 0;
         }
+
         if only_loops && self.in_loop < LOOP_LENGTH {
-            self.in_loop += u32::from(ran < LOOP_TIME);
+            if ran < LOOP_TIME {
+                self.in_loop += 1;
+            }
             return Duration::ZERO;
         }
         self.backoff.advance([first, last])
