@@ -35,7 +35,7 @@ use self::CallState::{Finalized, Initialized, Registered, Started, Stopped};
 use self::callback_thread::Callback;
 
 /// The session of this process, empty before `sam_initialize`. Its type must never wait for another thread: a process
-/// that is forked at such a moment would wait for ever.
+/// that is forked at such a moment would wait forever.
 static SESSION: OnceBox<Session> = OnceBox::new();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ pub struct Session {
 #[derive(Debug, Default)]
 struct LockedState {
     callback: Option<Callback>,
-    /// Until then a call that removes the callback is refused, as in corosync's libsam.
+    /// Removing the callback is an error until one has been set, as in corosync's libsam.
     was_ever_set: bool,
     /// `None` before `sam_register`, and in a wrapper.
     priorities: Option<PriorityKeeper>,
@@ -94,18 +94,18 @@ pub fn initialize(
     policy: Policy,
     settings: Settings,
 ) -> Result<&'static Session> {
-    let interval = u64::try_from(interval_ms)
-        .ok()
-        .filter(|&ms| ms > 0)
-        .map(Duration::from_millis);
-    open(
-        Rules {
-            policy,
-            interval,
-            settings,
-        },
-        interval_ms != 0,
-    )
+    let interval = match u64::try_from(interval_ms) {
+        Ok(0) | Err(_) => None,
+        Ok(ms) => Some(Duration::from_millis(ms)),
+    };
+    let accepts_callbacks = interval_ms != 0;
+
+    let rules = Rules {
+        policy,
+        interval,
+        settings,
+    };
+    open(rules, accepts_callbacks)
 }
 
 fn log_unknown_variables(target: LogTarget) {
@@ -129,6 +129,7 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     if rules.policy.quorum {
         cluster_helper::probe()?;
     }
+
     let warn_signal = AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM));
     let session = Session {
         rules,
@@ -137,6 +138,7 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
         ..Session::default()
     };
     fork::become_instance();
+
     // Another thread may have been faster.
     SESSION
         .set(Box::new(session))
@@ -234,13 +236,15 @@ impl Session {
     /// `sam_finalize`.
     #[inline]
     pub(crate) fn control_page(&self) -> Result<Option<&InstanceSide>> {
-        self.is_registered()
-            .then(|| self.control_page_in(&[Registered, Started, Stopped]))
-            .transpose()
+        if !self.is_registered() {
+            return Ok(None);
+        }
+        self.control_page_in(&[Registered, Started, Stopped])
+            .map(Some)
     }
 
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
-    /// Never returns in the supervisor, which ends with the program.
+    /// Never returns in the supervisor, which exits with the program.
     ///
     /// Rust code may continue in the instance only if this process has no other threads, so every
     /// caller has to check that or be `unsafe`.
@@ -386,7 +390,7 @@ impl Session {
         self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
 
-    /// Has the kernel send SIGTERM to this process when its parent, the supervisor, ends. Does nothing if there is a
+    /// Has the kernel send SIGTERM to this process when its parent, the supervisor, exits. Does nothing if there is a
     /// callback thread, which does the same.
     fn arm_parent_death_signal(&self) {
         if !self.has_thread() {
@@ -396,18 +400,20 @@ impl Session {
 
     /// Waits until the cluster partition is quorate. The calling thread holds no lock and blocks no signal meanwhile.
     fn wait_for_quorum(&self) -> Result<()> {
+        /// How often to check that the supervisor is alive. Its exit does not wake us.
+        const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
+
         let since = clock::now();
         let locked = self.lock()?;
         self.enter(self.prepare_start()?, Phase::Waiting, since);
         drop(locked);
-        /// The time after which a waiting `sam_start` checks again whether the supervisor lives. The end of the
-        /// supervisor wakes nobody.
-        const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
-        while !self
-            .control_page_in(&[Registered, Stopped])?
-            .wait_for_start_grant(since, SUPERVISOR_POLL)
-        {}
-        Ok(())
+
+        loop {
+            let control_page = self.control_page_in(&[Registered, Stopped])?;
+            if control_page.wait_for_start_grant(since, SUPERVISOR_POLL) {
+                return Ok(());
+            }
+        }
     }
 
     fn enter(&self, control_page: &InstanceSide, phase: Phase, now: MonotonicTime) {
@@ -432,17 +438,24 @@ impl Session {
     /// Waits until cmap shows the phase that the instance entered at `since`, for a second at most. Sends heartbeats
     /// meanwhile, because the application cannot. Does nothing if the policy is without CMAP, except after `sam_finalize`.
     fn wait_until_published(&self, control_page: &InstanceSide, since: MonotonicTime) {
-        let beat = self
-            .rules
-            .interval
-            .map_or(ACK_TIMEOUT, |interval| interval / HEARTBEATS_PER_INTERVAL);
+        if !self.rules.policy.cmap && !self.is_over() {
+            return;
+        }
+        let heartbeat_period = match self.rules.interval {
+            Some(interval) => interval / HEARTBEATS_PER_INTERVAL,
+            None => ACK_TIMEOUT,
+        };
 
-        let mut is_done = !self.rules.policy.cmap && !self.is_over();
-        while !is_done && !control_page.supervisor_is_gone() {
-            let left = (since + ACK_TIMEOUT).saturating_since(clock::now());
-            is_done = control_page.wait_until_published(since, left.min(beat)) || left.is_zero();
-            // The application's own silence begins after the last one. Refused unless health checking is started.
+        while !control_page.supervisor_is_gone() {
+            let remaining = (since + ACK_TIMEOUT).saturating_since(clock::now());
+            let is_published =
+                control_page.wait_until_published(since, remaining.min(heartbeat_period));
+
+            // The application's silence counts from the last of these. It fails if health checking is off.
             let _ = self.heartbeat();
+            if is_published || remaining.is_zero() {
+                return;
+            }
         }
     }
 
@@ -530,12 +543,14 @@ impl Session {
         if is_handed_over {
             process::signal_on_death_of_parent(None);
         }
-        thread::spawn_detached(callback_thread::run).map_err(|errno| {
+
+        if let Err(errno) = thread::spawn_detached(callback_thread::run) {
             if is_handed_over {
                 process::signal_on_death_of_parent(Some(Signal::TERM));
             }
-            Error::System(errno)
-        })?;
+            return Err(Error::System(errno));
+        }
+
         self.thread_generation
             .store(fork::generation(), Ordering::Relaxed);
         Ok(())
@@ -564,7 +579,7 @@ impl Session {
         self.data.store(data)
     }
 
-    /// Returns the data store, which can be read also after the end of the supervisor.
+    /// Returns the data store, which stays readable after the supervisor has died.
     pub fn data(&self) -> Result<&DataStore> {
         if self.is_over() {
             Err(Error::WrongState)

@@ -1,4 +1,4 @@
-//! The event loop of the supervisor. It turns what the kernel reports, such as signals and ended children, into events
+//! The event loop of the supervisor. It turns what the kernel reports, such as signals and the exits of children, into events
 //! for the state machine, and carries out the effects that the state machine returns, such as the fork of an instance.
 
 mod diagnose;
@@ -26,11 +26,11 @@ use crate::sys::signals::{self, SignalQueue};
 use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, heap, proc, process};
 
-/// The most signals or ended children that the supervisor takes from one of the kernel's queues before it checks its
+/// The most signals or child exits that the supervisor takes from one of the kernel's queues before it checks its
 /// deadlines again. An instance may cause them faster than the supervisor can handle them.
 const BATCH: usize = 8;
 
-/// The capacity of the event queue: a batch of each kind of signals, one of ended children, and the results of effects.
+/// The capacity of the event queue: a batch of each kind of signal, a batch of exits, and the results of effects.
 const MAX_EVENTS: usize = 3 * BATCH + machine::MAX_EFFECTS;
 
 pub(super) struct Supervisor {
@@ -45,7 +45,7 @@ pub(super) struct Supervisor {
     /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so a
     /// hostile instance gains nothing by writing to it.
     finalize_socket: Option<OwnedFd>,
-    /// `true` if there may be more ended children to reap. The supervisor does not sleep then.
+    /// `true` if there may be more children to reap. The supervisor does not sleep then.
     is_behind: bool,
     was_woken_by_socket: bool,
 }
@@ -95,7 +95,7 @@ impl Supervisor {
         })
     }
 
-    /// Runs the event loop until the program has ended. Returns in the supervisor and in each process that it forks.
+    /// Runs the event loop until the program has exited for good. Returns in the supervisor and in each process that it forks.
     pub(super) fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
         // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
         signals::disarm_timers();
@@ -167,7 +167,7 @@ impl Supervisor {
         }
     }
 
-    /// Completes an event by what only the control page tells, and hands it to the reporter.
+    /// Adds to an event what only the control page knows, and hands it to the reporter.
     fn log(&mut self, mut event: LogEvent) {
         if matches!(event.kind, LogKind::Warned { .. }) {
             self.observer.note_warning();

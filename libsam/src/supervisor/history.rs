@@ -8,10 +8,10 @@ use crate::shared::status_page::RecentRestarts;
 use crate::signal::ExitStatus;
 use crate::time::MonotonicTime;
 
-/// The latest events of each sort, with their times since boot.
+/// The latest events of each kind, with their times since boot.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct EventHistory {
-    /// The last event that is of interest to people, such as the end of an instance.
+    /// The last event that is of interest to people, such as the exit of an instance.
     pub last: Option<(LogEvent, Duration)>,
     pub last_end: Option<(LogEvent, Duration)>,
     pub recent_restarts: RecentRestarts,
@@ -36,10 +36,10 @@ impl EventHistory {
     pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
         let this = Some((event, since_boot));
         match event.kind {
-            LogKind::Left { .. } | LogKind::Delayed { .. } => self.awaited = Some(event),
-            LogKind::LaunchFailed { .. } | LogKind::LimitReached { .. } => {
-                self.awaited = Some(event)
-            }
+            LogKind::Left { .. }
+            | LogKind::Delayed { .. }
+            | LogKind::LaunchFailed { .. }
+            | LogKind::LimitReached { .. } => self.awaited = Some(event),
             LogKind::Restarted { .. } => {
                 self.awaited = None;
                 self.recent_restarts.count(now);
@@ -49,8 +49,15 @@ impl EventHistory {
                 self.born = since_boot;
             }
             LogKind::GroupEnded { .. } => {}
-            LogKind::Lost { .. } => (self.last, self.last_end, self.awaited) = (this, this, None),
-            LogKind::Adopted { .. } => (self.last, self.awaited) = (this, None),
+            LogKind::Lost { .. } => {
+                self.last = this;
+                self.last_end = this;
+                self.awaited = None;
+            }
+            LogKind::Adopted { .. } => {
+                self.last = this;
+                self.awaited = None;
+            }
             _ => self.last = this,
         }
     }

@@ -1,4 +1,4 @@
-//! The state machine of the supervisor, which makes all decisions. It takes events, such as the end of an instance, and
+//! The state machine of the supervisor, which makes all decisions. It takes events, such as the exit of an instance, and
 //! returns effects, such as the launch of the next one. It makes no system call, and gets the time with each event.
 //!
 //! [`Machine::supervise`] is a table of the states of the supervisor and the events. `health.rs` decides about a living
@@ -37,13 +37,13 @@ pub const MAX_EFFECTS: usize = 16;
 /// The first and the longest pause before the supervisor tries again to fork, or to find a daemonized child.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
 
-/// Something that has happened, such as the end of the instance. The event loop reports it to the state machine.
+/// Something that has happened, such as the exit of the instance. The event loop reports it to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     Launched(Pid),
     /// The launch of the next instance failed with this errno.
     LaunchFailed(i32),
-    /// No instance can be launched any more, because process 1 of its PID namespace has ended.
+    /// No instance can be launched any more, because PID 1 of its PID namespace has exited.
     LaunchImpossible,
     /// Time has passed. The event loop sends this after each wake-up, and wakes up at [`Machine::wake_at`].
     Tick,
@@ -53,7 +53,7 @@ pub enum Event {
     /// The process that the supervisor watches was replaced by this one, after `sam_finalize`.
     Replaced(Pid),
     SpareMade,
-    /// The spare, a process forked in advance, has ended or could not be forked.
+    /// The spare, a process forked in advance, has exited or could not be forked.
     SpareLost,
     /// The instance was stopped by this signal, for example by SIGTSTP after Ctrl-Z.
     Stopped(Signal),
@@ -61,8 +61,8 @@ pub enum Event {
     Refused(Signal, i32),
     /// The cluster helper reports the state of quorum and of cmap, which may be unchanged.
     Corosync(ClusterReport),
-    /// The result of [`Effect::Inspect`]: `traced` if a debugger traces the instance, and how it ends if it is dying, so
-    /// that the kernel is writing its core file or freeing its memory.
+    /// The result of [`Effect::Inspect`]: `traced` if a debugger traces the instance, and its exit status if it is dying,
+    /// which means that the kernel is writing its core file or freeing its memory.
     Inspected {
         traced: bool,
         dying: Option<ExitStatus>,
@@ -116,7 +116,7 @@ pub enum Effect {
     /// Have the cluster helper write this state of the program to cmap.
     Publish(CmapRecord),
     Log(LogEvent),
-    /// End the supervisor in the same way as the program has ended.
+    /// Exit with the program's status.
     Finish(ExitStatus),
 }
 
@@ -138,7 +138,7 @@ enum State {
     Watching,
     /// The instance exited with 0 at this time. The supervisor looks for a process that continues in its place.
     Searching(MonotonicTime),
-    /// The program has ended for good. The supervisor waits until cmap shows that, or until `Machine::wake`.
+    /// The program has exited for good. The supervisor waits until cmap shows that, or until `Machine::wake`.
     Closing(ExitStatus),
     Finished,
 }
@@ -281,7 +281,7 @@ impl Machine {
             (State::Searching(since), Event::Searched(daemon)) => self.searched(since, daemon, cx),
 
             (State::Watching, Event::Aborted) => self.aborted(cx),
-            // Nothing lives that could end in its own way, as after SIGTERM.
+            // There is no instance to shut down gracefully, so the supervisor dies of the signal.
             (State::Pausing, Event::Aborted) => {
                 let abort = Received {
                     ends_program: true,
@@ -291,7 +291,7 @@ impl Machine {
             }
             (_, Event::Aborted) => self.signal(Received::by_supervisor(Signal::TERM), false, cx),
             (_, Event::Signal { received, shared }) => self.signal(received, shared, cx),
-            // The event is about an instance that has ended, or comes early.
+            // The event is about an instance that has exited, or comes early.
             _ => {}
         }
     }
@@ -299,7 +299,8 @@ impl Machine {
     /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
     /// listening socket and finishes its work wants new clients to be refused.
     fn release_listeners(&mut self, cx: &mut EventContext) {
-        if !std::mem::replace(&mut self.has_released, true) {
+        if !self.has_released {
+            self.has_released = true;
             self.spare_from = None;
             cx.effects.push(Effect::ReleaseListeners);
         }
@@ -312,7 +313,8 @@ impl Machine {
     }
 
     fn enter(&mut self, state: State, wake: Option<MonotonicTime>) {
-        (self.state, self.wake) = (state, wake);
+        self.state = state;
+        self.wake = wake;
     }
 
     fn launch(&mut self, cx: &mut EventContext) {
@@ -335,13 +337,10 @@ impl Machine {
             // The first instance gets signals at once, as a program without a supervisor would.
             self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
             self.restarted += 1;
-            self.log(
-                LogKind::Restarted {
-                    took: now.saturating_since(lost_at),
-                },
-                cx,
-            );
+            let took = now.saturating_since(lost_at);
+            self.log(LogKind::Restarted { took }, cx);
         }
+
         self.stop_received = None;
         if self.rules.policy.recovery == Recovery::Quit {
             self.release_listeners(cx);
@@ -364,22 +363,20 @@ impl Machine {
         self.close(self.last_status, state, cx);
     }
 
-    /// Catches up with an instance that has ended. The log tells of the end alone, not of what it did since the last look.
+    /// Catches up with an instance that has exited. Only the exit is logged, not what preceded it since the last check.
     fn catch_up_quietly(&mut self, cx: &mut EventContext) {
         let logged = cx.effects.len();
         self.catch_up(cx);
         cx.effects.truncate(logged);
     }
 
-    /// Ends the supervisor with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
+    /// Exits with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
     fn close(&mut self, status: ExitStatus, state: CmapState, cx: &mut EventContext) {
-        if self.publish(
-            CmapRecord {
-                state,
-                last_updated: Some(cx.now),
-            },
-            cx,
-        ) {
+        let record = CmapRecord {
+            state,
+            last_updated: Some(cx.now),
+        };
+        if self.publish(record, cx) {
             self.enter(State::Closing(status), Some(cx.now + ACK_TIMEOUT));
         } else {
             self.finish(status, cx);

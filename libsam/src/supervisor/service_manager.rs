@@ -1,5 +1,5 @@
-//! The messages to the service manager, see sd_notify(3): the state of the program, and signs of life of the
-//! supervisor. With SAM_NOTIFY=ready, also that the program is ready, and that it has ended for good.
+//! The messages to the service manager, see sd_notify(3): the program's status, and the supervisor's
+//! watchdog pings. With SAM_NOTIFY=ready, also `READY=1` and `STOPPING=1`.
 //!
 //! `SdNotifyState` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
 //! message that the service manager cannot take now is sent later.
@@ -27,10 +27,10 @@ const EXTENSION_PERIOD: Duration = Duration::from_secs(10);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The shortest period of systemd's watchdog that counts, in us. A shorter one would keep a processor busy.
+/// The shortest period of systemd's watchdog that is honoured, in µs. A shorter one would keep a CPU busy.
 const SHORTEST_WATCHDOG: u64 = 1000;
 
-/// The stage that the program has reached, from its preparations to its end.
+/// The stage that the program has reached, from start-up to exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProgramStage {
     /// There is no instance, or it has not called `sam_start` yet.
@@ -43,12 +43,12 @@ pub enum ProgramStage {
 /// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Readiness {
-    /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has ended.
+    /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has exited.
     #[default]
     NotReporting,
     /// The service manager waits for READY=1, which the supervisor sends after the first successful `sam_start`.
     StartsUp,
-    /// The service manager has received READY=1. STOPPING=1 follows when the program has ended for good.
+    /// The service manager has received READY=1. STOPPING=1 follows when the program has exited for good.
     Runs,
     /// The service manager has sent a signal for a reload, at this time. RELOADING=1 has to follow.
     IsToReload(MonotonicTime),
@@ -61,72 +61,83 @@ enum Readiness {
 struct SdNotifyState {
     status: String,
     state: Readiness,
-    /// The time between two signs of life for the watchdog of the service manager. It is half of WATCHDOG_USEC, as
+    /// The time between two watchdog pings. It is half of WATCHDOG_USEC, as
     /// sd_watchdog_enabled(3) recommends.
     watchdog: Option<Duration>,
     /// The time of the last request for additional time. `None` unless the program waits for quorum.
     extended_at: Option<MonotonicTime>,
-    /// The time of the last sign of life for the watchdog of the service manager.
+    /// The time of the last watchdog ping.
     alive_at: Option<MonotonicTime>,
 }
 
 impl SdNotifyState {
     /// Returns the message that is due at `now`, and takes it as sent. The message is empty if there is nothing new.
     fn next(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
-        let is_due =
-            |last: Option<MonotonicTime>, period| last.is_none_or(|last| now >= last + period);
         let mut message = String::new();
-        let waits =
-            self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
-        let status = format!(
-            "{}{}",
-            if waits { "waiting for quorum: " } else { "" },
-            current.status
-        );
-        if std::mem::replace(&mut self.status, status) != self.status {
-            message += &format!("STATUS={}\n", self.status);
+        self.add_status(&mut message, now, current);
+        self.add_readiness(&mut message, current);
+
+        if let Some(period) = self.watchdog {
+            if is_due(self.alive_at, period, now) {
+                message += "WATCHDOG=1\n";
+                self.alive_at = Some(now);
+            }
         }
-        if !waits {
-            self.extended_at = None;
-        } else if is_due(self.extended_at, EXTENSION_PERIOD) {
-            message += &format!("EXTEND_TIMEOUT_USEC={}\n", EXTENSION.as_micros());
-            self.extended_at = Some(now);
+        message
+    }
+
+    /// Adds the status if it has changed, and asks for more time while the program waits for quorum.
+    fn add_status(&mut self, message: &mut String, now: MonotonicTime, current: &ServiceStatus) {
+        let waits_for_quorum =
+            self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
+        let prefix = if waits_for_quorum {
+            "waiting for quorum: "
+        } else {
+            ""
+        };
+
+        let status = format!("{prefix}{}", current.status);
+        if status != self.status {
+            *message += &format!("STATUS={status}\n");
+            self.status = status;
         }
 
+        if !waits_for_quorum {
+            self.extended_at = None;
+        } else if is_due(self.extended_at, EXTENSION_PERIOD, now) {
+            *message += &format!("EXTEND_TIMEOUT_USEC={}\n", EXTENSION.as_micros());
+            self.extended_at = Some(now);
+        }
+    }
+
+    /// Adds `READY=1`, `RELOADING=1` or `STOPPING=1` if one of them is due.
+    fn add_readiness(&mut self, message: &mut String, current: &ServiceStatus) {
         // An instance may have come and gone between two checks.
         let has_started = current.has_started || current.stage == ProgramStage::HasStarted;
         if self.state == Readiness::StartsUp && has_started {
-            message += "READY=1\n";
+            *message += "READY=1\n";
             self.state = Readiness::Runs;
         }
         match (self.state, current.stage) {
             (Readiness::IsToReload(at), ProgramStage::HasStarted) => {
-                message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
+                *message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
                 self.state = Readiness::Reloads(at);
             }
             (Readiness::Reloads(at), ProgramStage::HasStarted)
                 if current.last_heartbeat > Some(at) =>
             {
-                message += "READY=1\n";
+                *message += "READY=1\n";
                 self.state = Readiness::Runs;
             }
             (
                 Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_),
                 ProgramStage::IsOver,
             ) => {
-                message += "STOPPING=1\n";
+                *message += "STOPPING=1\n";
                 self.state = Readiness::NotReporting;
             }
             _ => {}
         }
-        if self
-            .watchdog
-            .is_some_and(|period| is_due(self.alive_at, period))
-        {
-            message += "WATCHDOG=1\n";
-            self.alive_at = Some(now);
-        }
-        message
     }
 
     /// Returns the time at which the supervisor has to check again whether a message is due.
@@ -142,6 +153,11 @@ impl SdNotifyState {
             .map(|period| self.alive_at.map_or(now, |at| at + period));
         start.into_iter().chain(alive).min()
     }
+}
+
+/// Returns `true` if something that was `last` done, if ever, has to be repeated by `now`.
+fn is_due(last: Option<MonotonicTime>, period: Duration, now: MonotonicTime) -> bool {
+    last.is_none_or(|last| now >= last + period)
 }
 
 /// The present state of the program, which the supervisor reports to the service manager.
@@ -176,13 +192,17 @@ impl ServiceManager {
         variable: impl Fn(&str) -> Option<Vec<u8>>,
         own_pid: Pid,
     ) -> Option<Self> {
-        let address =
-            notify_address(&variable("NOTIFY_SOCKET")?).filter(|_| notify != Notify::Nothing)?;
+        if notify == Notify::Nothing {
+            return None;
+        }
+        let address = notify_address(&variable("NOTIFY_SOCKET")?)?;
+
         let number = |name| String::from_utf8(variable(name)?).ok()?.parse::<u64>().ok();
         let is_ours = variable("WATCHDOG_PID").is_none()
             || number("WATCHDOG_PID") == u64::try_from(own_pid.as_raw()).ok();
         let limit = number("WATCHDOG_USEC").filter(|&limit| is_ours && limit >= SHORTEST_WATCHDOG);
         let watchdog = limit.map(|limit| Duration::from_micros(limit) / 2);
+
         let state = if notify == Notify::Readiness {
             Readiness::StartsUp
         } else {
@@ -210,7 +230,7 @@ impl ServiceManager {
             .map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
     }
 
-    /// Returns `true` if `received` is the SIGABRT by which the service manager ends the program, usually because its
+    /// Returns `true` if `received` is the SIGABRT by which the service manager aborts the program, usually because its
     /// watchdog found the supervisor late (WatchdogSignal= in systemd.service(5)). `parent` is the parent of the supervisor,
     /// which is the service manager.
     pub fn aborts_by(&self, received: Received, parent: Option<Pid>) -> bool {
@@ -227,25 +247,36 @@ impl ServiceManager {
         if self.retry_at.is_some_and(|at| now < at) {
             return Ok(());
         }
-        let mut last_sent = self.last_sent.clone();
-        let Err(error) = self.send(&last_sent.next(now, current)) else {
-            (self.last_sent, self.retry_at, self.is_out_of_reach) = (last_sent, None, false);
+
+        // The new state counts only if the message gets through.
+        let mut new_state = self.last_sent.clone();
+        let message = new_state.next(now, current);
+        let Err(error) = self.send(&message) else {
+            self.last_sent = new_state;
+            self.retry_at = None;
+            self.is_out_of_reach = false;
             return Ok(());
         };
+
         self.retry_at = Some(now + RETRY_PAUSE);
-        // A service manager that has no room for the message is there.
-        let is_new = error.kind() != io::ErrorKind::WouldBlock && !self.is_out_of_reach;
-        self.is_out_of_reach |= is_new;
-        if is_new { Err(error) } else { Ok(()) }
+        let is_merely_busy = error.kind() == io::ErrorKind::WouldBlock;
+        if is_merely_busy || self.is_out_of_reach {
+            return Ok(());
+        }
+        self.is_out_of_reach = true;
+        Err(error)
     }
 
     fn send(&mut self, message: &str) -> io::Result<()> {
-        if !message.is_empty() {
-            let socket = self.socket.take().map_or_else(log::datagram_socket, Ok)?;
-            self.socket
-                .insert(socket)
-                .send_to_addr(message.as_bytes(), &self.address)?;
+        if message.is_empty() {
+            return Ok(());
         }
+
+        let socket = match &mut self.socket {
+            Some(socket) => socket,
+            None => self.socket.insert(log::datagram_socket()?),
+        };
+        socket.send_to_addr(message.as_bytes(), &self.address)?;
         Ok(())
     }
 
@@ -253,8 +284,8 @@ impl ServiceManager {
     /// asks the program to reload: SIGHUP, or that of ReloadSignal= in a unit with Type=notify-reload. The next messages
     /// answer it.
     pub fn note_signal(&mut self, now: MonotonicTime, received: Received, parent: Option<Pid>) {
-        // It sends these to end the program.
-        let ends = [
+        // The service manager sends these to stop the program.
+        let is_stop_signal = [
             Signal::TERM,
             Signal::INT,
             Signal::QUIT,
@@ -266,7 +297,7 @@ impl ServiceManager {
             self.last_sent.state,
             Readiness::Runs | Readiness::Reloads(_)
         );
-        if received.is_from(parent) && !ends && is_ready {
+        if received.is_from(parent) && !is_stop_signal && is_ready {
             self.last_sent.state = Readiness::IsToReload(now);
         }
     }

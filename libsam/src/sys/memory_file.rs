@@ -1,7 +1,7 @@
 //! Memory that outlives the process that wrote it: a file in memory (memfd_create(2)), which each instance maps.
 
 use std::ffi::{CStr, c_void};
-use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
+use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, RawFd};
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
@@ -60,18 +60,16 @@ impl MemoryFile {
         let Some((fd, identity)) = self.file else {
             return Ok(None);
         };
-        // SAFETY: the number is not -1. Where it is no open descriptor, the next call says EBADF.
+        // SAFETY: the number is not -1. If it has been closed, the next call fails with EBADF.
         let file = unsafe { BorrowedFd::borrow_raw(fd) };
-        let stat = large_file::stat(&file)
-            .ok()
-            .filter(|stat| [stat.st_dev, stat.st_ino] == identity);
-        let size = stat.map(|stat| stat.st_size.min(stat.st_blocks.saturating_mul(512)));
-        Ok(Some((
-            file,
-            size.ok_or(Error::DescriptorLost)?
-                .try_into()
-                .unwrap_or(usize::MAX),
-        )))
+
+        let stat = large_file::stat(&file).map_err(|_| Error::DescriptorLost)?;
+        if [stat.st_dev, stat.st_ino] != identity {
+            return Err(Error::DescriptorLost);
+        }
+
+        let reserved = stat.st_size.min(stat.st_blocks.saturating_mul(512));
+        Ok(Some((file, reserved.try_into().unwrap_or(usize::MAX))))
     }
 
     /// Copies `data` to the memory, from the byte `start` on.
@@ -86,14 +84,14 @@ impl MemoryFile {
         Ok(())
     }
 
-    /// Fills `room` with bytes of the memory, from the byte `start` on.
+    /// Fills `buffer` with bytes of the memory, from the byte `start` on.
     ///
     /// # Errors
     /// `Internal` if that memory is not mapped: call [`reach`](MemoryFile::reach) first.
-    pub fn read(&self, start: usize, mut room: OutBuf<'_>) -> Result<()> {
-        let place = self.place(start, room.len())?;
-        // SAFETY: the mapping has these bytes, of a file that cannot shrink, and is no room of the application's.
-        unsafe { room.fill(place) };
+    pub fn read(&self, start: usize, mut buffer: OutBuf<'_>) -> Result<()> {
+        let place = self.place(start, buffer.len())?;
+        // SAFETY: the mapping has these bytes, of a file that cannot shrink, and does not overlap the buffer.
+        unsafe { buffer.fill(place) };
         Ok(())
     }
 
@@ -130,13 +128,15 @@ impl MemoryFile {
     /// `Internal` if the file has less memory. `DescriptorLost` if the application has closed the descriptor. The error
     /// of mmap(2).
     pub fn reach(&self, length: usize) -> Result<()> {
-        if !self.reaches(length) {
-            let (file, _) = self
-                .file()?
-                .filter(|&(_, size)| size >= length)
-                .ok_or(Error::Internal)?;
-            self.replace_mapping(map(Some(file), length)?, length);
+        if self.reaches(length) {
+            return Ok(());
         }
+        let (file, reserved) = self.file()?.ok_or(Error::Internal)?;
+        if reserved < length {
+            return Err(Error::Internal);
+        }
+
+        self.replace_mapping(map(Some(file), length)?, length);
         Ok(())
     }
 
@@ -154,32 +154,35 @@ impl MemoryFile {
         if length > memory {
             return Err(Error::NoMemory);
         }
-        // An eighth more than asked for, so that data that grows a little with each store is not mapped each time.
+
+        // Reserve an eighth more, so that slowly growing data is not mapped again at each store.
         const PAGE: usize = 4096;
-        let room = length
+        let capacity = length
             .saturating_add(length / 8)
             .min(memory)
-            .checked_next_multiple_of(PAGE);
-        let room = room.ok_or(Error::NoMemory)?;
-        // The mapping first: where the address space has no room for it, no memory is taken.
-        let mapping = map(file, room)?;
+            .checked_next_multiple_of(PAGE)
+            .ok_or(Error::NoMemory)?;
+
+        // Map first, so that no memory is taken if the address space is full.
+        let mapping = map(file, capacity)?;
         if let Some(file) = &file {
-            large_file::allocate(file, FallocateFlags::empty(), 0..room as u64).map_err(
-                |errno| {
-                    unmap(mapping.as_ptr(), room);
-                    if matches!(errno, Errno::ENOSPC | Errno::EFBIG) {
-                        Error::NoMemory
-                    } else {
-                        errno.into()
-                    }
-                },
-            )?;
+            if let Err(errno) =
+                large_file::allocate(file, FallocateFlags::empty(), 0..capacity as u64)
+            {
+                unmap(mapping.as_ptr(), capacity);
+                return Err(match errno {
+                    Errno::ENOSPC | Errno::EFBIG => Error::NoMemory,
+                    errno => errno.into(),
+                });
+            }
+
             // SAFETY: the mapping is new and as long as that. The kernel makes its pages accessible, and changes
             // nothing in them. Before Linux 5.14 this fails, and each page becomes accessible when it is used.
-            let _ = unsafe { madvise(mapping, room, MmapAdvise::MADV_POPULATE_WRITE) };
+            let _ = unsafe { madvise(mapping, capacity, MmapAdvise::MADV_POPULATE_WRITE) };
         }
-        self.reserved.fetch_max(room, Ordering::Relaxed);
-        self.replace_mapping(mapping, room);
+
+        self.reserved.fetch_max(capacity, Ordering::Relaxed);
+        self.replace_mapping(mapping, capacity);
         Ok(())
     }
 
@@ -201,23 +204,20 @@ impl MemoryFile {
         self.unmap_from(0);
         self.mapping
             .store(mapping.as_ptr().cast(), Ordering::Relaxed);
-        // After the mapping, also for a process that another thread forks now.
+        // Set the length last, because another thread may fork between the two steps.
         self.mapped.store(length, Ordering::Release);
     }
 
     fn unmap_from(&self, start: usize) {
         let mapped = self.mapped.load(Ordering::Relaxed);
-        if let Some(length) = mapped.checked_sub(start).filter(|&length| length > 0) {
-            // Before the memory is gone, also for a process that another thread forks now.
-            self.mapped.store(start, Ordering::SeqCst);
-            unmap(
-                self.mapping
-                    .load(Ordering::Relaxed)
-                    .wrapping_add(start)
-                    .cast(),
-                length,
-            );
+        if mapped <= start {
+            return;
         }
+
+        // Shrink the length first, because another thread may fork between the two steps.
+        self.mapped.store(start, Ordering::SeqCst);
+        let address = self.mapping.load(Ordering::Relaxed).wrapping_add(start);
+        unmap(address.cast(), mapped - start);
     }
 
     /// Asks the kernel how much memory the file has, because another instance may have stored data.
@@ -250,8 +250,9 @@ impl MemoryFile {
 impl Drop for MemoryFile {
     fn drop(&mut self) {
         self.unmap_from(0);
-        if let Some((fd, _)) = self.file.filter(|_| self.file().is_ok()) {
-            let _ = nix::unistd::close(fd);
+        // If the application has closed the descriptor, its number is no longer ours.
+        if let Ok(Some((file, _))) = self.file() {
+            let _ = nix::unistd::close(file.as_raw_fd());
         }
     }
 }
@@ -277,11 +278,12 @@ fn unmap(mapping: *mut c_void, length: usize) {
 ///
 /// May be called in a signal handler that has interrupted malloc(3), and with little stack.
 fn available_memory() -> usize {
-    // A filter of system calls may refuse it.
+    // A seccomp filter may refuse sysinfo(2).
     let info =
         nix::sys::sysinfo::sysinfo().map(|it| (it.swap_free(), it.ram_total() + it.swap_total()));
     let (free_swap, total) = info.unwrap_or((0, u64::MAX));
-    // It has the memory that the kernel can take from its caches, in the third line.
+
+    // MemAvailable, the third line, includes what the kernel can reclaim from its caches.
     let file = open(
         c"/proc/meminfo",
         OFlag::O_RDONLY | OFlag::O_CLOEXEC,

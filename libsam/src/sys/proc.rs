@@ -17,11 +17,18 @@ use super::{heap, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time;
 
-/// The flag in /proc/PID/stat of a process that is ending (PF_EXITING in Linux).
+/// The flag in /proc/PID/stat of a process that is exiting (PF_EXITING in Linux).
 const EXITING: u64 = 0x4;
 
 /// The flag in /proc/PID/stat of a process that was forked and has executed no program since (PF_FORKNOEXEC in Linux).
 const FORKED_WITHOUT_EXEC: u64 = 0x40;
+
+// The numbers of some fields in /proc/PID/stat, see proc_pid_stat(5).
+const STAT_PARENT: usize = 4;
+const STAT_SESSION: usize = 6;
+const STAT_FLAGS: usize = 9;
+const STAT_START_TIME: usize = 22;
+const STAT_EXIT_CODE: usize = 52;
 
 /// Returns `true` if the pids in /proc are those of the PID namespace of this process. After `unshare --pid` without a new
 /// /proc, they are those of other processes.
@@ -31,10 +38,12 @@ pub fn shows_our_pids() -> bool {
 
 /// Returns the text of the file /proc/PID/`name`.
 pub fn read(process: Pid, name: &str) -> String {
-    let text = shows_our_pids()
-        .then(|| fs::read(format!("/proc/{process}/{name}")).ok())
-        .flatten();
-    String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
+    if !shows_our_pids() {
+        return String::new();
+    }
+
+    let text = fs::read(format!("/proc/{process}/{name}")).unwrap_or_default();
+    String::from_utf8_lossy(&text).into_owned()
 }
 
 /// Returns `true` if the kernel reserves memory for each private page that a process may write (proc_sys_vm(5)).
@@ -42,12 +51,15 @@ pub fn memory_is_accounted_strictly() -> bool {
     fs::read("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.starts_with(b"2"))
 }
 
-/// Returns the lines of /proc/PID/maps. There are none if the first thread of the process has ended, or if this process may
+/// Returns the lines of /proc/PID/maps. There are none if the main thread has exited, or if this process may
 /// not see its memory (ptrace(2)).
 fn mappings(process: Pid) -> impl Iterator<Item = Vec<u8>> {
-    let file = File::open(format!("/proc/{process}/maps"))
-        .ok()
-        .filter(|_| shows_our_pids());
+    let file = if shows_our_pids() {
+        File::open(format!("/proc/{process}/maps")).ok()
+    } else {
+        None
+    };
+
     file.into_iter().flat_map(|file| {
         BufReader::with_capacity(2048, file)
             .split(b'\n')
@@ -60,7 +72,10 @@ fn mappings(process: Pid) -> impl Iterator<Item = Vec<u8>> {
 pub fn shares_mapping(process: Pid, address: usize) -> Option<bool> {
     let start = format!("{address:08x}-");
     let own = mappings(Pid::this()).find(|line| line.starts_with(start.as_bytes()))?;
-    mappings(process).map(|line| line == own).max()
+
+    let mut theirs = mappings(process).peekable();
+    theirs.peek()?;
+    Some(theirs.any(|line| line == own))
 }
 
 /// Returns the text by which /proc shows the memory file `name`, see memfd_create(2).
@@ -81,7 +96,9 @@ pub fn is_memory_file(link: &Path, name: &CStr) -> bool {
 
 /// Returns the parent of `process`. `None` if `process` has none in this PID namespace.
 pub fn parent_of(process: Pid) -> Option<Pid> {
-    let parent = stat_field(&read(process, "stat"), 4)?.try_into().ok()?;
+    let parent = stat_field(&read(process, "stat"), STAT_PARENT)?
+        .try_into()
+        .ok()?;
     (parent != 0).then_some(Pid::from_raw(parent))
 }
 
@@ -97,8 +114,8 @@ pub fn values_of<'a>(status: &'a str, name: &str) -> impl Iterator<Item = &'a st
 pub struct Inspection {
     /// `true` if a debugger traces the process.
     pub traced: bool,
-    /// The end of a process that is dying: the kernel writes its core file or frees its memory. `Unknown` on kernels that
-    /// do not tell it.
+    /// The exit status of a process whose core file the kernel is writing, or whose memory it is freeing.
+    /// `Unknown` on kernels that do not show it.
     pub dying: Option<ExitStatus>,
     /// `true` while the kernel writes the core file of the process.
     pub is_dumping: bool,
@@ -126,35 +143,37 @@ impl Inspection {
         let traced = values_of(status, "State").any(|state| state.starts_with('t'))
             || values_of(status, "TracerPid").any(|pid| pid != "0");
         let is_dumping = values_of(status, "CoreDumping").any(|dumps| dumps == "1");
-        let end = stat_field(stat, 52).map_or(0, |status| status as i32);
-        // Other threads may go on after the first one, which is a zombie without an exit status then.
-        let lives_on = |state: &str| state.starts_with('Z') && end == 0;
-        let is_exiting = stat_field(stat, 9).is_some_and(|flags| flags & EXITING != 0)
+        let wait_status = stat_field(stat, STAT_EXIT_CODE).map_or(0, |status| status as i32);
+
+        // If only the main thread has exited, it is a zombie without an exit status.
+        let lives_on = |state: &str| state.starts_with('Z') && wait_status == 0;
+        let is_exiting = stat_field(stat, STAT_FLAGS).is_some_and(|flags| flags & EXITING != 0)
             && values_of(status, "State").any(|state| !lives_on(state));
-        let end = match Signal::from_number(libc::WTERMSIG(end)) {
+
+        let exit_status = match Signal::from_number(libc::WTERMSIG(wait_status)) {
             Some(signal) => ExitStatus::Killed {
                 signal,
                 core: is_dumping,
             },
-            None if end != 0 => ExitStatus::Exited(libc::WEXITSTATUS(end)),
+            None if wait_status != 0 => ExitStatus::Exited(libc::WEXITSTATUS(wait_status)),
             None => ExitStatus::Unknown,
         };
         Inspection {
             traced,
-            dying: (is_dumping || is_exiting).then_some(end),
+            dying: (is_dumping || is_exiting).then_some(exit_status),
             is_dumping,
         }
     }
 }
 
-/// Returns a field of /proc/PID/stat that has a number, by its place from the fourth on (proc_pid_stat(5)).
+/// Returns a numeric field of /proc/PID/stat. `place` is its number in proc_pid_stat(5), at least 4.
 pub fn stat_field(stat: &str, place: usize) -> Option<u64> {
     // The second field, the name of the process, may contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
     fields.split_ascii_whitespace().nth(place - 3)?.parse().ok()
 }
 
-/// A living child of this process, as /proc shows it. After daemon(3), the supervisor looks for a child that goes on in
+/// A living child of this process, as /proc shows it. After daemon(3), the supervisor looks for a child that takes
 /// the place of the instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChildInfo {
@@ -171,11 +190,11 @@ pub struct ChildInfo {
 }
 
 impl ChildInfo {
-    /// Returns the facts about `pid`, or `None` if it is no living child of this process.
+    /// Returns the facts about `pid`, or `None` if it is not a living child of this process.
     pub fn of(pid: Pid) -> Option<ChildInfo> {
         let info = ChildInfo::in_text(pid, &read(pid, "stat"), &read(pid, "status"));
-        // The state in /proc is that of the first thread, which may have ended before the others.
-        info.filter(|_| wait::is_alive(pid))
+        // /proc shows the state of the main thread, which may have exited before the others.
+        if wait::is_alive(pid) { info } else { None }
     }
 
     fn in_text(pid: Pid, stat: &str, status: &str) -> Option<ChildInfo> {
@@ -183,9 +202,9 @@ impl ChildInfo {
         let user = |place| users.split_ascii_whitespace().nth(place)?.parse().ok();
         Some(ChildInfo {
             pid,
-            leads_session: stat_field(stat, 6)? == u64::try_from(pid.as_raw()).ok()?,
-            is_as_forked: stat_field(stat, 9)? & FORKED_WITHOUT_EXEC != 0,
-            started: duration_of_ticks(stat_field(stat, 22)?),
+            leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
+            is_as_forked: stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC != 0,
+            started: duration_of_ticks(stat_field(stat, STAT_START_TIME)?),
             users: [user(0)?, user(2)?],
         })
     }
@@ -239,7 +258,7 @@ pub fn descriptors() -> Vec<RawFd> {
     numbers(c"/proc/self/fd")
 }
 
-/// Returns the names in a folder of /proc that are numbers.
+/// Returns the names in a directory of /proc that are numbers.
 ///
 /// opendir(3) is not used: it needs the heap of the application, which may be full or damaged. `sam_start`
 /// gets here, also on the small stack of a signal handler.
@@ -252,22 +271,23 @@ pub(super) fn iterate_numbers(directory: &CStr) -> impl Iterator<Item = i32> + u
     let directory = open(directory, OFlag::O_CLOEXEC, Mode::empty()).ok();
     let batches = iter::from_fn(move || {
         let directory = directory.as_ref()?;
-        let mut room = [0; 256];
-        // SAFETY: the kernel writes to room, and no more than its length.
+        let mut buffer = [0; 256];
+        // SAFETY: the kernel writes at most the given length to the buffer.
         let length = unsafe {
             libc::syscall(
                 libc::SYS_getdents64,
                 directory.as_raw_fd(),
-                room.as_mut_ptr(),
-                room.len(),
+                buffer.as_mut_ptr(),
+                buffer.len(),
             )
         };
-        let entries = room
-            .get(..usize::try_from(length).ok()?)
-            .filter(|entries| !entries.is_empty())?;
-        Some(heap::gather(
-            names(entries).filter_map(|name| name.to_str().ok()?.parse().ok()),
-        ))
+        if length <= 0 {
+            return None;
+        }
+
+        let entries = buffer.get(..length as usize)?;
+        let numbers = names(entries).filter_map(|name| name.to_str().ok()?.parse().ok());
+        Some(heap::gather(numbers))
     });
     batches.flatten()
 }

@@ -43,8 +43,10 @@ pub(super) fn fork_helper<const N: usize>(
     }
     let _ = prctl::set_name(name);
     close_all_except(kept);
-    let done = catch_unwind(AssertUnwindSafe(body));
-    exit_now(done.is_err().into())
+    match catch_unwind(AssertUnwindSafe(body)) {
+        Ok(()) => exit_now(0),
+        Err(_) => exit_now(1),
+    }
 }
 
 /// Forks the process that talks to corosync, see [`fork_helper`].
@@ -57,7 +59,7 @@ pub fn exists(process: Pid) -> bool {
     nix::sys::signal::kill(process, None) != Err(Errno::ESRCH)
 }
 
-/// Returns a descriptor that is readable once `process` has ended, see pidfd_open(2).
+/// Returns a descriptor that is readable once `process` has exited, see pidfd_open(2).
 pub fn pidfd(process: Pid) -> nix::Result<OwnedFd> {
     // SAFETY: pidfd_open touches no memory.
     let fd = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, process.as_raw(), 0) })?;
@@ -89,29 +91,35 @@ impl ProcessHandle {
         let sent =
             unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), 0_usize, 0) };
         match Errno::result(sent) {
-            // A filter of system calls (seccomp(2)) may allow kill(2) alone.
+            // A seccomp filter may allow only kill(2).
             Err(errno) if errno != Errno::ESRCH => signals::kill(self.pid, signal),
             sent => sent.map(drop),
         }
     }
 }
 
-/// Waits for the end of `child`, and reaps it. Returns `false` if `child` has not ended by `deadline`.
+/// Waits for `child` to exit, and reaps it. Returns `false` if it has not exited by `deadline`.
 pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
-    /// The pause between two looks if the process has no free descriptor for a pidfd.
-    const PAUSE: Duration = Duration::from_millis(1);
-    let ending = pidfd(child).ok();
+    /// How often to check if there is no free descriptor for a pidfd.
+    const POLL_PERIOD: Duration = Duration::from_millis(1);
+
+    let pidfd = pidfd(child).ok();
+
     // An error means that another thread has reaped the child.
     while waitpid(child, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
-        let left = deadline.saturating_since(clock::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_since(clock::now());
+        if remaining.is_zero() {
             return false;
         }
-        let mut fd = ending
-            .as_ref()
-            .map(|ending| PollFd::new(ending.as_fd(), PollFlags::POLLIN));
-        let pause = if fd.is_some() { left } else { left.min(PAUSE) };
-        let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(pause)), None);
+
+        let (mut fd, timeout) = match &pidfd {
+            Some(pidfd) => (
+                Some(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)),
+                remaining,
+            ),
+            None => (None, remaining.min(POLL_PERIOD)),
+        };
+        let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(timeout)), None);
     }
     true
 }
@@ -183,15 +191,21 @@ impl OomScore {
     /// service manager has chosen it (OOMScoreAdjust= in systemd.exec(5)).
     pub fn current() -> OomScore {
         let path = "/proc/self/oom_score_adj";
+        if !fs::read(path).is_ok_and(|score| score == b"0\n") {
+            return OomScore(None);
+        }
+
         let file = File::options().write(true).open(path).ok();
-        let fd = file.and_then(|file| super::above_standard(file.into()).ok());
-        OomScore(fd.filter(|_| fs::read(path).is_ok_and(|score| score == b"0\n")))
+        OomScore(file.and_then(|file| super::above_standard(file.into()).ok()))
     }
 
     /// Lets the kernel kill all other processes first. Without the right to do so (CAP_SYS_RESOURCE), the score stays as it
     /// is, and later calls do nothing.
     pub fn lower(&mut self) {
-        self.0.take_if(|file| write(file, b"-999").is_err());
+        let Some(file) = &self.0 else { return };
+        if write(file, b"-999").is_err() {
+            self.0 = None;
+        }
     }
 
     pub fn restore(&self) {
@@ -201,7 +215,7 @@ impl OomScore {
     }
 }
 
-/// Makes the kernel send `signal` to this process when the thread that forked it ends. `None` cancels that.
+/// Makes the kernel send `signal` to this process when the thread that forked it exits. `None` cancels that.
 ///
 /// Each thread of this process has such a signal of its own, and the kernel sends all of them. The kernel clears the
 /// signal of a thread whose credentials change (PR_SET_PDEATHSIG in prctl(2)).
@@ -212,7 +226,8 @@ pub fn signal_on_death_of_parent(signal: Option<Signal>) {
 /// Returns the signal that [`signal_on_death_of_parent`] has set for the calling thread. `None` if there is none, or if
 /// the kernel has cleared it.
 pub fn signal_on_death_of_parent_now() -> Option<Signal> {
-    Signal::from_number(prctl::get_pdeathsig().ok()?? as i32)
+    let signal = prctl::get_pdeathsig().ok().flatten()?;
+    Signal::from_number(signal as i32)
 }
 
 /// Returns `true` if new children are in another PID namespace than this process, see unshare(2) and setns(2).
@@ -239,7 +254,7 @@ fn children_are_in_another(own: &Path, of_children: &Path) -> bool {
     of_children.is_symlink() && identity(own).is_some_and(|own| identity(of_children) != Some(own))
 }
 
-/// Ends this process at once, without exit handlers.
+/// Exits at once, without running exit handlers.
 pub fn exit_now(code: i32) -> ! {
     // SAFETY: _exit runs no code of the process.
     unsafe { libc::_exit(code) }
@@ -279,17 +294,19 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
         first = fd + 1;
     }
     close_range(first, RawFd::MAX);
-    // SAFETY: the path is a string; the descriptors that open returns are the lowest free ones.
-    unsafe {
-        while (0..2).contains(&libc::open(
-            c"/dev/null".as_ptr(),
-            libc::O_RDWR | libc::O_CLOEXEC,
-        )) {}
+
+    // open(2) returns the lowest free descriptor, so this fills the gaps up to standard error.
+    loop {
+        // SAFETY: the path is a C string.
+        let fd = unsafe { libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC) };
+        if !(0..libc::STDERR_FILENO).contains(&fd) {
+            break;
+        }
     }
 }
 
 fn close_range(first: RawFd, last: RawFd) {
-    // SAFETY: who calls close_all_except() uses none of them any more, and neither takes memory.
+    // SAFETY: the caller of `close_all_except` no longer uses these descriptors, and the calls take no pointers.
     unsafe {
         if first <= last && libc::syscall(libc::SYS_close_range, first, last, 0) != 0 {
             // Before Linux 5.9.
@@ -300,7 +317,7 @@ fn close_range(first: RawFd, last: RawFd) {
     }
 }
 
-/// The number of the signal by which the supervisor ends itself after the exit handlers, or 0 for none.
+/// The number of the signal with which the supervisor kills itself after the exit handlers, or 0 for none.
 static FINAL_SIGNAL: AtomicI32 = AtomicI32::new(0);
 
 const UNKNOWN_STATUS_CODE: i32 = 255;
@@ -334,7 +351,7 @@ fn exit_code(status: ExitStatus) -> i32 {
     }
 }
 
-/// Ends the supervisor by the signal that [`exit_as`] has chosen, if any. This is the destructor of the library, which
+/// Kills the supervisor with the signal that [`exit_as`] has chosen, if any. This is the destructor of the library, which
 /// runs after the exit handlers of the application.
 extern "C" fn raise_final_signal() {
     let Some(signal) = Signal::from_number(FINAL_SIGNAL.load(Ordering::Relaxed)) else {
@@ -345,7 +362,7 @@ extern "C" fn raise_final_signal() {
     die_of(signal);
 }
 
-/// Ends this process by a signal, without a second core file. Returns where the signal does not kill: the first process of a
+/// Kills this process with a signal, without a second core file. Returns where the signal does not kill: the first process of a
 /// PID namespace survives it (pid_namespaces(7)).
 pub fn die_of(signal: Signal) {
     // The limit of core files does not apply to those that core_pattern pipes to a program (core(5)).

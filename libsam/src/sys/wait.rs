@@ -7,20 +7,23 @@ use crate::signal::{ExitStatus, Pid, Signal};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildChange {
-    /// The child has ended, and was reaped.
+    /// The child has exited, and was reaped.
     Ended(ExitStatus),
     Stopped(Signal),
 }
 
-/// Returns the next child that has ended or stopped: its pid, its real user id and the change. Reaps the child if it
-/// has ended. Returns `None` if no child has changed.
+/// Returns the next child that has exited or stopped: its pid, its real user id and the change. Reaps the child if it
+/// has exited. Returns `None` if no child has changed.
 pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     let info = wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
     // SAFETY: waitid(2) has filled in these fields, or has left them 0.
     let (pid, user, status, code) =
         unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
+    if pid == 0 {
+        return None;
+    }
+
     let change = match (code, Signal::from_number(status)) {
-        _ if pid == 0 => return None,
         (libc::CLD_EXITED, _) => ChildChange::Ended(ExitStatus::Exited(status)),
         (libc::CLD_KILLED | libc::CLD_DUMPED, Some(signal)) => {
             ChildChange::Ended(ExitStatus::Killed {
@@ -34,7 +37,7 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     Some((Pid::from_raw(pid), user, change))
 }
 
-/// Returns `true` if `child` has ended, or any child with the kind `P_ALL`. Does not reap the child.
+/// Returns `true` if `child` has exited, or any child with the kind `P_ALL`. Does not reap the child.
 ///
 /// # Errors
 /// `ECHILD` if the calling process has no such child.
@@ -57,7 +60,7 @@ fn wait(kind: libc::idtype_t, child: libc::id_t, options: i32) -> nix::Result<li
     }
 }
 
-/// Returns `true` if this process has a child, which may have ended and not be reaped yet.
+/// Returns `true` if this process has a child, which may have exited and not be reaped yet.
 pub fn has_children() -> bool {
     look_at_children(libc::P_ALL, 0).is_ok()
 }
@@ -72,12 +75,12 @@ pub fn is_alive(child: Pid) -> bool {
     look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Ok(false)
 }
 
-/// Returns `true` if `child` is no child of this process any more, because another thread has reaped it.
+/// Returns `true` if `child` is no longer a child of this process, because another thread has reaped it.
 pub fn is_reaped_by_another(child: Pid) -> bool {
     look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
 }
 
-/// Waits for the end of `child`, without a limit of time, and reaps it.
+/// Waits for `child` to exit, without a timeout, and reaps it.
 pub fn reap(child: Pid) {
     while waitpid(child, None) == Err(Errno::EINTR) {}
 }
