@@ -13,7 +13,7 @@ const CMAP: u32 = 0x10;
 /// The reaction of the supervisor to the failure of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Recovery {
-    /// The supervisor ends too, with the same exit status or by the same signal.
+    /// The supervisor exits too, with the same exit status or by the same signal.
     Quit,
     /// The supervisor forks the next instance.
     #[default]

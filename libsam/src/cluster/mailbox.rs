@@ -32,7 +32,7 @@ pub enum QuorumState {
     Unknown = 0,
     Yes = 1,
     No = 2,
-    /// corosync has ended or cannot be reached, which counts as a loss of quorum.
+    /// corosync has exited or cannot be reached, which counts as a loss of quorum.
     Gone = 3,
 }
 
@@ -77,7 +77,7 @@ impl Mailbox {
         CmapRecord::from_word(self.word(Word::Requested).load(SeqCst))
     }
 
-    /// Returns `true` if the program has ended and cmap does not show that yet.
+    /// Returns `true` if the program has exited and cmap does not show that yet.
     pub fn owes_final_state(&self) -> bool {
         let last = self.requested().map(|record| record.state);
         matches!(last, Some(CmapState::Failed | CmapState::Gone)) && last != self.report().published

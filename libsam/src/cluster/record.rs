@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::time::MonotonicTime;
 
 /// The longest wait until cmap shows a new state. `sam_start`, `sam_stop` and `sam_finalize` wait for that, and so
-/// does a supervisor before it ends.
+/// does a supervisor before it exits.
 pub const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of a program in cmap, by which corosync's watchdog service decides whether to act.
@@ -21,7 +21,7 @@ pub enum CmapState {
     /// The program has failed, and no restart follows. If the key `recovery` is "quit", the watchdog service stops feeding the
     /// watchdog, which resets the machine. If it is "restart", the watchdog service only logs the failure.
     Failed = 4,
-    /// The program has ended, and the watchdog service need not act. cmap has no keys of the program.
+    /// The program has exited, and the watchdog service need not act. cmap has no keys of the program.
     Gone = 5,
 }
 

@@ -14,7 +14,7 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         ..
     } = forked;
     let id = id.unwrap_or_else(|| {
-        // The kernel kills the spare when the supervisor ends. The supervisor may have ended before this line.
+        // The kernel kills the spare when the supervisor exits. The supervisor may have exited before this line.
         process::signal_on_death_of_parent(Some(Signal::KILL));
         if process::parent().is_some_and(|parent| parent != *supervisor) {
             process::exit_now(0);
@@ -26,9 +26,9 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         id
     });
     process::signal_on_death_of_parent(Some(Signal::TERM));
-    // The supervisor may have ended before the line above, and then there was no signal. In another PID namespace
-    // the robust futex tells: at the end of a process the kernel marks it before it sends parent-death signals, so this
-    // check or the signal notices the end.
+    // The supervisor may have exited before the line above, and then there was no signal. In another PID namespace
+    // the robust futex tells: when a process exits, the kernel marks it before it sends parent-death signals, so this
+    // check or the signal notices the exit.
     if process::parent().map_or_else(
         || control_page.supervisor_is_gone(),
         |parent| parent != *supervisor,

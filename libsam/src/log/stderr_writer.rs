@@ -14,17 +14,17 @@ use crate::signal::{Pid, Signal};
 use crate::sys::stream_socket::Stream;
 use crate::sys::{clock, process, signals, stderr, wait};
 
-/// The longest wait of an ending supervisor for the writer process. Lines that are not written by then are lost.
+/// The longest wait of an exiting supervisor for the writer process. Lines that are not written by then are lost.
 pub const END_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest wait for the end of a writer process that was killed. The lock of a pipe may delay its end for longer.
+/// The longest wait for a killed writer process to exit. The lock of a pipe may hold it for longer.
 const KILL_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// A process that writes lines to standard error for the supervisor.
 #[derive(Debug, Default)]
 pub struct StderrWriter {
     /// The socket for lines to the writer process, with both of its ends. The supervisor keeps the writer's end, too,
-    /// so that lines wait there for a new writer if the old one has ended. `None` before the first line.
+    /// so that lines wait there for a new writer if the old one has exited. `None` before the first line.
     socket: Option<(Stream, OwnedFd)>,
     pub pid: Option<Pid>,
 }
@@ -58,7 +58,7 @@ impl StderrWriter {
         }
     }
 
-    /// Waits until the writer process has written all lines and ended, for a second at most. If there is no writer,
+    /// Waits until the writer process has written all lines and exited, for a second at most. If there is no writer,
     /// writes as many lines as standard error takes at once.
     pub fn finish(&mut self) {
         let Some((stream, lines)) = self.socket.take() else {

@@ -50,8 +50,8 @@ fn load(page: &SharedPage, word: Word) -> u64 {
 }
 
 impl InstanceSide {
-    /// Returns `true` if no supervisor watches this process any more: the supervisor has ended, or the instance that
-    /// forked this process has ended.
+    /// Returns `true` if no supervisor watches this process any more: the supervisor has exited, or the instance that
+    /// forked this process has exited.
     #[inline]
     pub fn supervisor_is_gone(&self) -> bool {
         self.0.robust_futex().is_marked()
@@ -292,8 +292,8 @@ impl SupervisorSide {
         EventCount(&self.0.futexes()[TAKEN_OVER]).wait(0, Some(clock::now() + timeout))
     }
 
-    /// Returns `true` if the instance is process 1 of a PID namespace. When it ends, the kernel kills all other processes
-    /// of the namespace, and fork(2) fails for ever with `ENOMEM` (pid_namespaces(7)).
+    /// Returns `true` if the instance is PID 1 of a PID namespace. When it exits, the kernel kills all other processes
+    /// of the namespace, and fork(2) fails from then on with `ENOMEM` (pid_namespaces(7)).
     pub fn is_of_process_1(&self) -> bool {
         self.0.futexes()[TAKEN_OVER].load(Ordering::Acquire) == 1
     }
@@ -344,13 +344,13 @@ impl SupervisorSide {
 
     /// Tells the process `pid` that it is the instance now, in the place of one that exited with 0.
     pub fn set_adopted(&self, pid: i32) {
-        // When the claimant has ended, its pid may become another process's.
+        // When the claimant has exited, its pid may become another process's.
         store(&self.0, Word::Claimant, 0);
         store(&self.0, Word::Heir, 0);
         store(&self.0, Word::Adopted, pid as u64);
     }
 
-    /// Marks the page of an instance that has ended. By this mark, processes that the instance left behind notice that
+    /// Marks the page of an instance that has exited. By this mark, processes that the instance left behind notice that
     /// nobody supervises them.
     pub fn close(&self) {
         self.0.robust_futex().mark();

@@ -78,7 +78,7 @@ status! {
     control_page_fd: i32,
     /// The inode number of the control page. sam-status checks it: the descriptor may belong to another file by now.
     control_page_inode: u64,
-    /// `true` if the program got a termination signal, so that no restart follows the end of its instance.
+    /// `true` if the program got a termination signal, so that no restart follows the exit of its instance.
     end_is_final: bool,
     /// `true` if the supervisor goes on with another one, its instance's, when its instance is killed after `sam_finalize`.
     takes_successor: bool,
@@ -86,23 +86,23 @@ status! {
     recent_restarts: RecentRestarts,
     /// The recent restarts, except those that followed a completed job.
     recent_failures: RecentRestarts,
-    /// The id of the instance that ended last.
+    /// The id of the instance that exited last.
     end_instance: u32,
-    /// The pid of the instance that ended last, in the PID namespace of the supervisor.
+    /// The pid of the instance that exited last, in the PID namespace of the supervisor.
     end_pid: i32,
-    /// The time of CLOCK_BOOTTIME at which an instance last ended.
+    /// The time of CLOCK_BOOTTIME at which an instance last exited.
     end_at_ns: u64,
-    /// The reason for the last end of an instance, such as `silent`. The log shows it in the field SAM_REASON.
+    /// The reason for the last exit of an instance, such as `silent`. The log shows it in the field SAM_REASON.
     end_reason: Text,
-    /// The exit code of the instance that ended last. `None` if a signal killed it, or if its exit code is not known.
+    /// The exit code of the instance that exited last. `None` if a signal killed it, or if its exit code is not known.
     end_exit_code: i32,
-    /// The name of the signal that killed the instance that ended last. `None` if none did, or if that is not known.
+    /// The name of the signal that killed the instance that exited last. `None` if none did, or if that is not known.
     end_signal: Text,
-    /// `true` if the kernel was to write a core file of the instance that ended last.
+    /// `true` if the kernel tried to write a core file for the instance that exited last.
     end_core: bool,
     /// The time of CLOCK_BOOTTIME of the log line in `last`.
     last_at_ns: u64,
-    /// The last notable line of the log, such as the end of an instance or the loss of quorum.
+    /// The last notable line of the log, such as the exit of an instance or the loss of quorum.
     last: Text,
     /// A second name of the program under sam-run: that of the command, such as `env`, that starts it.
     alias: Text,

@@ -207,7 +207,7 @@ mod tests {
             window: Duration::from_secs(10),
         };
         let mut restarts = RestartLimiter::new(Some(limit), RestartDelay::NONE);
-        // The supervisor gives up for ever; the window itself slides on.
+        // The supervisor gives up for good; the window itself slides on.
         let seconds = [
             100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000,
         ];

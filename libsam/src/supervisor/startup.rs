@@ -18,7 +18,7 @@ use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::wake::SocketWaker;
 use crate::sys::{priority, proc, process};
 
-/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor at its end.
+/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor when it exits.
 #[derive(Debug)]
 pub enum RegisterOutcome {
     /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.

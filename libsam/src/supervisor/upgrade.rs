@@ -1,10 +1,10 @@
 //! Programs that call `sam_finalize` and then execute themselves again, as daemons do to run a new version.
 //!
-//! Such a program registers again, and becomes a supervisor itself. The first supervisor only waits for its end: it has the
+//! Such a program registers again, and becomes a supervisor itself. The first supervisor only waits for it to exit: it has the
 //! pid that the service manager knows. With the next upgrade there is a second one that only waits, between the two. The new
 //! supervisor kills it, and the first one goes on with the new supervisor, which is its child then.
 //!
-//! If the first supervisor failed to recognise its new child, it would take the kill for the end of the program. So in
+//! If the first supervisor failed to recognise its new child, it would take the kill for the exit of the program. So in
 //! any doubt the supervisor in the middle stays, as it does with corosync's libsam.
 
 use std::fs::{self, File};
@@ -69,7 +69,7 @@ fn is_visible_to(observer: Pid) -> bool {
     process::is_dumpable() && ["Uid", "Gid", "CapPrm", "CapEff"].into_iter().all(is_same)
 }
 
-/// Returns the child of this supervisor that is a supervisor itself and goes on after the end of the instance. `others` are
+/// Returns the child of this supervisor that is a supervisor itself and continues after the instance has exited. `others` are
 /// the children that no instance has left behind.
 pub fn find_successor(others: &[Pid]) -> Option<Pid> {
     proc::children()

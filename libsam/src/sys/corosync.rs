@@ -72,7 +72,7 @@ extern "C" fn notify(_handle: u64, quorate: u32, _ring: u64, _entries: u32, _mem
 }
 
 /// A connection to a service of corosync. Its descriptor is readable when corosync has sent a notification, and reports
-/// `POLLHUP` when corosync has ended.
+/// `POLLHUP` when corosync has exited.
 pub struct Connection {
     library: Library,
     handle: u64,

@@ -150,7 +150,7 @@ impl HealthCheck {
 
     /// Calls the function. Returns `true` if the function returned 0, which means healthy.
     ///
-    /// The function may end its thread with pthread_exit(3), or the thread may be cancelled. The C library then unwinds
+    /// The function may exit its thread with pthread_exit(3), or the thread may be cancelled. The C library then unwinds
     /// the frames of the caller, which must have nothing to drop at this call, and catch nothing.
     pub fn is_healthy(self) -> bool {
         // SAFETY: new() was promised that it can be called.

@@ -85,7 +85,7 @@ fn this_thread() -> usize {
 ///
 /// # Safety
 /// The child has a copy of every lock that another thread holds at this moment, and no thread that unlocks it. So until
-/// it executes a program or ends, the child must take no lock that another thread of the caller may hold: the library's
+/// it executes a program or exits, the child must take no lock that another thread of the caller may hold: the library's
 /// own are held by the calling thread or by none, and the C library (glibc 2.36, `fork(3)`) hands over its allocator
 /// and its streams unlocked. The calling thread has all signals blocked, so that no handler runs in the child before it
 /// is ready.
@@ -181,7 +181,7 @@ pub fn parent() -> Option<Pid> {
     (parent.as_raw() != 0).then_some(parent)
 }
 
-/// Returns `true` if the process that forked this one has ended. Returns `false` if that is unknown, because the parent
+/// Returns `true` if the process that forked this one has exited. Returns `false` if that is unknown, because the parent
 /// is in another PID namespace.
 pub fn is_orphan() -> bool {
     parent().is_some_and(|parent| parent.as_raw() != PARENT.load(Relaxed))

@@ -1,5 +1,5 @@
 //! A lock for code that signal handlers and forked processes also run. No signal handler interrupts the thread that has
-//! the lock, and no forked process finds the lock taken for ever.
+//! the lock, and no forked process finds the lock taken forever.
 
 use std::cell::UnsafeCell;
 use std::ops::{Deref, DerefMut};
@@ -39,7 +39,7 @@ pub struct Locked<'a, T> {
 
 impl<T> Lock<T> {
     /// Takes the lock, and waits while another thread has it. Returns `None` if the lock is closed, as in a supervisor.
-    /// A thread that already has the lock would wait for ever.
+    /// A thread that already has the lock would wait forever.
     pub fn lock(&self) -> Option<Locked<'_, T>> {
         const PAUSE: Duration = Duration::from_micros(20);
         let blocked = Blocked::all();

@@ -1,6 +1,6 @@
-//! A robust futex by which an instance notices the end of its supervisor without a system call.
+//! A robust futex by which an instance notices the exit of its supervisor without a system call.
 //!
-//! The supervisor's thread holds the futex from before the fork. When that thread ends for any reason, also by SIGKILL,
+//! The supervisor's thread holds the futex from before the fork. When that thread exits for any reason, even SIGKILL,
 //! the kernel marks the futex word with `FUTEX_OWNER_DIED`, see set_robust_list(2). The instance reads the word.
 
 use std::ptr::{self, NonNull};
@@ -34,7 +34,7 @@ static OWN_HEAD: Head = Head {
 
 impl RobustFutex {
     /// Stores the calling thread as the holder of the futex. Called before the fork, because a futex without a holder
-    /// tells the instance that its supervisor has ended.
+    /// tells the instance that its supervisor has exited.
     pub fn take(&self) {
         // SAFETY: gettid(2) has no arguments and always succeeds.
         let thread = unsafe { libc::syscall(libc::SYS_gettid) } as u32;
@@ -50,7 +50,7 @@ impl RobustFutex {
             .map(Pid::from_raw)
     }
 
-    /// Marks the futex as the kernel does. Called when an instance has ended, so that the processes which it left
+    /// Marks the futex as the kernel does. Called when an instance has exited, so that the processes which it left
     /// behind notice that nobody supervises them.
     pub fn mark(&self) {
         self.holder.store(libc::FUTEX_OWNER_DIED, Ordering::Release);

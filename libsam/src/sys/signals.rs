@@ -84,7 +84,7 @@ pub fn disarm_timers() {
 /// here, see signalfd(2).
 #[derive(Debug)]
 pub struct SignalQueue {
-    /// The signals that end, stop or continue the program, those of children, and SIGABRT, which the watchdog of the
+    /// The signals that terminate, suspend or continue the program, those of children, and SIGABRT, which the watchdog of the
     /// service manager sends.
     pub urgent: OwnedFd,
     /// The kernel keeps these until an instance can take them.

@@ -42,7 +42,7 @@ pub fn is_as_at_start() -> bool {
 const LONGEST: usize = 4096;
 
 /// Forks the log writer, a process that runs [`write_lines`], so that the supervisor never waits for standard error.
-/// The log writer ends with the supervisor.
+/// The log writer exits with the supervisor.
 ///
 /// # Errors
 /// The errors of fork(2).
@@ -52,7 +52,7 @@ pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
     process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, || {
         priority::restore();
         process::signal_on_death_of_parent(Some(Signal::KILL));
-        // The supervisor may have ended before the line above.
+        // The supervisor may have exited before the line above.
         if process::parent().is_none_or(|parent| parent == supervisor) {
             write_lines(lines, PollTimeout::NONE);
         }

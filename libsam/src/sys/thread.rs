@@ -10,7 +10,7 @@ use super::proc;
 
 // SAFETY: the functions refuse an invalid number, and write only to `before`.
 unsafe extern "C-unwind" {
-    // A thread with a pending cancellation request may end in these functions, so the C library may unwind from them.
+    // A thread with a pending cancellation request may be terminated in these functions, so the C library may unwind from them.
     safe fn pthread_setcancelstate(state: c_int, before: &mut c_int) -> c_int;
     safe fn pthread_setcanceltype(kind: c_int, before: &mut c_int) -> c_int;
     safe fn pthread_testcancel();
@@ -80,7 +80,7 @@ impl Uncancelled {
         }
     }
 
-    /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may end in this call: the
+    /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may be terminated in this call: the
     /// C library unwinds it, and the caller must have nothing left to drop. So this is no destructor.
     #[inline(never)]
     pub fn end(self) {

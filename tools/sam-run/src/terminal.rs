@@ -58,7 +58,7 @@ impl Terminal {
         }
     }
 
-    /// Puts the job in the foreground, if the group of the calling process is there, or a group that has ended.
+    /// Puts the job in the foreground, if the group of the calling process is there, or a group that no longer exists.
     pub fn give_back(&self) {
         if let Some((file, front)) = self.foreground() {
             if front == getpgrp() || is_empty(front) {

@@ -151,7 +151,7 @@ fn is_shut_down(socket: Slot) -> bool {
 }
 
 /// Closes the connections in the queue of a socket that is abandoned. The supervisor may keep the
-/// socket open, so they would otherwise wait for ever.
+/// socket open, so they would otherwise wait forever.
 fn disconnect_waiting_clients(socket: Slot) -> io::Result<()> {
     let listener = net::UnixListener::from(socket.as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;

@@ -7,7 +7,7 @@
 //!
 //! The callback runs with the signal mask of the thread that registered it, and can be cancelled like any thread.
 //! Between two calls the thread blocks all signals but those of hardware faults, so that no handler of the application
-//! runs in it unexpectedly. A callback that ends the thread counts as one that does not return: the heartbeats stop.
+//! runs in it unexpectedly. A callback that exits the thread counts as one that does not return: the heartbeats stop.
 //! The C library unwinds the thread's frames then, so these have nothing to drop where the callback is called.
 
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Session {
                     return self.report_unhealthy(seen);
                 }
             }
-            // Refused if the supervisor has ended, or if the callback has stopped health checking.
+            // Refused if the supervisor has exited, or if the callback has stopped health checking.
             if self.heartbeat().is_err() {
                 self.rearm(was_delivered);
             }
@@ -97,11 +97,11 @@ impl Session {
     }
 
     /// Sets the parent-death signal of the callback thread: SIGTERM, which the kernel sends to the application when the
-    /// supervisor ends. The application gets this signal once.
+    /// supervisor exits. The application gets this signal once.
     ///
     /// The kernel sends the parent-death signal of each thread, and takes it away from a thread whose credentials change
     /// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again before each callback. If the
-    /// supervisor has ended while none was set, the thread sends the signal itself.
+    /// supervisor has exited while none was set, the thread sends the signal itself.
     fn rearm(&self, was_delivered: &mut bool) {
         // The death of the parent tells of the supervisor's only if that is the parent.
         let is_armed =
@@ -119,7 +119,7 @@ impl Session {
             // armed. A parent in another PID namespace is `None` before and after.
             is_lost = supervisor_is_gone() && (parent.is_none() || process::parent() != parent);
         }
-        // The supervisor closes the control page of an instance that has ended. Processes that such an instance left
+        // The supervisor closes the control page of an instance that has exited. Processes that such an instance left
         // behind are not told.
         if is_lost && self.is_instance() {
             *was_delivered = true;

@@ -16,7 +16,7 @@ use crate::sys::{clock, listeners, proc, signals, thread, wait};
 
 impl Supervisor {
     /// Carries out an effect of the state machine. A result, such as the pid of a new instance, becomes the next event.
-    /// Returns an outcome in a new process, and at the end of the supervisor.
+    /// Returns an outcome in a new process, and when the supervisor exits.
     pub(super) fn apply(
         &mut self,
         effect: Effect,
@@ -98,7 +98,7 @@ impl Supervisor {
         None
     }
 
-    /// Starts the next instance. If the limit of processes prevents the fork, ends the process that writes log lines to
+    /// Starts the next instance. If the limit of processes prevents the fork, stops the process that writes log lines to
     /// standard error, and tries again.
     fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         match self.children.launch(id, warn_signal) {
@@ -113,7 +113,7 @@ impl Supervisor {
     fn find_daemonized_child(&mut self) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
-        // Killing the log writer may cost a line, which is too much for every clean exit.
+        // Killing the log writer may cost a line, which is too much forevery clean exit.
         let is_stopped = self.children.view().phase == Phase::Stopped;
         if has_own_children && !is_stopped && proc::children().is_empty() {
             // Without /proc the supervisor sees only that it has some child, which must not be one of its own.
@@ -183,7 +183,7 @@ impl Supervisor {
         signals::discard_pending();
 
         self.children.kill_spare();
-        // In another PID namespace, process 1 cannot end before the spare is reaped (pid_namespaces(7)).
+        // In another PID namespace, PID 1 cannot exit before the spare is reaped (pid_namespaces(7)).
         self.children.reap_killed_spare();
 
         self.reporter.report(&self.machine, &self.children);

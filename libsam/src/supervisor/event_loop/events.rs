@@ -103,8 +103,8 @@ impl Supervisor {
         ready != Ok(0)
     }
 
-    /// Adds events for the signals that have arrived, and for the end of the instance.
-    /// Termination signals come first: the state machine has to know of them before it learns of the end.
+    /// Adds events for the signals that have arrived, and for the exit of the instance.
+    /// Termination signals come first: the state machine has to know of them before it learns of the exit.
     pub(super) fn collect(&mut self, events: &mut VecDeque<Event>) {
         for received in self.signals.read(&self.signals.urgent).take(BATCH) {
             if self.reporter.is_abort(received) {
@@ -143,7 +143,7 @@ impl Supervisor {
         }
     }
 
-    /// Reaps the children that have ended, and adds events for the instance and the spare. Also notices if another
+    /// Reaps the children that have exited, and adds events for the instance and the spare. Also notices if another
     /// thread of the application has reaped one of these two.
     fn collect_children(&mut self, events: &mut VecDeque<Event>) {
         let mut count = 0;

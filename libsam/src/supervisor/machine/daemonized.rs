@@ -16,7 +16,7 @@ use crate::time::MonotonicTime;
 /// still execute another program, as the children of a shell do.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// The longest search for the process that continues after daemon(3), if the program was told to end or the supervisor
+/// The longest search for the process that continues after daemon(3), if the program was told to stop or the supervisor
 /// cannot see the children of the instance.
 const SEARCH_LIMIT: Duration = QUORUM_GRACE;
 
@@ -50,7 +50,7 @@ pub struct ExitedInstance {
 
 impl ExitedInstance {
     /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
-    /// stands for an orphan that has just ended.
+    /// stands for an orphan that has just exited.
     pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
         let descendants = orphans
             .iter()
@@ -68,7 +68,7 @@ impl ExitedInstance {
             candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
         match (daemons.next(), daemons.next()) {
             (Some(only), None) => DaemonizedChild::Silent(Some(only.pid)),
-            // An orphan that has just ended may have left children of its own, which the next look finds.
+            // An orphan that has just exited may have left children of its own, which the next look finds.
             (None, _) if orphans.iter().all(Option::is_some) => DaemonizedChild::None,
             _ => DaemonizedChild::Silent(None),
         }

@@ -127,7 +127,7 @@ impl WatchedInstance {
         }
     }
 
-    /// Returns the phase of the instance, such as started or stopped. Ignores a change after the decision to end the
+    /// Returns the phase of the instance, such as started or stopped. Ignores a change after the decision to kill the
     /// instance: a handler of the hang signal could otherwise prevent the restart by `sam_stop`.
     pub(super) fn phase(&self, view: &View) -> Phase {
         if self.end_decided_at.is_none_or(|at| view.since <= at) {

@@ -22,7 +22,7 @@ const STOP_ANSWER_TIME: Duration = Duration::from_secs(1);
 pub(super) const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
 
 impl Machine {
-    /// Returns the time from which the supervisor passes all signals on to the instance. Signals that end or stop the
+    /// Returns the time from which the supervisor passes all signals on to the instance. Signals that terminate or suspend the
     /// program do not wait for this time. `None` if there is no instance.
     pub fn takes_signals_from(&self, view: &View) -> Option<MonotonicTime> {
         match self.state {

@@ -57,7 +57,7 @@ fn try_run(
         tail: Vec::new(),
     };
 
-    // `writer` stays open here, so that the pipe is never at its end and readable for ever.
+    // `writer` stays open here, so that the pipe is never at its end and readable forever.
     let command = spawn(words, main, &writer, signals)?;
     let mut is_aborted = false;
     while is_alive(command) && !is_aborted {
