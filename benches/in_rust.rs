@@ -19,15 +19,16 @@ pub fn heartbeats(blocks: u32, calls: u32) -> Outcome<()> {
 }
 
 pub fn stores(bytes: usize, calls: u32) -> Outcome<()> {
-    let (data, mut samples) = (vec![1; bytes], vec![]);
+    let data = vec![1; bytes];
+    let mut samples = Vec::new();
     let alive = Supervisor::new(INTERVAL).register()?.start()?;
     for _ in 0..calls {
         let began = Instant::now();
         alive.store(&data)?;
         samples.push(began.elapsed());
     }
-    samples
-        .iter()
-        .for_each(|took| println!("{}", took.as_nanos()));
+    for took in samples {
+        println!("{}", took.as_nanos());
+    }
     Ok(alive.end()?)
 }

@@ -18,17 +18,19 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 
 fn main() -> Outcome<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let (quick, folder, ours) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["--quick", folder, ours] => (true, Path::new(folder), ours),
-        [folder, ours] => (false, Path::new(folder), ours),
+    let (quick, directory, ours) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..]
+    {
+        ["--quick", directory, ours] => (true, Path::new(directory), ours),
+        [directory, ours] => (false, Path::new(directory), ours),
         ["heartbeat_flood", blocks, calls] => {
             return in_rust::heartbeats(blocks.parse()?, calls.parse()?);
         }
         ["data_store", bytes, calls] => return in_rust::stores(bytes.parse()?, calls.parse()?),
-        _ => return Err("usage: bench [--quick] FOLDER_OF_PROGRAMS FOLDER_OF_OUR_LIBRARY".into()),
+        _ => return Err("usage: bench [--quick] PROGRAM_DIRECTORY LIBRARY_DIRECTORY".into()),
     };
-    let programs = Programs::new(folder, Path::new(ours))?;
-    fs::copy(env::current_exe()?, folder.join("in_rust"))?;
+    let programs = Programs::new(directory, Path::new(ours))?;
+    fs::copy(env::current_exe()?, directory.join("in_rust"))?;
+
     let wanted = env::var("BENCH").unwrap_or_default();
     let chosen = measurements::ALL
         .iter()
@@ -36,13 +38,18 @@ fn main() -> Outcome<()> {
     let rows: Vec<Row> = chosen
         .map(|it| compare(&programs, it, quick))
         .collect::<Outcome<_>>()?;
+
     let table = report::table(&rows)?;
     println!("{table}");
-    rows.iter()
-        .filter_map(Row::missed)
-        .for_each(|line| println!("{line}"));
-    fs::write(folder.join("results.md"), table)?;
-    Ok(fs::write(folder.join("bench.svg"), report::chart(&rows))?)
+    for line in rows.iter().filter_map(Row::missed) {
+        println!("{line}");
+    }
+
+    fs::write(directory.join("results.md"), table)?;
+    Ok(fs::write(
+        directory.join("bench.svg"),
+        report::chart(&rows),
+    )?)
 }
 
 fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outcome<Row> {
@@ -52,8 +59,11 @@ fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outco
         Goal::TimesC(_) => (Library::Ours, format!("in_rust {command}")),
         _ => (Library::Corosync, command.to_owned()),
     };
-    let (mut theirs, mut ours) = (vec![], vec![]);
-    for _ in 0..if quick { 1 } else { turns } {
+    let turns = if quick { 1 } else { turns };
+
+    let mut theirs = Vec::new();
+    let mut ours = Vec::new();
+    for _ in 0..turns {
         theirs.extend(programs.run(other, command)?);
         ours.extend(programs.run(Library::Ours, &our_command)?);
     }

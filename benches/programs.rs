@@ -1,4 +1,4 @@
-//! Runs the C programs of this folder with the library to be measured, and ends every process that they leave behind.
+//! Runs the C programs of this directory with the library to be measured, and kills every process that they leave behind.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -20,21 +20,21 @@ pub enum Library {
 }
 
 /// The time limit for a program that should take seconds.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The compiled programs and the libraries to compare.
 pub struct Programs {
-    folder: PathBuf,
-    /// The folder of this library.
+    directory: PathBuf,
+    /// The directory of this library.
     ours: PathBuf,
 }
 
 impl Programs {
     /// Checks that the programs find two different libraries.
-    pub fn new(folder: &Path, ours: &Path) -> Outcome<Programs> {
-        let folder = folder.canonicalize()?;
+    pub fn new(directory: &Path, ours: &Path) -> Outcome<Programs> {
+        let directory = directory.canonicalize()?;
         let programs = Programs {
-            folder,
+            directory,
             ours: ours.canonicalize()?,
         };
         let loaded = |who| -> Outcome<PathBuf> {
@@ -68,8 +68,8 @@ impl Programs {
     fn command(&self, who: Library, words: &str) -> Command {
         let mut words = words.split_whitespace();
         let program = words.next().unwrap_or_default();
-        let mut command = Command::new(self.folder.join(program));
-        command.args(words).current_dir(&self.folder);
+        let mut command = Command::new(self.directory.join(program));
+        command.args(words).current_dir(&self.directory);
         command
             .env_remove("LD_LIBRARY_PATH")
             .env_remove("SAM_STANDBY");
@@ -83,19 +83,18 @@ impl Programs {
 
     /// Runs a program and returns the samples that it prints.
     pub fn run(&self, who: Library, words: &str) -> Outcome<Vec<f64>> {
-        let printed = self.folder.join("printed");
-        let complaints = self.folder.join("complaints");
+        let printed = self.directory.join("printed");
+        let complaints = self.directory.join("complaints");
         let mut command = self.command(who, words);
         command
             .stdin(Stdio::null())
             .stdout(File::create(&printed)?)
             .stderr(File::create(&complaints)?);
         let mut child = command.process_group(0).spawn()?;
-        let ended = wait_with_patience(&mut child);
-        if !ended? {
-            let told = fs::read_to_string(&complaints)?;
-            let end = told.lines().rev().take(5).collect::<Vec<_>>();
-            return Err(format!("{words} failed: {}", end.join("; ")).into());
+        if !wait_with_timeout(&mut child)? {
+            let errors = fs::read_to_string(&complaints)?;
+            let last_lines = errors.lines().rev().take(5).collect::<Vec<_>>();
+            return Err(format!("{words} failed: {}", last_lines.join("; ")).into());
         }
         Ok(fs::read_to_string(&printed)?
             .lines()
@@ -104,13 +103,13 @@ impl Programs {
     }
 }
 
-/// Waits for a program, and ends the rest of its process group. Returns `true` if it succeeded within the time limit.
-fn wait_with_patience(child: &mut Child) -> Outcome<bool> {
+/// Waits for a program, and kills the rest of its process group. Returns `true` if it succeeded within the time limit.
+fn wait_with_timeout(child: &mut Child) -> Outcome<bool> {
     let group = Pid::from_raw(child.id() as i32);
     let (done, is_done) = channel::<()>();
     let status = std::thread::scope(|scope| {
         scope.spawn(move || {
-            if is_done.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
+            if is_done.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout) {
                 let _ = killpg(group, Signal::SIGKILL);
             }
         });

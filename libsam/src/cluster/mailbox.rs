@@ -60,7 +60,8 @@ pub struct ClusterReport {
 
 impl Mailbox {
     pub fn new() -> nix::Result<Mailbox> {
-        let (page, doorbell) = (SharedPage::new()?, Doorbell(SharedPage::new()?));
+        let page = SharedPage::new()?;
+        let doorbell = Doorbell(SharedPage::new()?);
         Ok(Mailbox {
             page,
             doorbell,
