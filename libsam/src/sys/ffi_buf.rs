@@ -107,10 +107,10 @@ impl OutBuf<'_> {
 
     /// Writes one byte of each memory page, without changing it, for the same reason as [`InBuf::touch`].
     pub fn touch(&mut self) {
-        // SAFETY: new() was promised writable bytes, which are the call's alone.
-        self.0
-            .pages()
-            .for_each(|byte| unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) });
+        for byte in self.0.pages() {
+            // SAFETY: the caller of `new` promised that these bytes are writable, and that nobody else uses them.
+            unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) };
+        }
     }
 
     /// Fills the whole room with bytes from `source`.

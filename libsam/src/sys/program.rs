@@ -107,9 +107,11 @@ pub fn variables() -> impl Iterator<Item = String> {
 /// # Safety
 /// `text` is NULL, or a C string that is valid for `'a`.
 unsafe fn beginning<'a>(text: *const c_char) -> Option<&'a [u8]> {
-    // SAFETY: the caller promises that.
-    let text = (!text.is_null())
-        .then(|| unsafe { CStr::from_ptr(text) })?
-        .to_bytes();
+    if text.is_null() {
+        return None;
+    }
+
+    // SAFETY: the caller promises that it is a valid C string.
+    let text = unsafe { CStr::from_ptr(text) }.to_bytes();
     Some(&text[..text.len().min(MAX_BYTES)])
 }

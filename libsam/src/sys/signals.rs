@@ -176,9 +176,10 @@ fn shielded_signals(mask: &SigSet) -> u128 {
         return u128::MAX;
     }
 
-    // SAFETY: the set is initialised, and the function refuses an invalid number.
-    let is_blocked =
-        |signal: &Signal| unsafe { libc::sigismember(mask.as_ref(), signal.number()) == 1 };
+    let is_blocked = |signal: &Signal| {
+        // SAFETY: the set is initialised, and the function refuses an invalid number.
+        unsafe { libc::sigismember(mask.as_ref(), signal.number()) == 1 }
+    };
     (1..)
         .map_while(Signal::from_number)
         .filter(is_blocked)
