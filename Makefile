@@ -79,8 +79,12 @@ endif
 # Static builds need different flags, so they have their own target directory. Without an explicit --target, cargo would
 # apply those flags to build scripts and procedural macros as well.
 platform    = $(or $(TARGET),$(shell rustc -vV | sed -n 's/^host: //p'))
-with_static = env RUSTFLAGS='$(RUSTFLAGS) -C target-feature=+crt-static' CARGO_TARGET_DIR='$(target)/static'
+with_static = env RUSTFLAGS='$(RUSTFLAGS) -C target-feature=+crt-static $(packed_relocations)' CARGO_TARGET_DIR='$(target)/static'
 small       = --profile $(if $(filter dev,$(PROFILE)),dev,small) --target $(platform)
+
+# Packed relocations make a static program 5% smaller. Its start-up code understands them from glibc 2.36 on.
+packed_relocations = $(shell echo '_Static_assert(__GLIBC_PREREQ(2, 36), "");' | \
+    $(CC) -fsyntax-only -include features.h -x c - 2>/dev/null && echo '-C link-arg=-Wl,-z,pack-relative-relocs')
 
 # Always runs cargo, which knows what is out of date.
 all: library static-library
