@@ -137,6 +137,8 @@ pub struct Settings {
     pub priority: SupervisorPriority,
     /// `true` if the supervisor passes on only signals that the instance would miss (SAM_FORWARD_SIGNALS=0).
     pub withhold_signals: bool,
+    /// Set by `sam_initialize`, and by no variable.
+    pub uses_c_api: bool,
     /// Set by sam-run, and by no variable.
     pub wrapper: Option<&'static Wrapper>,
 }

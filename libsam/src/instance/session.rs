@@ -99,6 +99,10 @@ pub fn initialize(
         Ok(ms) => Some(Duration::from_millis(ms)),
     };
     let accepts_callbacks = interval_ms != 0;
+    let settings = Settings {
+        uses_c_api: true,
+        ..settings
+    };
 
     let rules = Rules {
         policy,

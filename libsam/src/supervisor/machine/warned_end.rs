@@ -24,6 +24,12 @@ impl Machine {
     /// This must run before anything else acts on [`Phase::Finalized`], because the listening
     /// sockets cannot be taken back once they are released.
     pub(super) fn review_end(&mut self, cx: &mut EventContext) {
+        // A C program cannot make this request, so there it would be a stray write. Honouring it
+        // would suspend hang detection.
+        if self.rules.settings.uses_c_api {
+            return;
+        }
+
         let is_new_request =
             cx.view.phase == Phase::Finalized && cx.view.end_is_conditional && !self.has_finalized;
         if !is_new_request || self.watch.health.is_beyond_recovery() {

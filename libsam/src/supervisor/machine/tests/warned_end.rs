@@ -43,6 +43,29 @@ fn end_within_90_seconds_of_a_warning_is_followed_by_a_restart() {
 }
 
 #[test]
+fn forged_end_of_a_c_program_does_not_delay_its_kill() {
+    let settings = Settings {
+        uses_c_api: true,
+        ..Settings::default()
+    };
+    let mut machine = warn(machine_of(rules(Recovery::Restart, settings)));
+    machine.tick(1160, &ended(1160));
+
+    let silent = started(1170);
+    machine.tick(1170, &silent);
+    assert!(
+        machine
+            .tick(1271, &silent)
+            .contains(&Effect::Send(Signal::TERM))
+    );
+    assert!(
+        machine
+            .tick(1372, &silent)
+            .contains(&Effect::Send(Signal::KILL))
+    );
+}
+
+#[test]
 fn end_without_a_warning_is_final() {
     assert_eq!(machine().end(1050, SUCCESS, &ended(1050)), FINISHED);
 }
