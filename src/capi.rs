@@ -322,9 +322,8 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
             return Err(Error::InvalidArgument);
         }
         // SAFETY: the caller promises size writable bytes.
-        session::get()?
-            .data()?
-            .restore(unsafe { OutBuf::new(data.cast(), size) })
+        let buffer = unsafe { OutBuf::new(data.cast(), size) };
+        session::get()?.data()?.restore(buffer)
     })
 }
 
