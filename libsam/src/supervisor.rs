@@ -14,6 +14,7 @@ pub mod history;
 pub mod log_event;
 pub mod machine;
 pub mod orphans;
+pub mod outcome;
 pub mod priority;
 pub mod reporter;
 pub mod restarts;

@@ -1,7 +1,7 @@
 //! The first steps of a forked process, until it is an instance.
 
 use crate::signal::Signal;
-use crate::supervisor::startup::InstanceStartupData;
+use crate::supervisor::outcome::InstanceStartupData;
 use crate::sys::{process, signals, thread};
 
 /// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,

@@ -7,40 +7,14 @@ use nix::sys::signal::SigSet;
 
 use super::children::ForkResult;
 use super::event_loop::Supervisor;
+use super::outcome::RegisterOutcome;
 use super::priority::{PriorityKeeper, Warning};
 use super::{log_event, upgrade};
-use crate::cluster::Doorbell;
 use crate::error::{Error, Result};
 use crate::log::{self, LogId, Priority};
 use crate::settings::Rules;
-use crate::shared::control_page::InstanceSide;
 use crate::signal::{ExitStatus, Pid, Signal};
-use crate::sys::wake::SocketWaker;
 use crate::sys::{priority, proc, process};
-
-/// The way in which a process returns from [`supervise`]: as a new instance, or as the supervisor when it exits.
-#[derive(Debug)]
-pub enum RegisterOutcome {
-    /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
-    Child(InstanceStartupData),
-    /// The supervisor, after its program has exited. The caller has to exit with the same status.
-    Supervisor {
-        status: ExitStatus,
-        runs_exit_handlers: bool,
-    },
-}
-
-/// The facts and the memory that a newly forked process needs to become an instance.
-#[derive(Debug)]
-pub struct InstanceStartupData {
-    pub supervisor: Pid,
-    /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
-    pub id: Option<u32>,
-    pub control_page: InstanceSide,
-    pub doorbell: Option<Doorbell>,
-    /// Wakes the supervisor at `sam_finalize`. `None` if the process had no descriptors to spare.
-    pub waker: Option<SocketWaker>,
-}
 
 /// The caller of `sam_register`.
 pub struct Caller<'a> {
@@ -52,8 +26,8 @@ pub struct Caller<'a> {
     pub become_supervisor: &'a dyn Fn(),
 }
 
-/// Forks the first instance, and supervises the program until it has exited. Returns in each forked process, and at the
-/// end in the supervisor. The caller has blocked all signals.
+/// Forks the first instance, and supervises the program until it has exited. Returns in each forked process, and
+/// finally in the supervisor. The caller has blocked all signals.
 ///
 /// # Errors
 /// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.

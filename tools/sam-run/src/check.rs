@@ -20,8 +20,8 @@ use sam_run::options::{CheckTimes, Options};
 use sam_run::state::Time;
 use sam_run::values::{self, show_time};
 
+use crate::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::log::Log;
-use crate::program::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::signals::InheritedSignals;
 use crate::{process, sys};
 

@@ -13,6 +13,7 @@
 mod agent;
 mod channel;
 mod check;
+mod exit_code;
 mod first_start;
 mod guard;
 mod leftovers;
@@ -42,7 +43,7 @@ use libsam::engine::{self, wrapper};
 use sam_run::mistakes::{StrayWord, find_stray_word, with_tip};
 use sam_run::options::{Options, Restart};
 
-use crate::program::FAILED;
+use crate::exit_code::FAILED;
 use crate::setup::Setup;
 
 #[global_allocator]

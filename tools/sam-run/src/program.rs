@@ -11,18 +11,10 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
 use sam_run::state::Rules;
 
+use crate::exit_code::{FAILED, exec_failure_code};
 use crate::log::Log;
 use crate::setup::Setup;
 use crate::{process, sys};
-
-/// The exit code if sam-run itself fails.
-pub const FAILED: i32 = 125;
-
-/// The exit code if a command cannot be executed, as in a shell.
-pub const NOT_EXECUTABLE: i32 = 126;
-
-/// The exit code if a command is not found, as in a shell.
-pub const NOT_FOUND: i32 = 127;
 
 /// The variables by which a service manager speaks to the process that it starts.
 const SERVICE_MANAGER_VARIABLES: [&str; 7] = [
@@ -62,15 +54,6 @@ impl StartError {
             code: exec_failure_code(error),
             message,
         }
-    }
-}
-
-/// Returns the exit code that a shell has for this error of execve(2).
-pub fn exec_failure_code(error: &io::Error) -> i32 {
-    if error.kind() == io::ErrorKind::NotFound {
-        NOT_FOUND
-    } else {
-        NOT_EXECUTABLE
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Session, signal_supervisor};
 use crate::shared::control_page::InstanceSide;
-use crate::supervisor::startup::InstanceStartupData;
+use crate::supervisor::outcome::InstanceStartupData;
 use crate::sys::{clock, fork, process};
 
 /// The longest wait of a daemonized child for the exit of the processes that forked it.

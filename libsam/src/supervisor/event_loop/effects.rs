@@ -11,7 +11,7 @@ use crate::supervisor::children::ForkResult;
 use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
 use crate::supervisor::orphans;
-use crate::supervisor::startup::RegisterOutcome;
+use crate::supervisor::outcome::RegisterOutcome;
 use crate::sys::{clock, listeners, proc, signals, thread, wait};
 
 impl Supervisor {

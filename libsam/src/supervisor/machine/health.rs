@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::warned_end::Warning;
 use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
@@ -64,6 +63,13 @@ impl Health {
             Health::Healthy | Health::Warned { .. } | Health::QuorumLost { .. }
         )
     }
+}
+
+/// A warning that the instance has received.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct Warning {
+    pub(super) at: MonotonicTime,
+    pub(super) reason: WarnReason,
 }
 
 /// The warning that the state machine will send unless a heartbeat arrives.

@@ -4,19 +4,12 @@
 //! shuts down and calls `end`, and one stall would stop the service for good. Only the supervisor
 //! knows whether anybody asked for that, so it decides. `sam_finalize` is always final.
 
-use super::health::{Health, past};
+use super::health::{Health, Warning, past};
 use super::{EventContext, Machine};
 use crate::shared::control_page::Phase;
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
 use crate::wrapper::SHUTDOWN_TIME;
-
-/// A warning that the instance has received.
-#[derive(Debug, Clone, Copy, Hash)]
-pub(super) struct Warning {
-    pub(super) at: MonotonicTime,
-    pub(super) reason: WarnReason,
-}
 
 impl Machine {
     /// Treats the instance as failed if it has called `end` in answer to a warning.

@@ -12,7 +12,7 @@ use super::Agent;
 use crate::check::Check;
 use crate::leftovers::{self, Leftovers};
 use crate::main_process::{self, MainProcess};
-use crate::{process, program};
+use crate::{exit_code, process};
 
 /// The time in which a process that the program leaves behind may turn out to be a daemon. daemon(3)
 /// needs about 100 µs from the exit of the parent to the new session.
@@ -208,6 +208,6 @@ impl Agent {
             process::wait_for_input([supervisor.as_fd()], Some(SUPERVISOR_EXIT_TIMEOUT));
         }
         self.setup.remove_files_if_orphaned();
-        exit_now(program::FAILED)
+        exit_now(exit_code::FAILED)
     }
 }

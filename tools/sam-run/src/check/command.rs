@@ -15,8 +15,8 @@ use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, pipe2};
 
+use crate::exit_code::exec_failure_code;
 use crate::process;
-use crate::program::exec_failure_code;
 use crate::signals::InheritedSignals;
 
 /// The number of bytes that are kept of the end of the output.

@@ -1,0 +1,30 @@
+//! What the supervisor's code returns to `sam_register`.
+
+use crate::cluster::Doorbell;
+use crate::shared::control_page::InstanceSide;
+use crate::signal::{ExitStatus, Pid};
+use crate::sys::wake::SocketWaker;
+
+/// The way in which a process returns from the event loop: as a new instance, or as the supervisor when it exits.
+#[derive(Debug)]
+pub enum RegisterOutcome {
+    /// A process that the supervisor has forked: the next instance, or a spare, which waits until it is needed.
+    Child(InstanceStartupData),
+    /// The supervisor, after its program has exited. The caller has to exit with the same status.
+    Supervisor {
+        status: ExitStatus,
+        runs_exit_handlers: bool,
+    },
+}
+
+/// The facts and the memory that a newly forked process needs to become an instance.
+#[derive(Debug)]
+pub struct InstanceStartupData {
+    pub supervisor: Pid,
+    /// The id of the instance. `None` for a spare, which gets its id when it becomes the instance.
+    pub id: Option<u32>,
+    pub control_page: InstanceSide,
+    pub doorbell: Option<Doorbell>,
+    /// Wakes the supervisor at `sam_finalize`. `None` if the process had no descriptors to spare.
+    pub waker: Option<SocketWaker>,
+}
