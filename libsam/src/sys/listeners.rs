@@ -61,7 +61,7 @@ fn unbound_twin(fd: RawFd) -> Option<OwnedFd> {
     if ![AddressFamily::Inet, AddressFamily::Inet6].contains(&family) {
         return None;
     }
-    // SAFETY: the storage is large enough forevery address, and both families have the port at the same offset.
+    // SAFETY: the storage is large enough for every address, and both families have the port at the same offset.
     let port = unsafe { (*address.as_ptr().cast::<libc::sockaddr_in>()).sin_port };
 
     // SAFETY: the number was an open socket just now, and goes only to calls that read its attributes.

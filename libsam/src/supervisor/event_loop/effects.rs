@@ -113,7 +113,7 @@ impl Supervisor {
     fn find_daemonized_child(&mut self) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
-        // Killing the log writer may cost a line, which is too much forevery clean exit.
+        // Killing the log writer may cost a line, which is too much for every clean exit.
         let is_stopped = self.children.view().phase == Phase::Stopped;
         if has_own_children && !is_stopped && proc::children().is_empty() {
             // Without /proc the supervisor sees only that it has some child, which must not be one of its own.
