@@ -108,12 +108,15 @@ mod tests {
 
     #[test]
     fn bound_udp_socket_is_replaced_by_one_with_the_same_peer_and_mode() {
-        // Packages may be built without a network.
+        // Packages may be built with the loopback interface down. Then bind or connect fails.
         let Ok(server) = UdpSocket::bind("127.0.0.1:0") else {
             return;
         };
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
-        client.connect(server.local_addr().unwrap()).unwrap();
+        match client.connect(server.local_addr().unwrap()) {
+            Err(error) if error.kind() == ErrorKind::NetworkUnreachable => return,
+            result => result.unwrap(),
+        }
         client.set_nonblocking(true).unwrap();
 
         let twin = UdpSocket::from(unbound_twin(client.as_raw_fd()).unwrap());
