@@ -21,7 +21,7 @@
 use std::ffi::CStr;
 use std::time::Duration;
 
-use crate::signal::Signal;
+use crate::signal::{ExitStatus, Signal};
 
 /// The process name of the instance under sam-run, by which sam-status recognises sam-run under
 /// any file name.
@@ -33,6 +33,15 @@ pub const EXIT_AFTER_HANG: i32 = 124;
 
 /// The time after SIGQUIT in which any exit counts as the answer to that signal.
 pub const QUIT_ANSWER_TIME: Duration = Duration::from_secs(10);
+
+/// Returns `true` if an exit with `status`, `elapsed` after SIGQUIT, counts as obeying that signal.
+pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
+    match status {
+        ExitStatus::Exited(0) => true,
+        ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
+        ExitStatus::Exited(_) | ExitStatus::Unknown => elapsed <= QUIT_ANSWER_TIME,
+    }
+}
 
 /// The time that a program is given for a shutdown, as by systemd's `DefaultTimeoutStopSec=`.
 pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);

@@ -12,7 +12,7 @@ use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::backoff::Backoff;
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
-use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, QUIT_ANSWER_TIME};
+use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, is_answer_to_quit};
 
 /// The facts about the exit of an instance.
 struct Exit {
@@ -141,15 +141,8 @@ impl Machine {
     ///
     /// Many servers shut down on SIGQUIT, but Java prints its threads and keeps running.
     fn answers_quit(&self, status: ExitStatus, now: MonotonicTime) -> bool {
-        let Some(quit_at) = self.quit_at else {
-            return false;
-        };
-
-        match status {
-            ExitStatus::Exited(0) => true,
-            ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
-            ExitStatus::Exited(_) | ExitStatus::Unknown => now <= quit_at + QUIT_ANSWER_TIME,
-        }
+        self.quit_at
+            .is_some_and(|at| is_answer_to_quit(status, now.saturating_since(at)))
     }
 
     /// Returns `true` if the policy calls for a restart. The caller applies the restart limit.

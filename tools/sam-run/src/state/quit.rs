@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME};
+use libsam::engine::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME, is_answer_to_quit};
 
 use super::silence::{Excuse, NEVER, Reason};
 use super::{Effect, Phase, State, Time, Warning};
@@ -66,11 +66,9 @@ impl Quit {
     /// Returns `true` if an exit with `status` is the program's answer.
     pub(super) fn is_answered_by(&self, status: ExitStatus, now: Time) -> bool {
         self.is_pending
-            && match status {
-                ExitStatus::Exited(0) => true,
-                ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
-                ExitStatus::Exited(_) | ExitStatus::Unknown => self.is_recent(now),
-            }
+            && self
+                .at
+                .is_some_and(|at| is_answer_to_quit(status, now.saturating_sub(at)))
     }
 
     /// Notes that the program was healthy at `time`.
