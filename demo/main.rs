@@ -116,17 +116,7 @@ impl Demo {
         )?;
         self.say(second, "counter intact: 4");
 
-        let hung = Instant::now();
-        let waiting = self.request("doze")?;
-        let (warned, _) = self.line("warned")?;
-        self.say(
-            second,
-            &format!(
-                "hung; warned by SIGUSR1 after {:.1?} of silence",
-                warned - hung
-            ),
-        );
-        self.say_diagnosis(second);
+        let (waiting, _) = self.hang_until_warned(second, "doze")?;
         expect(answer(waiting)?, second)?;
         let well = self.ask("count")?;
         self.say(
@@ -138,17 +128,7 @@ impl Demo {
         );
         expect(well, Answer { count: 5, ..second })?;
 
-        let hung = Instant::now();
-        let _waiting = self.request("hang")?;
-        let (warned, _) = self.line("warned")?;
-        self.say(
-            second,
-            &format!(
-                "hung; warned by SIGUSR1 after {:.1?} of silence",
-                warned - hung
-            ),
-        );
-        self.say_diagnosis(second);
+        let (_waiting, warned) = self.hang_until_warned(second, "hang")?;
         let third = self.ask("count")?;
         let took = warned.elapsed();
         self.say(
@@ -196,6 +176,22 @@ impl Demo {
     fn say(&self, who: Answer, what: &str) {
         let time = self.began.elapsed().as_secs_f64();
         println!("{time:>7.3} s  {:>7}  {:>8}  {what}", who.pid, who.instance);
+    }
+
+    /// Sends a request that makes `instance` hang, and waits for its warning. Returns the pending
+    /// request and the time of the warning.
+    fn hang_until_warned(&self, instance: Answer, request: &str) -> Outcome<(TcpStream, Instant)> {
+        let hung = Instant::now();
+        let waiting = self.request(request)?;
+        let (warned, _) = self.line("warned")?;
+
+        let silence = warned - hung;
+        self.say(
+            instance,
+            &format!("hung; warned by SIGUSR1 after {silence:.1?} of silence"),
+        );
+        self.say_diagnosis(instance);
+        Ok((waiting, warned))
     }
 
     /// Prints the supervisor's diagnosis of the latest hang. There is none without /proc.
