@@ -1,7 +1,8 @@
 //! Safe functions and types around system calls and the C library.
 //!
 //! All `unsafe` code of this crate is here, except for the call of [`fork::fork`] in
-//! `supervisor/children.rs`, whose safety depends on locks that its callers hold.
+//! `supervisor/children.rs`, whose safety depends on locks that its callers hold, and two
+//! functions in `engine.rs` that pass the conditions of that fork on to the C library and sam-run.
 
 pub mod application;
 pub mod atomic;
