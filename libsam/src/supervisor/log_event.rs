@@ -8,6 +8,7 @@ mod text;
 
 use std::time::Duration;
 
+pub use self::fields::instance_fields;
 pub use self::notices::{diagnosis, started, threads_left};
 pub use self::text::InstanceLabel;
 use crate::settings::RestartLimit;

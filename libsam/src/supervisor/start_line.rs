@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::log_event::instance_fields;
 use crate::log::{Entry, Log, LogId, Priority};
 use crate::signal::Pid;
 use crate::time::MonotonicTime;
@@ -50,10 +51,7 @@ impl StartLine {
             priority: Priority::Info,
             id: LogId::Program,
             text: format!("instance {} has pid {program}", self.id),
-            fields: vec![
-                ("INSTANCE", self.id.to_string()),
-                ("PID", program.to_string()),
-            ],
+            fields: instance_fields(Some(self.id), Some(program)),
         });
     }
 

@@ -3,18 +3,12 @@
 
 use super::{LogEvent, LogKind, WarnReason};
 use crate::log::{Entry, LogId, Priority};
-use crate::signal::{ExitStatus, Signal};
+use crate::signal::{ExitStatus, Pid, Signal};
 
 impl LogEvent {
     /// Returns the event as a log entry.
     pub fn entry(&self) -> Entry {
-        let mut fields = Vec::new();
-        if let Some(id) = self.id {
-            fields.push(("INSTANCE", id.to_string()));
-        }
-        if let Some(pid) = self.pid {
-            fields.push(("PID", pid.to_string()));
-        }
+        let mut fields = instance_fields(self.id, self.pid);
         if let Some(reason) = reason_field(self.kind) {
             fields.push(("REASON", reason.to_owned()));
         }
@@ -58,6 +52,18 @@ impl LogEvent {
             _ => None,
         }
     }
+}
+
+/// Returns the fields that say which instance an entry is about.
+pub fn instance_fields(id: Option<u32>, pid: Option<Pid>) -> Vec<(&'static str, String)> {
+    let mut fields = Vec::new();
+    if let Some(id) = id {
+        fields.push(("INSTANCE", id.to_string()));
+    }
+    if let Some(pid) = pid {
+        fields.push(("PID", pid.to_string()));
+    }
+    fields
 }
 
 fn classify(kind: LogKind) -> (Priority, LogId) {

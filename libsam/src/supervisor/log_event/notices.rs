@@ -1,5 +1,6 @@
 //! The log entries that do not come from the state machine.
 
+use super::fields::instance_fields;
 use super::text::{InstanceLabel, Millis, describe_limit};
 use crate::log::{Entry, LogId, Priority};
 use crate::policy::Recovery;
@@ -27,7 +28,7 @@ pub fn started(rules: &Rules, pid: Pid) -> Entry {
     text += &format!(", libsam-rs {VERSION}");
 
     let interval_ms = rules.interval.unwrap_or_default().as_millis();
-    let mut fields = instance_fields(1, pid);
+    let mut fields = instance_fields(Some(1), pid);
     fields.extend([
         ("POLICY", policy.to_string()),
         ("INTERVAL_MS", interval_ms.to_string()),
@@ -74,7 +75,7 @@ pub fn diagnosis(id: u32, pid: Option<Pid>, text: &str) -> Entry {
         priority: Priority::Warning,
         id: LogId::Diagnosis,
         text: format!("instance {id} was stuck: {text}"),
-        fields: instance_fields(id, pid),
+        fields: instance_fields(Some(id), pid),
     }
 }
 
@@ -97,12 +98,4 @@ pub fn threads_left(threads: usize) -> Entry {
         text,
         fields: vec![("THREADS", threads.to_string())],
     }
-}
-
-fn instance_fields(id: u32, pid: Option<Pid>) -> Vec<(&'static str, String)> {
-    let mut fields = vec![("INSTANCE", id.to_string())];
-    if let Some(pid) = pid {
-        fields.push(("PID", pid.to_string()));
-    }
-    fields
 }
