@@ -31,8 +31,20 @@ fn output_stream() -> (BufReader<UnixStream>, OwnedFd) {
     (BufReader::new(reader), writer.into())
 }
 
+/// Keeps programs from inheriting an ignored SIGINT, as they would if the tests run as a background
+/// job of a script. Our handler acts like the default, and execve(2) resets it to the default.
+fn undo_ignored_sigint() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        let always = std::sync::Arc::new(true.into());
+        signal_hook::flag::register_conditional_default(Signal::SIGINT as i32, always).unwrap();
+    });
+}
+
 impl Program {
     pub fn start(name: &str, variables: &[(&str, &str)]) -> Program {
+        undo_ignored_sigint();
+
         let (stdout, child_stdout) = output_stream();
         let (stderr, child_stderr) = output_stream();
         let supervisor = Command::new(env::current_exe().unwrap())
