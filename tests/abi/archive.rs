@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require};
 use crate::common::prefix;
-use crate::common::shell::{assert_contains, cmd, exits, output, sources};
+use crate::common::shell::{assert_contains, cmd, exits, output, source_dir};
 use crate::common::tools::{Scratch, command, example, static_flags};
 
 /// Compiles a program. The linker must not warn of anything either.
@@ -69,7 +69,7 @@ fn two_copies_of_the_library_in_one_process_supervise_beside_each_other() {
     ];
     let said = output(command(compile(
         &scratch,
-        &sources().join("c-tests/two_copies.c"),
+        &source_dir().join("c-tests/two_copies.c"),
         &options,
     )));
     let lines =

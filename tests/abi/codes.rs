@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, iter::zip};
 
 use crate::common::runner::{Module, Test};
-use crate::common::{Ended::Exit, Library, PATIENCE, Program, has_original};
+use crate::common::{Library, Program, Status::Exit, TEST_TIMEOUT, has_corosync_libsam};
 
 /// The statements of `c-tests/steps` that lead to each state: not initialized, initialized, registered, started, stopped,
 /// finalized.
@@ -162,14 +162,14 @@ fn codes(row: &Row, library: Library, initialize: &str) -> Vec<String> {
     };
     let outcome = Program::steps(&[&STATES.map(in_state).join("; ")])
         .start_with(library)
-        .finish(PATIENCE);
+        .finish(TEST_TIMEOUT);
     assert!(
         outcome.ended == Exit(0) && outcome.left_behind.is_empty(),
         "{outcome}"
     );
-    let says = outcome.says();
+    let says = outcome.stdout_lines();
     assert!(
-        library == Library::Original || !outcome.text().contains("the child ended"),
+        library == Library::Corosync || !outcome.text().contains("the child ended"),
         "{outcome}"
     );
     let of_state = |lines: &[&str]| {
@@ -193,9 +193,9 @@ fn check(initialize: &str) {
     };
     let mut wrong = Vec::new();
     for row in ANY_INTERVAL.iter().chain(more) {
-        let theirs = (has_original() && !row.original.is_empty())
-            .then_some((Library::Original, row.original));
-        for (library, expected) in theirs.into_iter().chain([(Library::Ours, row.codes)]) {
+        let theirs = (has_corosync_libsam() && !row.original.is_empty())
+            .then_some((Library::Corosync, row.original));
+        for (library, expected) in theirs.into_iter().chain([(Library::LibsamRs, row.codes)]) {
             let seen = codes(row, library, initialize);
             let is_expected =
                 |(expected, seen): (&str, &String)| expected.split('|').any(|code| code == seen);

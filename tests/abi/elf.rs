@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 
 use crate::common::machine::{Ability, require};
 use crate::common::prefix;
-use crate::common::shell::{cmd, output, sources};
+use crate::common::shell::{cmd, output, source_dir};
 
 fn library() -> PathBuf {
     prefix().join("lib/libsam.so.4.4.0")
@@ -17,7 +17,7 @@ fn library_passes_the_check_of_each_build() {
         output(cmd!(
             "env",
             "-C",
-            sources(),
+            source_dir(),
             "scripts/build/check-library",
             library()
         )),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::machine::{Ability, require, require_programs};
-use crate::common::shell::{assert_contains, cmd, exits, files, output, read, sources};
+use crate::common::shell::{assert_contains, cmd, exits, files, output, read, source_dir};
 use crate::common::tools::{Scratch, write_script};
 
 /// Returns a make with umask 077 whose DESTDIR is the private folder `root`. It builds nothing, but installs the files that
@@ -20,7 +20,7 @@ fn make(scratch: &Scratch, arguments: &str) -> Command {
         "sh",
         "-ec",
         script,
-        sources(),
+        source_dir(),
         scratch.path(""),
         scratch.path("root"),
         arguments
@@ -310,7 +310,7 @@ fn dpkg_names_the_owner_of_an_installed_file() {
     // Run the script alone. If `make uninstall` were run and the script were wrong, it would delete this file.
     let owned = "/usr/include/corosync/sam.h";
     let guard = cmd!(
-        sources().join("scripts/build/install-guard"),
+        source_dir().join("scripts/build/install-guard"),
         "refuse_owned",
         "/nonexistent/libsam.so.4",
         owned

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-use crate::common::{Built, Ended::Exit, Library, PATIENCE, Program, prefix};
+use crate::common::{Built, Library, Program, Status::Exit, TEST_TIMEOUT, prefix};
 
 /// Crashes, hangs, its own warning signal, an unhealthy callback, and data.
 fn unchanged_program_behaves_the_same() {
@@ -16,12 +16,16 @@ fn unchanged_program_behaves_the_same() {
     ]);
     let says =
         "instance 1, before--, instance 2, warned, instance 3, unhealthy, warned, instance 4";
-    for library in [Library::Original, Library::Ours, Library::OursPreloaded] {
+    for library in [
+        Library::Corosync,
+        Library::LibsamRs,
+        Library::LibsamRsPreloaded,
+    ] {
         let outcome = program
             .clone()
-            .built(Built::WithOriginal)
+            .built(Built::WithCorosync)
             .start_with(library)
-            .finish(PATIENCE);
+            .finish(TEST_TIMEOUT);
         outcome.expect(Exit(5), &says.split(", ").collect::<Vec<_>>());
     }
 }
@@ -42,15 +46,19 @@ fn mapped(pid: &str) -> BTreeSet<PathBuf> {
 
 fn corosyncs_libsam_is_not_mapped() {
     let program = Program::steps(&["initialize 0 quit; register; start; pid; hang"])
-        .built(Built::WithOriginal);
+        .built(Built::WithCorosync);
     let ours = BTreeSet::from([prefix().join("lib/libsam.so.4").canonicalize().unwrap()]);
-    for library in [Library::Original, Library::Ours, Library::OursPreloaded] {
+    for library in [
+        Library::Corosync,
+        Library::LibsamRs,
+        Library::LibsamRsPreloaded,
+    ] {
         let running = program.start_with(library);
         let instance = running.wait_for("# pid of 1 ");
         for pid in [instance, running.pid().to_string()] {
             let mapped = mapped(&pid);
             match library {
-                Library::Original => {
+                Library::Corosync => {
                     assert!(mapped.is_disjoint(&ours), "pid {pid} has mapped {mapped:?}")
                 }
                 _ => assert_eq!(mapped, ours, "files mapped by pid {pid} with {library:?}"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::Ended::Exit;
+use crate::common::Status::Exit;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -62,26 +62,26 @@ fn callback_thread() -> Vec<Row> {
         row("a callback that says unhealthy")
             .steps(&["note; initialize 4000 quit; register; callback { unhealthy; set A }; start; await A; \
                       sleep 2000; say half an interval later; sleep 1500; stop; exit 0"])
-            .theirs(Exit(0), "instance 1, half an interval later")
-            .ours(Exit(0), "instance 1, warned, half an interval later"),
+            .corosync(Exit(0), "instance 1, half an interval later")
+            .libsam_rs(Exit(0), "instance 1, warned, half an interval later"),
         row("a callback that needs more than 32 KiB of stack")
             .steps(&[
                 "initialize 2000; register",
                 "callback { stack; set A }; start; await A; say called; stop",
                 "exit 1",
             ])
-            .ours(Exit(0), "instance 1, called"),
+            .libsam_rs(Exit(0), "instance 1, called"),
         row("a callback with an interval of 2 ms")
             .steps(&["ignore TERM; initialize 2; register quietly; callback { set A }; start; await A; \
                       sleep 50; called 1 100; stop"])
             .allow_lateness(Duration::from_millis(50))
-            .ours(Exit(0), ""), // theirs calls it in a busy loop
+            .libsam_rs(Exit(0), ""), // theirs calls it in a busy loop
         // Between two callbacks, no signal handler runs in their thread.
         row("a callback that starts a command")
             .steps(&["block USR1 HUP; on USR2 say handled; initialize 5000 quit; register; \
                       callback { fork exec grep SigBlk /proc/self/status; wait; set A }; block USR2; start; \
                       await A; kill self USR2; sleep 1000; say waits; await A; stop"])
-            .ours(
+            .libsam_rs(
                 Exit(0),
                 "instance 1, SigBlk:\t0000000000000201, waits, handled, SigBlk:\t0000000000000201",
             ),

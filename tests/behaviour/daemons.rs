@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -13,7 +13,7 @@ pub fn rows() -> Vec<Row> {
         let program = "on TERM { say warned; set W }; initialize 2500; register";
         row(name)
             .steps(&[program, &instance, ""])
-            .ours(Exit(0), alive)
+            .libsam_rs(Exit(0), alive)
     };
     let before = |name: &str, fork: &str, end: &str| {
         goes_on(name, format!("{fork}; sleep 5000; start"), end)
@@ -29,7 +29,10 @@ pub fn rows() -> Vec<Row> {
             fork,
             killed,
         )
-        .ours(By(SIGKILL), "instance 1, alive, warned, sam_hc_send: 2")
+        .libsam_rs(
+            KilledBy(SIGKILL),
+            "instance 1, alive, warned, sam_hc_send: 2",
+        )
     };
     let helped = "initialize 1500; register";
     // The process that goes on has called nothing yet when the signal arrives.
@@ -53,15 +56,15 @@ pub fn rows() -> Vec<Row> {
                 "start; daemon; thread { beat; sleep 3750; say alive; raise KILL }; end_thread",
                 "",
             ])
-            .ours(Exit(0), alive),
+            .libsam_rs(Exit(0), alive),
         after("daemon(3) with a warm spare, then a crash", "daemon", crash)
-            .with(&[("SAM_STANDBY", "1")]),
+            .envs(&[("SAM_STANDBY", "1")]),
         after(
             "daemon(3) with SAM_KILL_GROUP, then a crash",
             "daemon",
             crash,
         )
-        .with(&[("SAM_KILL_GROUP", "1")]),
+        .envs(&[("SAM_KILL_GROUP", "1")]),
         row("daemon(3) with no interval and no further call, then an exit")
             .steps(&[
                 "initialize 0; register",
@@ -70,8 +73,8 @@ pub fn rows() -> Vec<Row> {
             ])
             .both(Exit(0), alive),
         after("daemon(3), then a hang", "daemon", "hang")
-            .theirs_goes_wrong() // it starts a second instance beside the hung one
-            .ours(Exit(0), "instance 1, alive, warned, instance 2"),
+            .corosync_misbehaves() // it starts a second instance beside the hung one
+            .libsam_rs(Exit(0), "instance 1, alive, warned, instance 2"),
         before("daemon(3), then sam_stop and exit 0", "daemon", "stop")
             .both(Exit(0), "instance 1, alive"),
         before(
@@ -79,7 +82,7 @@ pub fn rows() -> Vec<Row> {
             "callback; daemon",
             crash,
         )
-        .theirs_goes_wrong(), // it starts a second instance beside the daemon
+        .corosync_misbehaves(), // it starts a second instance beside the daemon
         row("daemon(3) between sam_stop and sam_start, then a crash")
             .steps(&["initialize 0; register", "start; stop; daemon; sleep 500; start; raise KILL", ""])
             .both(Exit(0), "instance 1, instance 2"),
@@ -88,7 +91,7 @@ pub fn rows() -> Vec<Row> {
             .both(Exit(0), "instance 1"),
         row("a worker waits for the exit of the supervisor after sam_stop and exit 0")
             .steps(&["subreaper; fork { initialize 0; register; start; fork await Z; stop }; wait; set Z; wait"])
-            .ours(Exit(0), "instance 1"),
+            .libsam_rs(Exit(0), "instance 1"),
         after("fork and _exit(0) by hand, then a crash", "go_on", crash),
         before(
             "two forks by hand, then a crash",
@@ -100,33 +103,33 @@ pub fn rows() -> Vec<Row> {
             "daemon",
             terminated,
         )
-        .theirs_goes_wrong() // the supervisor ends alone, or restarts
-        .ours(Exit(6), "instance 1, alive, warned"),
-        orphaned("daemon(3)", "daemon").theirs_goes_wrong(),
-        orphaned("a fork whose parent exits late", "go_on 30").theirs_goes_wrong(),
-        orphaned("daemon(3) in callback mode", "callback; daemon").theirs_goes_wrong(),
+        .corosync_misbehaves() // the supervisor ends alone, or restarts
+        .libsam_rs(Exit(6), "instance 1, alive, warned"),
+        orphaned("daemon(3)", "daemon").corosync_misbehaves(),
+        orphaned("a fork whose parent exits late", "go_on 30").corosync_misbehaves(),
+        orphaned("daemon(3) in callback mode", "callback; daemon").corosync_misbehaves(),
         orphaned(
             "a fork that starts callback mode before its parent exits",
             "callback; go_on 7500",
         ),
         row("a helper that never calls the library outlives an exit with 0")
             .steps(&[helped, "start; fork sleep; exit 0", "kill child KILL"])
-            .ours(Exit(0), "instance 1, instance 2"),
+            .libsam_rs(Exit(0), "instance 1, instance 2"),
         row("a helper of a process from before sam_register, then an exit with 0")
             .steps(&[
                 "initialize 0; fork { await A; fork { orphan; set B; await C } }; register",
                 "start; set A; await B; exit 0",
                 "set C",
             ])
-            .ours(Exit(0), "instance 1, instance 2"),
+            .libsam_rs(Exit(0), "instance 1, instance 2"),
         row("a helper outlives a crash and calls the library")
             .steps(&[
                 helped,
                 "start; fork { await A; try heartbeat; try stop; set B }; raise KILL",
                 "set A; await B",
             ])
-            .theirs_goes_wrong()
-            .ours(
+            .corosync_misbehaves()
+            .libsam_rs(
                 Exit(0),
                 "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2",
             ),
@@ -138,37 +141,37 @@ pub fn rows() -> Vec<Row> {
             ])
             .both(Exit(0), "instance 1, alive"),
         early_signal("TERM", "within 2000 await A; sleep 300; say starts; start")
-            .theirs_goes_wrong() // the supervisor ends alone
-            .ours(Exit(6), "instance 1, SIGTERM, starts"),
+            .corosync_misbehaves() // the supervisor ends alone
+            .libsam_rs(Exit(6), "instance 1, SIGTERM, starts"),
         early_signal("USR1", "sleep 300; say starts; start; await A")
-            .theirs_goes_wrong()
-            .ours(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
+            .corosync_misbehaves()
+            .libsam_rs(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
         row("a child of an adopted process outlives it")
             .steps(&[
                 "initialize 0; register",
                 "start; go_on; orphan; heartbeat; fork sleep; sleep 2000; raise KILL",
                 "kill child KILL",
             ])
-            .with(&[("SAM_KILL_GROUP", "1")])
-            .ours(Exit(0), "instance 1, instance 2, no process to signal"),
+            .envs(&[("SAM_KILL_GROUP", "1")])
+            .libsam_rs(Exit(0), "instance 1, instance 2, no process to signal"),
         row("instances in an existing PID namespace")
             .steps(&[
                 "unshare pid; fork await Z; initialize 1500; register; start; beat; sleep 6000",
                 "exit 3",
                 "silence; stop; set Z; sleep", // the end of its first process ends the namespace
             ])
-            .theirs(Exit(0), "instance 1, instance 2")
-            .ours(By(SIGKILL), "instance 1, instance 2"),
+            .corosync(Exit(0), "instance 1, instance 2")
+            .libsam_rs(KilledBy(SIGKILL), "instance 1, instance 2"),
         // No further instance can be forked.
         row("instances in a new PID namespace")
             .steps(&[
                 "unshare pid; initialize 1500; register; start; beat; sleep 6000",
                 "exit 3",
             ])
-            .theirs(
+            .corosync(
                 Exit(1),
                 "instance 1, the program's code runs in the supervisor",
             )
-            .ours(Exit(3), "instance 1"),
+            .libsam_rs(Exit(3), "instance 1"),
     ]
 }

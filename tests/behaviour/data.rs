@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -45,12 +45,12 @@ fn store_and_restore() -> Vec<Row> {
             .both(Exit(0), "instance 1, instance 2, instance 3, small---"),
         row("store_beyond_the_limit_of_the_file_size_does_not_end_the_instance")
             .steps(&["initialize 0; register; start; store small; any store_size 1048576; stop; exit 4"])
-            .through(&["sh", "-c", r#"ulimit -f 8; exec "$@""#, "sh"])
+            .wrapped_by(&["sh", "-c", r#"ulimit -f 8; exec "$@""#, "sh"])
             .both(Exit(4), "instance 1"),
         row("data_is_readable_after_supervisor_was_killed")
             .steps(&["ignore TERM; initialize 0; register; start; store kept; kill supervisor KILL; \
                       orphan; getsize; restore 8"])
-            .both(By(SIGKILL), "instance 1, 4 bytes, kept----"),
+            .both(KilledBy(SIGKILL), "instance 1, 4 bytes, kept----"),
         row("instance_that_dropped_privileges_is_supervised")
             .steps(&[
                 "initialize 1500; register; user 65534",
@@ -74,7 +74,7 @@ fn large_data() -> Vec<Row> {
                 ),
                 "store; used; stop",
             ])
-            .ours(
+            .libsam_rs(
                 Exit(0),
                 "instance 1, much memory, little memory, little memory, little memory, little--, instance 2, \
                  little memory",
@@ -84,15 +84,15 @@ fn large_data() -> Vec<Row> {
                 "initialize 0 quit; register; store x; limit supervisor AS 16777216; try fill 67108864; \
                  store more; restore 8",
             ])
-            .theirs_goes_wrong() // it answers after half a minute, in which its supervisor does nothing else
-            .ours(Exit(0), "instance 1, sam_data_store: 1, more----"),
+            .corosync_misbehaves() // it answers after half a minute, in which its supervisor does nothing else
+            .libsam_rs(Exit(0), "instance 1, sam_data_store: 1, more----"),
         row("a store larger than the memory that the instance may use")
             .steps(&[
                 "initialize 0; register",
                 "start; store first; limit self AS 65536; try store_size 8388608; restore 8; raise KILL",
                 "restore 8",
             ])
-            .ours(Exit(0), "instance 1, sam_data_store: 8, first---, instance 2, first---"),
+            .libsam_rs(Exit(0), "instance 1, sam_data_store: 8, first---, instance 2, first---"),
         row("data that is read without memory, or after all descriptors were closed")
             .steps(&[
                 "initialize 0; register",
@@ -100,7 +100,7 @@ fn large_data() -> Vec<Row> {
                 "limit self AS 1; try getsize; try restore 8; start; exit 1",
                 "close 3 1023; try getsize; try restore 8",
             ])
-            .ours(
+            .libsam_rs(
                 Exit(0),
                 "instance 1, instance 2, sam_data_getsize: 8, sam_data_restore: 8, instance 3, \
                  sam_data_getsize: 2, sam_data_restore: 2",
@@ -108,9 +108,9 @@ fn large_data() -> Vec<Row> {
         row("an instance killed in the middle of a store, 25 times")
             .steps(&["initialize 0; fill 2097152; register quietly; whole; at 25 exit 0; start; \
                       timer KILL 5000 0; repeat 100000 fill 2097152"])
-            .ours(Exit(0), ""), // theirs may die of SIGPIPE if an instance dies between the end of a store and the answer
+            .libsam_rs(Exit(0), ""), // theirs may die of SIGPIPE if an instance dies between the end of a store and the answer
         row("a store beyond the limit of locked memory")
             .steps(&["initialize 0; register; user 65534; lock_memory; store old; try store_size 2000000; restore 8"])
-            .ours(Exit(0), "instance 1, sam_data_store: 8, old-----"),
+            .libsam_rs(Exit(0), "instance 1, sam_data_store: 8, old-----"),
     ]
 }

@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGTERM};
 
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -40,7 +40,7 @@ fn exit_handlers() -> Vec<Row> {
             "exit handlers after a SIG{signal} that only the instance handles"
         ))
         .steps(&["atexit who; initialize 0; register", &instance])
-        .ours(Exit(4), "instance 1, in the instance")
+        .libsam_rs(Exit(4), "instance 1, in the instance")
     };
     vec![
         handled_late("TERM"),
@@ -50,7 +50,7 @@ fn exit_handlers() -> Vec<Row> {
                 "atexit who; block TERM; initialize 0; register",
                 "on TERM set A; block; start; kill supervisor TERM; await A; exit 4",
             ])
-            .ours(Exit(4), "instance 1, in the instance, in the supervisor"),
+            .libsam_rs(Exit(4), "instance 1, in the instance, in the supervisor"),
         row("a robust mutex from before sam_register is free after the exit")
             .steps(&["fork { lock_robust; initialize 0; register; exit 0 }; wait; try_robust"])
             .both(Exit(0), "instance 1, the mutex is free"),
@@ -71,32 +71,32 @@ fn exit_status() -> Vec<Row> {
     vec![
         row("policy QUIT and a crash")
             .steps(&["initialize 0 quit; register; start; raise SEGV"])
-            .theirs(Exit(0), "instance 1")
-            .ours(By(SIGSEGV), "instance 1"),
+            .corosync(Exit(0), "instance 1")
+            .libsam_rs(KilledBy(SIGSEGV), "instance 1"),
         row("a crash before sam_start")
             .steps(&["initialize 10000; register; raise TERM"])
-            .theirs(Exit(0), "instance 1")
-            .ours(By(SIGTERM), "instance 1"),
+            .corosync(Exit(0), "instance 1")
+            .libsam_rs(KilledBy(SIGTERM), "instance 1"),
         row("policy QUIT and a hang")
             .steps(&["note; initialize 1500 quit; register; start; hang"])
-            .theirs(Exit(0), "instance 1, warned")
-            .ours(By(SIGKILL), "instance 1, warned"),
+            .corosync(Exit(0), "instance 1, warned")
+            .libsam_rs(KilledBy(SIGKILL), "instance 1, warned"),
         row("exit handlers, and a last instance that ends by a signal")
             .steps(&[
                 "atexit who; initialize 0; register",
                 "start; exit 1",
                 "raise SEGV",
             ])
-            .theirs(
+            .corosync(
                 Exit(0),
                 "instance 1, in the instance, instance 2, in the supervisor",
             )
-            .ours(
-                By(SIGSEGV),
+            .libsam_rs(
+                KilledBy(SIGSEGV),
                 "instance 1, in the instance, instance 2, in the supervisor",
             ),
         row("SIGCHLD ignored")
             .steps(&["ignore CHLD; initialize 0 quit; register; start; exit 7"])
-            .ours(Exit(7), "instance 1"), // theirs has uninitialised memory as its exit status
+            .libsam_rs(Exit(7), "instance 1"), // theirs has uninitialised memory as its exit status
     ]
 }

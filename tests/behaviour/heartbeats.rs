@@ -1,6 +1,6 @@
 //! Heartbeats, and the deadline that the interval sets for them.
 
-use crate::common::Ended::{Exit, Never};
+use crate::common::Status::{Exit, TimedOut};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -63,19 +63,19 @@ fn without_system_calls() -> Vec<Row> {
                 "initialize 60000 quit; register; start; kill supervisor STOP; repeat 200000 heartbeat; \
                  kill supervisor CONT; exit 5",
             ])
-            .theirs(Never, "instance 1") // the pipe is full
-            .ours(Exit(5), "instance 1"),
+            .corosync(TimedOut, "instance 1") // the pipe is full
+            .libsam_rs(Exit(5), "instance 1"),
         row("no system call allowed but exit (seccomp)")
             .steps(&["initialize 60000 quit; register; start; seccomp; repeat 100000 heartbeat; exit 42"])
-            .theirs(Exit(0), "instance 1") // the filter kills the instance, and the supervisor exits with success
-            .ours(Exit(42), "instance 1"),
+            .corosync(Exit(0), "instance 1") // the filter kills the instance, and the supervisor exits with success
+            .libsam_rs(Exit(42), "instance 1"),
         row("a compute loop under strict seccomp, then a hang")
             .steps(&[
                 "note; initialize 1200; register",
                 "start; seccomp; beat; compute 4800; say alive; silence; compute 30000",
                 "",
             ])
-            .theirs(Exit(0), "instance 1, instance 2") // the filter kills it at its first heartbeat
-            .ours(Exit(0), "instance 1, alive, warned, instance 2"),
+            .corosync(Exit(0), "instance 1, instance 2") // the filter kills it at its first heartbeat
+            .libsam_rs(Exit(0), "instance 1, alive, warned, instance 2"),
     ]
 }

@@ -3,7 +3,7 @@
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::common::Ended::{By, Exit, Never};
+use crate::common::Status::{Exit, KilledBy, TimedOut};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -15,9 +15,9 @@ pub fn rows() -> Vec<Row> {
             format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
         row(format!("the listening socket is closed after SIG{signal}"))
             .steps(&[&format!("{listens}; register"), &instance])
-            .with(&no_log)
-            .theirs_goes_wrong() // the supervisor dies of the signal, or restarts the program
-            .ours(
+            .envs(&no_log)
+            .corosync_misbehaves() // the supervisor dies of the signal, or restarts the program
+            .libsam_rs(
                 Exit(6),
                 "instance 1, a client is accepted, a client is refused",
             )
@@ -30,19 +30,19 @@ pub fn rows() -> Vec<Row> {
                 &format!("{listens}; register"),
                 "start; children 3; kill supervisor TERM; await A; close_listener; refusal; children 2; exit 6",
             ])
-            .with(&[("SAM_STANDBY", "1")])
-            .ours(Exit(6), "instance 1"),
+            .envs(&[("SAM_STANDBY", "1")])
+            .libsam_rs(Exit(6), "instance 1"),
         row("the listening socket is closed with policy QUIT")
             .steps(&[&format!("{listens} quit; register; start; close_listener; refusal; stop")])
-            .theirs(Never, "instance 1")
-            .ours(Exit(0), "instance 1"),
+            .corosync(TimedOut, "instance 1")
+            .libsam_rs(Exit(0), "instance 1"),
         row("the listening socket is closed and opened again after sam_finalize")
             .steps(&[&format!("{listens}; register; start; finalize; {closes}; listen; connect; exit 0")])
-            .theirs(
+            .corosync(
                 Exit(0),
                 "instance 1, a client is accepted, cannot listen: Address already in use, a client is refused",
             )
-            .ours(Exit(0), "instance 1, a client is refused, a client is accepted"),
+            .libsam_rs(Exit(0), "instance 1, a client is refused, a client is accepted"),
         // Only the first of the earlier supervisors is left: the starter knows its pid.
         row("sam_finalize and a new version of the program, five times")
             .steps(&[
@@ -50,15 +50,15 @@ pub fn rows() -> Vec<Row> {
                 "start; upgrade 5; supervisors; raise SEGV",
                 "start; kill first TERM; await A; exit 6",
             ])
-            .theirs_goes_wrong() // each supervisor stays, and still listens
-            .ours(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6))),
+            .corosync_misbehaves() // each supervisor stays, and still listens
+            .libsam_rs(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6))),
         row("a child calls sam_finalize, and the instance starts again and crashes")
             .steps(&[
                 &format!("on USR1 set A; {listens}; register"),
                 "start; fork finalize; wait; send USR1; await A; stop; start; raise SEGV",
                 "connect",
             ])
-            .ours(Exit(0), "instance 1, instance 2, a client is accepted"),
+            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
         row("an orphaned job calls sam_finalize, and the instance starts again and crashes")
             .steps(&[
                 &format!("{listens}; register"),
@@ -66,10 +66,10 @@ pub fn rows() -> Vec<Row> {
                  settle; stop; start; raise SEGV",
                 "connect",
             ])
-            .ours(Exit(0), "instance 1, instance 2, a client is accepted"),
+            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
         row("sam_finalize is the first call after daemon(3)")
             .steps(&[&format!("{listens}; register; start; go_on; orphan; finalize; close_listener; refusal")])
-            .ours(Exit(0), "instance 1"),
+            .libsam_rs(Exit(0), "instance 1"),
         row("a program that is not dumpable keeps all supervisors of its upgrades")
             .steps(&["undumpable; initialize 0; register quietly; start; upgrade 2; supervisors; stop"])
             .both(Exit(0), "3 supervisors"),
@@ -78,13 +78,13 @@ pub fn rows() -> Vec<Row> {
                 "on TERM set A; initialize 60000; register quietly; callback; start; upgrade 1; \
                  kill first KILL; await A; say terminated; stop",
             ])
-            .ours(By(SIGKILL), "terminated"),
+            .libsam_rs(KilledBy(SIGKILL), "terminated"),
         row("a signal of an upgraded instance to its first supervisor is not echoed")
             .steps(&[
                 "on HUP say echo; on WINCH set A; initialize 0; register quietly; start; upgrade 1; \
                  kill first HUP; fork kill first WINCH; await A; wait; stop",
             ])
-            .ours(Exit(0), ""),
+            .libsam_rs(Exit(0), ""),
         row("the listening socket is closed before a crash")
             .steps(&[&format!("{listens}; register"), &format!("start; {closes}; raise SEGV"), "connect"])
             .both(Exit(0), "instance 1, a client is accepted, instance 2, a client is accepted"),

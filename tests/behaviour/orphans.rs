@@ -3,7 +3,7 @@
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::common::Ended::By;
+use crate::common::Status::KilledBy;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -16,11 +16,11 @@ pub fn rows() -> Vec<Row> {
         let says = "instance 1, warned, sam_hc_send: 2, sam_data_store: 2, sam_warn_signal_set: 2, sam_stop: 2";
         row(format!("the supervisor is killed{name}"))
             .steps(&[&program])
-            .ours(By(SIGKILL), says)
+            .libsam_rs(KilledBy(SIGKILL), says)
     };
     vec![
         // Theirs goes on without a supervisor, and each call raises a SIGPIPE.
-        killed("", "start").theirs_goes_wrong(),
+        killed("", "start").corosync_misbehaves(),
         // The kernel forgets the request for a signal with the privileges.
         killed(" after setuid", "user 65534; start"),
         killed(" in callback mode", "callback; start; sleep 2500"),
@@ -31,6 +31,6 @@ pub fn rows() -> Vec<Row> {
                 "ignore TERM; initialize 2500; register; kill supervisor KILL; orphan; try mark_failed; \
                  try callback; try start",
             ])
-            .ours(By(SIGKILL), "instance 1, sam_mark_failed: 2, sam_hc_callback_register: 2, sam_start: 2"),
+            .libsam_rs(KilledBy(SIGKILL), "instance 1, sam_mark_failed: 2, sam_hc_callback_register: 2, sam_start: 2"),
     ]
 }

@@ -1,7 +1,7 @@
 //! `sam_register`. The `register` command itself checks the id, the parent and the memory of each
 //! instance.
 
-use crate::common::Ended::Exit;
+use crate::common::Status::Exit;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

@@ -1,6 +1,6 @@
 //! Restarts after a crash or an exit.
 
-use crate::common::Ended::Exit;
+use crate::common::Status::Exit;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -39,7 +39,7 @@ fn without_resources() -> Vec<Row> {
         let instance = format!("start; settle; limit supervisor {resource} 0; set A; {fault}");
         row(name)
             .steps(&[&program, &instance, ""])
-            .with(&[("SAM_STANDBY", "0")])
+            .envs(&[("SAM_STANDBY", "0")])
     };
     let lifts = "fork { await A; sleep 2000; say lifted; limit supervisor NPROC max }";
     let after = |ms: u32| format!("fork {{ await A; sleep {ms}; say time is up }}");
@@ -51,30 +51,30 @@ fn without_resources() -> Vec<Row> {
             "raise KILL",
             lifts,
         )
-        .theirs(
+        .corosync(
             Exit(1),
             "instance 1, the program's code runs in the supervisor, lifted",
         )
-        .ours(Exit(0), "instance 1, lifted, instance 2"),
+        .libsam_rs(Exit(0), "instance 1, lifted, instance 2"),
         refused(
             "no descriptor available at a restart",
             "NOFILE",
             "raise KILL",
             &after(2000),
         )
-        .theirs(
+        .corosync(
             Exit(1),
             "instance 1, the program's code runs in the supervisor, time is up",
         )
-        .ours(Exit(0), at_once),
+        .libsam_rs(Exit(0), at_once),
         refused(
             "no descriptor available while an instance hangs",
             "NOFILE",
             "hang",
             &after(5000),
         )
-        .theirs_goes_wrong() // it leaves the hung instance behind
-        .ours(Exit(0), at_once),
+        .corosync_misbehaves() // it leaves the hung instance behind
+        .libsam_rs(Exit(0), at_once),
         refused(
             "no memory available at a restart",
             "AS",
@@ -97,8 +97,8 @@ fn crash_loops() -> Vec<Row> {
     vec![
         row("an instance that crashes at once, every time")
             .steps(&["initialize 0; register; start; sleep 30; exit 1"])
-            .with(&[("SAM_RESTART_LIMIT", "3/3600")])
-            .theirs_goes_wrong() // it restarts the instance without end
-            .ours(Exit(1), "instance 1, instance 2, instance 3, instance 4"),
+            .envs(&[("SAM_RESTART_LIMIT", "3/3600")])
+            .corosync_misbehaves() // it restarts the instance without end
+            .libsam_rs(Exit(1), "instance 1, instance 2, instance 3, instance 4"),
     ]
 }

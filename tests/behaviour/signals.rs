@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -36,23 +36,23 @@ fn forwarding() -> Vec<Row> {
             "SIG{signal} to the supervisor, a handler installed"
         ))
         .steps(&[&program, &instance, "exit 5"])
-        .theirs(Exit(5), "instance 1, in the supervisor, instance 2")
-        .ours(Exit(ended), says)
+        .corosync(Exit(5), "instance 1, in the supervisor, instance 2")
+        .libsam_rs(Exit(ended), says)
     };
     // The job goes on when its handlers have set A.
     let terminal = |name: &str, action: &str, handlers: &str, then: &str| {
         let job = format!("{handlers}; start; kill starter USR1; beat; {then}; exit 3");
         row(name)
             .steps(&["initialize 1500 quit; register", &job])
-            .through(&["c-tests/terminal", action])
+            .wrapped_by(&["c-tests/terminal", action])
     };
     let in_handler = |call: &str| {
         let program =
             format!("ignore TERM; on ABRT {{ try {call}; exit 0 }}; initialize 1000; register");
         row(format!("sam_{call} in the handler of the hang signal"))
             .steps(&[&program, "start; hang", "exit 3"])
-            .with(&[("SAM_HANG_SIGNAL", "ABRT")])
-            .ours(Exit(3), &format!("instance 1, sam_{call}: 1, instance 2")) // theirs has no hang signal
+            .envs(&[("SAM_HANG_SIGNAL", "ABRT")])
+            .libsam_rs(Exit(3), &format!("instance 1, sam_{call}: 1, instance 2")) // theirs has no hang signal
     };
     let reaped = |name: &str, before: &str, crash: &str| {
         let crash = format!("start; {crash}sleep 20; raise SEGV");
@@ -62,13 +62,16 @@ fn forwarding() -> Vec<Row> {
         let instances: String = (1..=11).map(|id| format!("instance {id}, ")).collect();
         row(format!("a thread in the supervisor reaps {name}"))
             .steps(&scripts)
-            .ours(By(SIGKILL), &format!("{instances}the supervisor is idle"))
+            .libsam_rs(
+                KilledBy(SIGKILL),
+                &format!("{instances}the supervisor is idle"),
+            )
     };
     vec![
         row("SIGTERM to the supervisor")
             .steps(&["initialize 0; register; start; kill supervisor TERM; orphan; say alive"])
-            .theirs(By(SIGTERM), "instance 1, alive")
-            .ours(By(SIGTERM), "instance 1"),
+            .corosync(KilledBy(SIGTERM), "instance 1, alive")
+            .libsam_rs(KilledBy(SIGTERM), "instance 1"),
         sent("TERM", 6, "instance 1, in the instance"),
         sent("INT", 6, "instance 1, in the instance"),
         sent("QUIT", 6, "instance 1, in the instance"),
@@ -79,19 +82,19 @@ fn forwarding() -> Vec<Row> {
                 "start; exit 5",
                 "start; kill supervisor QUIT; await A; exit 6",
             ])
-            .ours(Exit(6), "instance 1, state, state, instance 2, instance 3, state"), // theirs dies of SIGQUIT
+            .libsam_rs(Exit(6), "instance 1, state, state, instance 2, instance 3, state"), // theirs dies of SIGQUIT
         sent("HUP", 5, "instance 1, in the instance, instance 2"),
         sent("USR1", 5, "instance 1, in the instance, instance 2"),
         terminal("Ctrl-Z in a terminal, then fg", "suspend", "note; on CONT set A", "await A; sleep 7500")
-            .ours(Exit(0), "instance 1, supervisor stopped, instance stopped, the job ended with 3"),
+            .libsam_rs(Exit(0), "instance 1, supervisor stopped, instance stopped, the job ended with 3"),
         terminal(
             "Ctrl-C in a terminal",
             "interrupt",
             "on INT { say SIGINT; set A }",
             "within 4000 await A; sleep 4000",
         )
-        .theirs_goes_wrong() // the supervisor dies of it
-        .ours(Exit(0), "instance 1, SIGINT, the job ended with 3"),
+        .corosync_misbehaves() // the supervisor dies of it
+        .libsam_rs(Exit(0), "instance 1, SIGINT, the job ended with 3"),
         // The kernel signals the session leader alone, which is the supervisor.
         terminal(
             "a session leader's terminal hangs up",
@@ -99,7 +102,7 @@ fn forwarding() -> Vec<Row> {
             "on HUP set A; on CONT set B",
             "await A; await B",
         )
-        .ours(Exit(0), "instance 1, the job ended with 3"),
+        .libsam_rs(Exit(0), "instance 1, the job ended with 3"),
         // The supervisor stops itself only right after a stop signal.
         row("a stop signal that the program ignores, SIGSTOP much later")
             .steps(&[
@@ -107,13 +110,13 @@ fn forwarding() -> Vec<Row> {
                 "start; kill supervisor TSTP; beat; sleep 1500; raise STOP; hang",
                 "exit 3",
             ])
-            .ours(Exit(3), "instance 1, instance 2"),
+            .libsam_rs(Exit(3), "instance 1, instance 2"),
         row("alarm, setitimer and timer_create before sam_register")
             .steps(&["on ALRM set Z; on VTALRM set Z; on PROF set Z; on USR2 set Z; itimers; \
                       timer USR2 10000 10000; initialize 0 quit; register; reset ALRM; reset VTALRM; \
                       reset PROF; reset USR2; compute 500; on ALRM { say SIGALRM; set A }; \
                       send ALRM; await A"])
-            .ours(Exit(0), "instance 1, SIGALRM"),
+            .libsam_rs(Exit(0), "instance 1, SIGALRM"),
         row("signals sent to the warm spare, then a crash")
             .steps(&[
                 "initialize 0; register",
@@ -121,14 +124,14 @@ fn forwarding() -> Vec<Row> {
                  kill spare 35; raise KILL",
                 "start; sleep 100; stop; exit 3",
             ])
-            .with(&[("SAM_STANDBY", "1"), ("SAM_LOG", "off")])
-            .ours(Exit(3), "instance 1, instance 2"), // theirs has no spare
+            .envs(&[("SAM_STANDBY", "1"), ("SAM_LOG", "off")])
+            .libsam_rs(Exit(3), "instance 1, instance 2"), // theirs has no spare
         in_handler("stop"),
         in_handler("finalize"),
         reaped("the instance", "", ""),
         // SIGCHLD alone does not wake the supervisor each time: the thread takes it, too.
         reaped("the instance, no pidfd", "without_pidfd; ", ""),
-        reaped("the warm spare", "", "").with(&[("SAM_STANDBY", "1")]),
+        reaped("the warm spare", "", "").envs(&[("SAM_STANDBY", "1")]),
         reaped("the instance, no descriptor available", "", "limit supervisor NOFILE 3; "),
         row("a hung instance that its supervisor may not signal")
             .steps(&[
@@ -136,6 +139,6 @@ fn forwarding() -> Vec<Row> {
                 "user 0; start; sleep 4000; say alive; user 65534; hang",
                 "exit 3",
             ])
-            .ours(Exit(3), "instance 1, alive, instance 2"),
+            .libsam_rs(Exit(3), "instance 1, alive, instance 2"),
     ]
 }

@@ -1,7 +1,7 @@
 //! Stopped processes, debuggers and clock changes. Silence counts only while the supervisor could
 //! have seen a heartbeat.
 
-use crate::common::Ended::Exit;
+use crate::common::Status::Exit;
 use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 
@@ -12,7 +12,7 @@ pub fn rows() -> Vec<Row> {
             format!("start; fork {{ {disturbance}; set A }}; beat; await A; say alive; stop");
         row(name)
             .steps(&["note; initialize 2400; register", &instance])
-            .ours(Exit(0), "instance 1, alive")
+            .libsam_rs(Exit(0), "instance 1, alive")
     };
     let alive = "instance 1, alive";
     let stop_both = "repeat 2 { kill instance STOP; sleep 200; kill supervisor STOP; sleep 7200; \
@@ -27,7 +27,7 @@ pub fn rows() -> Vec<Row> {
         let says = "instance 1, warned, instance 2, in time";
         row(name)
             .steps(&["note; initialize 1500; register", &instance, "elapsed 2990"])
-            .ours(Exit(0), says)
+            .libsam_rs(Exit(0), says)
     };
     vec![
         disturbed(
@@ -35,8 +35,8 @@ pub fn rows() -> Vec<Row> {
             stop_both,
         ),
         disturbed("SIGSTOP, then SIGCONT, of the supervisor", stop_supervisor)
-            .theirs(Exit(0), alive),
-        disturbed("SIGSTOP, then SIGCONT, of the instance", stop_instance).theirs(Exit(0), alive),
+            .corosync(Exit(0), alive),
+        disturbed("SIGSTOP, then SIGCONT, of the instance", stop_instance).corosync(Exit(0), alive),
         row("SIGSTOP of the instance without SIGCONT")
             .steps(&["note; initialize 2400; register", "start; raise STOP", ""])
             .both(Exit(0), "instance 1, instance 2"),
@@ -63,8 +63,8 @@ pub fn rows() -> Vec<Row> {
                 "start; await A; heartbeat; hang",
                 "",
             ])
-            .theirs(Exit(0), "instance 1, warned, instance 2")
-            .ours(Exit(0), "instance 1, warned, warned, instance 2"),
+            .corosync(Exit(0), "instance 1, warned, instance 2")
+            .libsam_rs(Exit(0), "instance 1, warned, warned, instance 2"),
         row("a debugger holds an instance that was killed")
             .steps(&[
                 "initialize 500; register",
@@ -72,6 +72,6 @@ pub fn rows() -> Vec<Row> {
                 "await B",
             ])
             .needs(Ability::Tracing)
-            .ours(Exit(0), "instance 1, the supervisor is idle, instance 2"),
+            .libsam_rs(Exit(0), "instance 1, the supervisor is idle, instance 2"),
     ]
 }

@@ -1,6 +1,6 @@
 //! The warning signal that a silent instance receives before it is killed.
 
-use crate::common::Ended::Exit;
+use crate::common::Status::Exit;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

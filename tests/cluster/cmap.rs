@@ -56,7 +56,7 @@ pub fn keys_follow_every_call_and_restart() {
     assert_state_after(&node, &mut program, &["stop"], "stopped");
     assert_state_after(&node, &mut program, &["start"], "running");
 
-    program.tell("raise 9");
+    program.send_line("raise 9");
     assert_eq!(program.hear("instance").number, 2);
     node.wait_for_state(&program, "stopped");
     assert_state_after(&node, &mut program, &["start"], "running");
@@ -67,7 +67,7 @@ pub fn keys_follow_every_call_and_restart() {
 
 pub fn program_built_for_corosyncs_libsam_runs_unchanged() {
     let node = Node::alone();
-    let program = Program::start(&node.namespace, &[], build(Built::WithOriginal, "steps"));
+    let program = Program::start(&node.namespace, &[], build(Built::WithCorosync, "steps"));
     let mut program = program.register(1500, RESTART | QUORUM | CMAP);
     let maps = node.namespace.process(program.supervisor).read("maps");
     assert!(
@@ -255,7 +255,7 @@ pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
     let node = Node::alone();
     let mut program = node.register(10_000, RESTART | QUORUM | CMAP);
     program.do_all(&["start"]);
-    program.tell("raise 9");
+    program.send_line("raise 9");
     for pid in [program.hear("register").pid, program.supervisor] {
         let maps = node.namespace.process(pid).read("maps");
         assert!(maps.contains("libsam.so.4"), "{maps}");

@@ -13,7 +13,7 @@ fn assert_supervised(program: &mut Program) {
     super::measures_time();
     for _ in 0..2 {
         let begin = program.does("time").at_ms;
-        program.tell("raise 11");
+        program.send_line("raise 11");
         let next = program.hear("register");
         assert!(
             next.at_ms < begin + LATE_MS,
@@ -96,7 +96,7 @@ pub fn frozen_corosync_leaves_last_quorum_state_in_force() {
     node.thaw();
     node.lose_quorum();
     program.hear("register");
-    program.tell("start");
+    program.send_line("start");
     program.starts_only_with_quorum(&node, 1000);
 }
 
@@ -139,14 +139,14 @@ pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
         took < 1000 + INTERVAL_MS + LATE_MS,
         "the end took {took} ms while corosync was frozen"
     );
-    failed.tell("raise 11");
+    failed.send_line("raise 11");
     failed.ends_with(128 + 11);
     node.thaw();
     node.wait_for_state(&failed, "failed");
     wait_until("the keys to go", || node.keys("").len() == 4);
     for helper in helpers {
         wait_until("the end of the cluster helper", || {
-            !node.namespace.process(helper).lives()
+            !node.namespace.process(helper).is_alive()
         });
     }
 }
@@ -173,7 +173,7 @@ pub fn cluster_helper_holds_no_pipe_of_application_and_ends_with_supervisor() {
     );
     node.namespace.signal(program.supervisor, Signal::SIGKILL);
     wait_until("the end of the cluster helper", || {
-        !node.namespace.process(helper).lives()
+        !node.namespace.process(helper).is_alive()
     });
 }
 

@@ -48,7 +48,7 @@ pub fn node_cut_off_loses_its_instance_in_time_and_others_keep_running() {
 
 pub fn hung_group_member_is_restarted_and_joins_again() {
     let cluster = Cluster::of_three();
-    let program = build(Built::WithOurs, "group_member");
+    let program = build(Built::WithLibsamRs, "group_member");
     let mut watcher = Program::start(&cluster.nodes[0].namespace, &[], &program);
     assert_eq!(watcher.hear("members").number, 1);
     let mut member = Program::start(&cluster.nodes[1].namespace, &[], &program);

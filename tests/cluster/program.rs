@@ -3,7 +3,7 @@
 use std::{ffi::OsStr, iter, process::Stdio};
 
 use super::{LATE_MS, corosync::Node, measures_time, namespace::Namespace, watch_for};
-use crate::common::{Built, Ended, Running, build, wait_until};
+use crate::common::{Built, Running, Status, build, wait_until};
 
 /// A line of the program: `<CLOCK_MONOTONIC in ms> <pid> <what> <number>`.
 #[derive(Debug, Clone)]
@@ -49,7 +49,7 @@ impl Program {
 
     /// Starts `c-tests/steps` in the same way.
     pub fn steps(namespace: &Namespace, before: &[&str]) -> Program {
-        Program::start(namespace, before, build(Built::WithOurs, "steps"))
+        Program::start(namespace, before, build(Built::WithLibsamRs, "steps"))
     }
 
     /// Lets the program call `sam_initialize`, and returns the code.
@@ -68,14 +68,14 @@ impl Program {
     }
 
     /// Writes a command to the program.
-    pub fn tell(&mut self, command: &str) {
-        self.running.tell(command);
+    pub fn send_line(&mut self, command: &str) {
+        self.running.send_line(command);
     }
 
     /// Writes commands that the program executes one after the other. An instance that has started must send heartbeats
     /// soon, and this process may be late.
     pub fn tell_all(&mut self, commands: &[&str]) {
-        commands.iter().for_each(|command| self.tell(command));
+        commands.iter().for_each(|command| self.send_line(command));
     }
 
     /// Waits for the next line about `what`, and skips other lines.
@@ -89,7 +89,7 @@ impl Program {
 
     /// Writes a command, waits for the line about it, and returns the line.
     pub fn does(&mut self, command: &str) -> Said {
-        self.tell(command);
+        self.send_line(command);
         self.hear_about(command)
     }
 
@@ -125,7 +125,7 @@ impl Program {
 
     /// Returns all that the program has written so far, standard error included.
     pub fn text(&self) -> String {
-        self.running.said().join("\n")
+        self.running.lines_so_far().join("\n")
     }
 
     /// Waits for a warning, and for the next instance about `grace_ms` later. Returns both lines.
@@ -153,15 +153,15 @@ impl Program {
 
     /// Lets the instance exit, which must end the supervisor with the same code.
     pub fn exit(&mut self, code: i32) {
-        self.tell(&format!("exit {code}"));
+        self.send_line(&format!("exit {code}"));
         self.ends_with(code);
     }
 
     /// Waits for the end of the program. `status` is its exit code, or 128 plus the number of the signal that kills it.
     pub fn ends_with(&mut self, status: i32) {
-        match self.running.end() {
-            Ended::By(signal) => assert_eq!(128 + signal as i32, status),
-            ended => assert_eq!(ended, Ended::Exit(status)),
+        match self.running.wait_for_exit() {
+            Status::KilledBy(signal) => assert_eq!(128 + signal as i32, status),
+            ended => assert_eq!(ended, Status::Exit(status)),
         }
     }
 }

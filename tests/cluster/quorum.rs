@@ -23,7 +23,7 @@ pub fn start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats(
     program.logs("must not run without quorum, sent SIGTERM");
     program.logs("after the loss of quorum and SIGTERM, sent SIGKILL");
 
-    program.tell("start");
+    program.send_line("start");
     assert_eq!(program.starts_only_with_quorum(&node, 3000).pid, next.pid);
     program.logs("quorum regained");
 }
@@ -40,7 +40,7 @@ pub fn wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start
     let mut program = Program::steps(&node.namespace, &variables).register(1000, RESTART | QUORUM);
     // As seen from outside, the supervisor is the child of nsenter(1).
     let supervisor = Process::of(program.running.pid()).first_child() as u32;
-    program.tell("start");
+    program.send_line("start");
     let waiting = manager.receive_until(supervisor, "EXTEND_TIMEOUT_USEC=30000000");
     assert!(
         waiting
@@ -96,7 +96,7 @@ pub fn stop_in_handler_of_quorum_warning_cancels_kill() {
     node.lose_quorum();
     let stopped = program.hear("stop");
     assert_eq!(stopped.number, 1);
-    program.tell("start");
+    program.send_line("start");
     assert_eq!(
         program.starts_only_with_quorum(&node, 1200).pid,
         stopped.pid
@@ -117,7 +117,7 @@ pub fn instance_waiting_for_quorum_handles_signals_and_can_be_ended() {
     let node = Node::without_quorum();
     let mut program = node.register(1000, RESTART | QUORUM | CMAP);
     let instance = program.does("on USR1 warn_signal TERM").pid;
-    program.tell("start");
+    program.send_line("start");
     node.wait_for_state(&program, "waiting for quorum");
     node.namespace.signal(instance, SIGUSR1);
     assert_eq!(program.hear("warn_signal").number, 1);
@@ -131,7 +131,7 @@ pub fn death_of_corosync_counts_as_quorum_loss_until_it_is_restarted() {
     program.do_all(&["start", "note", "beat"]);
     node.kill();
     program.is_warned_and_replaced(2000);
-    program.tell("start");
+    program.send_line("start");
     node.start();
     assert_eq!(program.hear("start").number, 1);
 }

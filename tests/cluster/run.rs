@@ -46,7 +46,7 @@ pub fn sam_run_runs_program_on_the_quorate_side_only() {
         cluster.cut_off(cut);
         programs[cut].logs("must not run without quorum, sent SIGTERM");
         wait_until("the end of the program without quorum", || {
-            !node.namespace.process(pids[cut]).lives()
+            !node.namespace.process(pids[cut]).is_alive()
         });
         watch_for(2000);
         assert!(

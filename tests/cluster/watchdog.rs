@@ -9,7 +9,7 @@ pub fn programs_that_owe_no_heartbeat_are_not_reported() {
     let mut without_interval = node.register(0, QUIT | CMAP);
     without_interval.do_all(&["start"]);
     let mut without_quorum = minority.register(1000, QUIT | CMAP | QUORUM);
-    without_quorum.tell("start");
+    without_quorum.send_line("start");
     watch_for(15_000);
     for (node, program) in [
         (&node, &not_started),
@@ -17,7 +17,7 @@ pub fn programs_that_owe_no_heartbeat_are_not_reported() {
         (&minority, &without_quorum),
     ] {
         node.assert_no_failure();
-        assert!(node.namespace.process(program.supervisor).lives());
+        assert!(node.namespace.process(program.supervisor).is_alive());
         assert!(node.keys_of(program).contains_key("state"));
     }
 }
@@ -56,7 +56,7 @@ pub fn hang_or_crash_under_quit_and_mark_failed_are_reported() {
         let node = Node::alone();
         let mut program = node.register(1000, policy | CMAP);
         program.tell_all(&["note", "start", failure]);
-        program.running.end();
+        program.running.wait_for_exit();
         node.logs(&format!("resource \"{}\" failed!", program.supervisor));
         // corosync stops feeding the watchdog, which resets the node, only if the key `recovery` is "quit".
         let stops_feeding = "NOT tickling the watchdog!";

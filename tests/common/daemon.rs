@@ -7,7 +7,7 @@ use nix::sys::socket::{
     self, ControlMessageOwned, MsgFlags, UnixAddr, UnixCredentials, recvmsg, sockopt,
 };
 
-use super::{PATIENCE, lines_until};
+use super::{TEST_TIMEOUT, lines_until};
 
 /// A socket for datagrams. The kernel keeps ten of them or more until the test reads (`max_dgram_qlen`).
 pub struct Daemon {
@@ -41,9 +41,9 @@ impl Daemon {
         Daemon { socket, name }
     }
 
-    /// Returns the next message and the pid of its sender, or `None` if no message arrives within `patience`.
-    pub fn receive(&self, patience: Duration) -> Option<(String, u32)> {
-        self.socket.set_read_timeout(Some(patience)).unwrap();
+    /// Returns the next message and the pid of its sender, or `None` if no message arrives within `timeout`.
+    pub fn receive(&self, timeout: Duration) -> Option<(String, u32)> {
+        self.socket.set_read_timeout(Some(timeout)).unwrap();
         let mut buffer = [0; 8192];
         let mut parts = [IoSliceMut::new(&mut buffer)];
         let mut space = nix::cmsg_space!(UnixCredentials);
@@ -74,7 +74,7 @@ impl Daemon {
 
     /// Returns the messages up to one that contains `text`. All must come from the supervisor: systemd ignores others.
     pub fn receive_until(&self, supervisor: u32, text: &str) -> Vec<String> {
-        let messages = iter::from_fn(|| self.receive(PATIENCE));
+        let messages = iter::from_fn(|| self.receive(TEST_TIMEOUT));
         let messages =
             messages.inspect(|(message, sender)| assert_eq!(*sender, supervisor, "{message:?}"));
         lines_until(messages.map(|(message, _)| message), text)

@@ -43,7 +43,7 @@ const PHRASES: [(&str, &str); 37] = [
 ];
 
 /// Returns the step of a log line.
-pub fn step(line: &str) -> &'static str {
+pub fn event_of(line: &str) -> &'static str {
     let phrase = PHRASES.iter().find(|(phrase, _)| line.contains(phrase));
     phrase
         .unwrap_or_else(|| panic!("a log line of no known step: {line:?}"))

@@ -26,22 +26,22 @@ use nix::unistd::Pid;
 
 use machine::{Ability, require};
 pub use process::Process;
-pub use running::{Ended, Outcome, PATIENCE, Running, reset_process_state};
+pub use running::{Outcome, Running, Status, TEST_TIMEOUT, reset_process_state};
 
 /// The library that a program runs with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Library {
     /// Corosync's libsam (Debian's libsam4), as the loader finds it.
-    Original,
+    Corosync,
     /// This library, found by `LD_LIBRARY_PATH`.
-    Ours,
+    LibsamRs,
     /// This library, forced in by `LD_PRELOAD`.
-    OursPreloaded,
+    LibsamRsPreloaded,
 }
 
 /// Returns `true` if programs can be built and run with corosync's libsam. The prebuilt programs of
 /// SAM_PROGRAMS run only with this library.
-pub fn has_original() -> bool {
+pub fn has_corosync_libsam() -> bool {
     env::var_os("SAM_PROGRAMS").is_none() && machine::probe(Ability::CorosyncLibsam).is_ok()
 }
 
@@ -49,10 +49,10 @@ pub fn has_original() -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Built {
     /// Corosync's headers and libsam, with which distributions have built their programs so far.
-    WithOriginal,
+    WithCorosync,
     /// The installed headers and library of libsam-rs.
-    WithOurs,
-    /// As `WithOurs`, with gcc's or clang's address and undefined-behaviour sanitizers.
+    WithLibsamRs,
+    /// As `WithLibsamRs`, with gcc's or clang's address and undefined-behaviour sanitizers.
     Sanitized,
 }
 
@@ -76,7 +76,7 @@ pub struct Program {
 
 /// Removes this library's settings (`SAM_*`) from the environment of `command`, so that those of the caller do not
 /// change the tests.
-pub fn forget_settings(command: &mut Command) {
+pub fn remove_sam_variables(command: &mut Command) {
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SAM_")) {
         command.env_remove(name);
     }
@@ -87,7 +87,7 @@ impl Program {
     pub fn named(command: &str) -> Program {
         let words = command.split(' ').map(str::to_owned).collect();
         Program {
-            built: Built::WithOurs,
+            built: Built::WithLibsamRs,
             words,
             variables: vec![],
             through: vec![],
@@ -108,7 +108,7 @@ impl Program {
     }
 
     /// Sets these variables in the environment of the program.
-    pub fn with(mut self, variables: &[(&str, &str)]) -> Program {
+    pub fn envs(mut self, variables: &[(&str, &str)]) -> Program {
         self.variables.extend(
             variables
                 .iter()
@@ -118,7 +118,7 @@ impl Program {
     }
 
     /// Starts the program through other commands, which become the program by exec.
-    pub fn through(self, words: &[&str]) -> Program {
+    pub fn wrapped_by(self, words: &[&str]) -> Program {
         Program {
             through: words.iter().map(|word| (*word).to_owned()).collect(),
             ..self
@@ -139,7 +139,7 @@ impl Program {
             .through
             .iter()
             .map(|word| match word.strip_prefix("c-tests/") {
-                Some(name) => build(Built::WithOurs, name).display().to_string(),
+                Some(name) => build(Built::WithLibsamRs, name).display().to_string(),
                 None => word.clone(),
             });
         let words: Vec<String> = through
@@ -160,12 +160,12 @@ impl Program {
 
     /// Returns the files that the program needs: itself, the loader, and each shared library.
     pub fn files(&self) -> Vec<PathBuf> {
-        [vec![self.path()], loaded(&self.path(), Library::Ours)].concat()
+        [vec![self.path()], loaded(&self.path(), Library::LibsamRs)].concat()
     }
 
     /// Starts the program with this library.
     pub fn start(&self) -> Running {
-        self.start_with(Library::Ours)
+        self.start_with(Library::LibsamRs)
     }
 
     pub fn start_with(&self, library: Library) -> Running {
@@ -174,7 +174,7 @@ impl Program {
 
     /// Starts the program with another standard error than a pipe to the test.
     pub fn start_with_stderr(&self, stderr: &impl AsFd) -> Running {
-        let mut command = self.command(Library::Ours);
+        let mut command = self.command(Library::LibsamRs);
         command.stderr(
             stderr
                 .as_fd()
@@ -191,7 +191,7 @@ impl Program {
 
     /// Runs the program with this library to its end.
     pub fn run(&self) -> Outcome {
-        self.start().finish(PATIENCE)
+        self.start().finish(TEST_TIMEOUT)
     }
 }
 
@@ -223,9 +223,9 @@ pub fn lines_until(mut lines: impl Iterator<Item = String>, text: &str) -> Vec<S
     taken
 }
 
-/// Waits until `answer` returns a value. Returns `None` if it has not after `PATIENCE`.
+/// Waits until `answer` returns a value. Returns `None` if it has not after `TEST_TIMEOUT`.
 pub fn wait_for<T>(mut answer: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let answer = answer();
         if answer.is_some() || Instant::now() > deadline {
@@ -235,12 +235,12 @@ pub fn wait_for<T>(mut answer: impl FnMut() -> Option<T>) -> Option<T> {
     }
 }
 
-/// Waits until `answer` returns a value. Fails if it has not after `PATIENCE`.
+/// Waits until `answer` returns a value. Fails if it has not after `TEST_TIMEOUT`.
 pub fn eventually<T>(what: &str, answer: impl FnMut() -> Option<T>) -> T {
-    wait_for(answer).unwrap_or_else(|| panic!("waited {PATIENCE:?} for {what}"))
+    wait_for(answer).unwrap_or_else(|| panic!("waited {TEST_TIMEOUT:?} for {what}"))
 }
 
-/// Waits until a condition is true. Fails if it is not after `PATIENCE`.
+/// Waits until a condition is true. Fails if it is not after `TEST_TIMEOUT`.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     eventually(what, || condition().then_some(()));
 }
@@ -272,7 +272,7 @@ pub fn build(built: Built, name: &str) -> PathBuf {
 /// without a compiler, the programs are in that folder.
 fn compile(built: Built, name: &str) -> PathBuf {
     if let Some(folder) = env::var_os("SAM_PROGRAMS") {
-        assert_eq!(built, Built::WithOurs, "a program of SAM_PROGRAMS");
+        assert_eq!(built, Built::WithLibsamRs, "a program of SAM_PROGRAMS");
         return Path::new(&folder).join(name);
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("c-tests/{built:?}"));
@@ -286,9 +286,9 @@ fn compile(built: Built, name: &str) -> PathBuf {
         .args(WARNINGS)
         .args(sources_of(name));
     match built {
-        Built::WithOurs => use_our_library(&mut compiler),
+        Built::WithLibsamRs => use_our_library(&mut compiler),
         Built::Sanitized => use_our_library(compiler.args(SANITIZERS)),
-        Built::WithOriginal => require(&[Ability::CorosyncLibsam]),
+        Built::WithCorosync => require(&[Ability::CorosyncLibsam]),
     }
     if name == "group_member" {
         require(&[Ability::CorosyncClients]);
@@ -308,7 +308,7 @@ fn use_our_library(compiler: &mut Command) {
 
 /// Returns the source of a program: `c-tests/NAME.c`, or all C files in `c-tests/NAME/`.
 fn sources_of(name: &str) -> Vec<PathBuf> {
-    let directory = shell::sources().join("c-tests").join(name);
+    let directory = shell::source_dir().join("c-tests").join(name);
     let Ok(entries) = fs::read_dir(&directory) else {
         return vec![directory.with_extension("c")];
     };
@@ -325,10 +325,10 @@ fn with_library(mut command: Command, library: Library) -> Command {
         .env_remove("LD_LIBRARY_PATH")
         .env_remove("LD_PRELOAD");
     match library {
-        Library::Original => &mut command,
-        Library::Ours => command.env("LD_LIBRARY_PATH", prefix().join("lib")),
+        Library::Corosync => &mut command,
+        Library::LibsamRs => command.env("LD_LIBRARY_PATH", prefix().join("lib")),
         // LD_PRELOAD separates its entries by spaces, so it cannot name a path that contains one.
-        Library::OursPreloaded => command
+        Library::LibsamRsPreloaded => command
             .env("LD_PRELOAD", "./libsam.so.4")
             .current_dir(prefix().join("lib")),
     };
@@ -373,7 +373,7 @@ fn check_library(program: &Path, library: Library) {
         let is_ours = found[0].canonicalize().unwrap() == ours;
         assert_eq!(
             is_ours,
-            library != Library::Original,
+            library != Library::Corosync,
             "{program:?} finds {found:?} for {library:?}"
         );
     }

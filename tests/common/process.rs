@@ -29,7 +29,7 @@ impl Process {
     }
 
     /// Returns `true` if the process exists and is not a zombie.
-    pub fn lives(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.status("State")
             .starts_with(|state| state != 'Z' && state != 'X')
     }

@@ -4,23 +4,23 @@
 use std::{env, time::Duration};
 
 use super::{
-    Ended, Library, Outcome, PATIENCE, Program, has_original,
+    Library, Outcome, Program, Status, TEST_TIMEOUT, has_corosync_libsam,
     machine::{Ability, require},
     runner::{allow_lateness, skip},
 };
 
 /// The time limit for corosync's libsam where it is expected to go wrong.
-const GLANCE: Duration = Duration::from_secs(5);
+const EXPECTED_FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for corosync's libsam in a row that asserts nothing about it.
-const CURIOSITY: Duration = Duration::from_secs(20);
+const UNCHECKED_RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The end of a program, and the lines that it prints until then, joined by `, `.
-type Shown = (Ended, String);
+type Shown = (Status, String);
 
 /// The behaviour of corosync's libsam in a row. A row asserts only behaviour that does not depend on uninitialised
 /// memory, on a race or on the speed of the machine.
 enum Theirs {
-    /// The program ends in this way, and prints these lines. A program that hangs (`Never`) may print only the first ones.
+    /// The program ends in this way, and prints these lines. A program that hangs (`TimedOut`) may print only the first ones.
     Shows(Shown),
     /// The program ends or prints otherwise than with this library, and not in the same way in each run.
     GoesWrong,
@@ -46,7 +46,7 @@ pub fn row(name: impl Into<String>) -> Row {
         needs: None,
         lateness: None,
         theirs: Theirs::Varies,
-        ours: (Ended::Never, String::new()),
+        ours: (Status::TimedOut, String::new()),
     }
 }
 
@@ -73,17 +73,17 @@ impl Row {
     }
 
     /// Sets these variables in the environment of the program.
-    pub fn with(self, variables: &[(&str, &str)]) -> Row {
+    pub fn envs(self, variables: &[(&str, &str)]) -> Row {
         Row {
-            program: self.program.with(variables),
+            program: self.program.envs(variables),
             ..self
         }
     }
 
     /// Starts the program through another command.
-    pub fn through(self, words: &[&str]) -> Row {
+    pub fn wrapped_by(self, words: &[&str]) -> Row {
         Row {
-            program: self.program.through(words),
+            program: self.program.wrapped_by(words),
             ..self
         }
     }
@@ -104,29 +104,29 @@ impl Row {
         }
     }
 
-    pub fn theirs(self, ended: Ended, says: &str) -> Row {
+    pub fn corosync(self, ended: Status, says: &str) -> Row {
         Row {
             theirs: Theirs::Shows((ended, says.to_owned())),
             ..self
         }
     }
 
-    pub fn theirs_goes_wrong(self) -> Row {
+    pub fn corosync_misbehaves(self) -> Row {
         Row {
             theirs: Theirs::GoesWrong,
             ..self
         }
     }
 
-    pub fn ours(self, ended: Ended, says: &str) -> Row {
+    pub fn libsam_rs(self, ended: Status, says: &str) -> Row {
         Row {
             ours: (ended, says.to_owned()),
             ..self
         }
     }
 
-    pub fn both(self, ended: Ended, says: &str) -> Row {
-        self.theirs(ended, says).ours(ended, says)
+    pub fn both(self, ended: Status, says: &str) -> Row {
+        self.corosync(ended, says).libsam_rs(ended, says)
     }
 
     /// Returns `true` if the row expects the same of both libraries.
@@ -137,7 +137,7 @@ impl Row {
     /// Returns `true` if the row runs with corosync's libsam, too.
     fn compares(&self) -> bool {
         let differs = !self.is_shared() && !matches!(self.theirs, Theirs::Varies);
-        has_original() && (differs || compares_all())
+        has_corosync_libsam() && (differs || compares_all())
     }
 
     /// Runs the program. Returns the outcomes with corosync's libsam, if the row runs with it, and with this library.
@@ -153,16 +153,16 @@ impl Row {
             env::var("SAM_STANDBY").map(|value| ("SAM_STANDBY".to_owned(), value)),
         );
         let theirs = self.compares().then(|| {
-            let theirs = program.start_with(Library::Original);
+            let theirs = program.start_with(Library::Corosync);
             match self.theirs {
-                Theirs::Shows((Ended::Never, _)) => theirs.finish_when_stuck(),
-                Theirs::Shows(_) => theirs.finish(PATIENCE),
-                Theirs::GoesWrong => theirs.finish(GLANCE),
-                Theirs::Varies => theirs.finish(CURIOSITY),
+                Theirs::Shows((Status::TimedOut, _)) => theirs.finish_when_stuck(),
+                Theirs::Shows(_) => theirs.finish(TEST_TIMEOUT),
+                Theirs::GoesWrong => theirs.finish(EXPECTED_FAILURE_TIMEOUT),
+                Theirs::Varies => theirs.finish(UNCHECKED_RUN_TIMEOUT),
             }
         });
         let ours = program.run();
-        if let Some(reason) = ours.left_out() {
+        if let Some(reason) = ours.skip_reason() {
             skip(reason);
         }
         (theirs, ours)
@@ -180,8 +180,9 @@ impl Row {
         let is_as_written = match &self.theirs {
             Theirs::Varies => true,
             Theirs::GoesWrong => !self.holds(theirs),
-            Theirs::Shows((Ended::Never, says)) => {
-                theirs.ended == Ended::Never && says.starts_with(&theirs.says().join(", "))
+            Theirs::Shows((Status::TimedOut, says)) => {
+                theirs.ended == Status::TimedOut
+                    && says.starts_with(&theirs.stdout_lines().join(", "))
             }
             Theirs::Shows(shown) => is(theirs, shown),
         };
@@ -194,7 +195,7 @@ impl Row {
     /// Returns a short description of an outcome: the first line that is not as promised, otherwise the last line and the
     /// end.
     pub fn describe(&self, outcome: &Outcome) -> String {
-        let says = outcome.says();
+        let says = outcome.stdout_lines();
         let expected = self.ours.1.split(", ");
         let wrong = says
             .iter()
@@ -206,5 +207,7 @@ impl Row {
 }
 
 fn is(outcome: &Outcome, (ended, says): &Shown) -> bool {
-    outcome.ended == *ended && outcome.says().join(", ") == *says && outcome.left_behind.is_empty()
+    outcome.ended == *ended
+        && outcome.stdout_lines().join(", ") == *says
+        && outcome.left_behind.is_empty()
 }

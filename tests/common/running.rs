@@ -18,7 +18,7 @@ use nix::{errno::Errno, fcntl::OFlag, sys::prctl};
 use super::{Process, lock, log, runner, unique_name};
 
 /// The time limit for anything that must happen, long enough for a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A program counts as stuck, or a process as left behind, when no process has run for this long.
 const STILL: Duration = Duration::from_secs(4);
 /// The time between two looks at the processes of a program.
@@ -26,23 +26,23 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The end of the process that the test started, which becomes the supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum Status {
     /// Ended with an exit code.
     Exit(i32),
     /// Killed by a signal.
-    By(Signal),
+    KilledBy(Signal),
     /// Killed by a real-time signal, given by its number.
-    ByRealTime(i32),
+    KilledByRealTime(i32),
     /// Still there when the time limit of the test had passed.
-    Never,
+    TimedOut,
 }
 
-impl From<ExitStatus> for Ended {
-    fn from(status: ExitStatus) -> Ended {
+impl From<ExitStatus> for Status {
+    fn from(status: ExitStatus) -> Status {
         match (status.code(), status.signal()) {
-            (Some(code), _) => Ended::Exit(code),
+            (Some(code), _) => Status::Exit(code),
             (_, Some(number)) => {
-                Signal::try_from(number).map_or(Ended::ByRealTime(number), Ended::By)
+                Signal::try_from(number).map_or(Status::KilledByRealTime(number), Status::KilledBy)
             }
             _ => unreachable!("a process that was waited for has ended"),
         }
@@ -100,7 +100,7 @@ impl Line {
     /// Returns the step if this is a line of the library's log.
     fn step(&self) -> Option<&'static str> {
         (self.source == Source::Error && self.text.starts_with("sam["))
-            .then(|| log::step(&self.text))
+            .then(|| log::event_of(&self.text))
     }
 }
 
@@ -164,11 +164,11 @@ impl Transcript {
             .expect("start a reader thread");
     }
 
-    /// Waits until `is_there` is true of the lines, all pipes are closed, or `PATIENCE` has passed.
+    /// Waits until `is_there` is true of the lines, all pipes are closed, or `TEST_TIMEOUT` has passed.
     fn wait(&self, is_there: impl Fn(&[Line]) -> bool) -> MutexGuard<'_, Text> {
         let goes_on = |text: &mut Text| text.open > 0 && !is_there(&text.lines);
         self.more
-            .wait_timeout_while(self.text(), PATIENCE, goes_on)
+            .wait_timeout_while(self.text(), TEST_TIMEOUT, goes_on)
             .unwrap_or_else(PoisonError::into_inner)
             .0
     }
@@ -243,7 +243,7 @@ impl Running {
     }
 
     /// Writes a line to the program's standard input, which must be a pipe.
-    pub fn tell(&mut self, line: &str) {
+    pub fn send_line(&mut self, line: &str) {
         self.note(line.to_owned());
         let input = self
             .child
@@ -278,14 +278,14 @@ impl Running {
     }
 
     /// Waits until the program has printed a line that contains `part` on standard error, and returns that line.
-    pub fn wait_for_error(&self, part: &str) -> String {
+    pub fn wait_for_stderr(&self, part: &str) -> String {
         self.wait_for_line(part, |line| {
             line.source == Source::Error && line.text.contains(part)
         })
     }
 
     /// Waits until the library has logged a line of this step on standard error, and returns that line.
-    pub fn wait_for_step(&self, step: &str) -> String {
+    pub fn wait_for_log_event(&self, step: &str) -> String {
         self.wait_for_line(step, |line| line.step() == Some(step))
     }
 
@@ -293,7 +293,7 @@ impl Running {
         let text = self.transcript.wait(|lines| lines.iter().any(&is_wanted));
         let found = text.lines.iter().find(|line| is_wanted(line));
         found
-            .unwrap_or_else(|| panic!("the program did not print {what:?} within {PATIENCE:?}"))
+            .unwrap_or_else(|| panic!("the program did not print {what:?} within {TEST_TIMEOUT:?}"))
             .text
             .clone()
     }
@@ -307,7 +307,7 @@ impl Running {
         let next = next(&text.lines);
         assert!(
             next.is_some() || text.open == 0,
-            "the program printed nothing for {PATIENCE:?}"
+            "the program printed nothing for {TEST_TIMEOUT:?}"
         );
         self.read = next? + 1;
         Some(text.lines[next?].text.clone())
@@ -319,38 +319,38 @@ impl Running {
     }
 
     /// Returns all lines that the program has written so far.
-    pub fn said(&self) -> Vec<String> {
+    pub fn lines_so_far(&self) -> Vec<String> {
         said(&self.transcript.text().lines)
     }
 
     /// Waits for the end of the process that the test started.
-    pub fn end(&mut self) -> Ended {
-        self.wait(PATIENCE, false, |program| program.status().is_some());
+    pub fn wait_for_exit(&mut self) -> Status {
+        self.wait(TEST_TIMEOUT, false, |program| program.status().is_some());
         self.status()
-            .unwrap_or_else(|| panic!("the program did not end within {PATIENCE:?}"))
+            .unwrap_or_else(|| panic!("the program did not end within {TEST_TIMEOUT:?}"))
             .into()
     }
 
     /// Waits for the end of every process that the program has started. Returns the processes that do not end.
-    pub fn left_behind(&mut self, patience: Duration) -> Vec<String> {
-        if self.wait(patience, true, Running::is_gone) {
+    pub fn left_behind(&mut self, timeout: Duration) -> Vec<String> {
+        if self.wait(timeout, true, Running::is_gone) {
             vec![]
         } else {
             self.processes().into_keys().collect()
         }
     }
 
-    /// Waits for the program and every process it started. Ends what is left after `patience`.
-    pub fn finish(self, patience: Duration) -> Outcome {
-        self.finish_or_stick(patience, false)
+    /// Waits for the program and every process it started. Ends what is left after `timeout`.
+    pub fn finish(self, timeout: Duration) -> Outcome {
+        self.finish_or_stick(timeout, false)
     }
 
     /// Waits as `finish` does. `c-tests/steps` must exit with 0 after so many instances, which print nothing else.
     pub fn expect_instances(self, count: usize) -> Outcome {
-        let outcome = self.finish(PATIENCE);
+        let outcome = self.finish(TEST_TIMEOUT);
         let says: Vec<String> = (1..=count).map(|id| format!("instance {id}")).collect();
         outcome.expect(
-            Ended::Exit(0),
+            Status::Exit(0),
             &says.iter().map(String::as_str).collect::<Vec<_>>(),
         );
         outcome
@@ -358,18 +358,18 @@ impl Running {
 
     /// Waits as `finish` does, but ends the program as soon as it is stuck: none of its processes has run for a while.
     pub fn finish_when_stuck(self) -> Outcome {
-        self.finish_or_stick(PATIENCE, true)
+        self.finish_or_stick(TEST_TIMEOUT, true)
     }
 
     /// Waits for the program, ends what it leaves behind, and returns what happened.
-    fn finish_or_stick(mut self, patience: Duration, may_stick: bool) -> Outcome {
-        self.wait(patience, may_stick, |program| program.status().is_some());
+    fn finish_or_stick(mut self, timeout: Duration, may_stick: bool) -> Outcome {
+        self.wait(timeout, may_stick, |program| program.status().is_some());
         let status = self.status();
         let lived = self.started.elapsed();
         let said_so_far = self.transcript.text().lines.len();
-        // A program that has not ended leaves nothing behind: all of it is still there, which `Never` says.
+        // A program that has not ended leaves nothing behind: all of it is still there, which `TimedOut` says.
         let left_behind = if status.is_some() {
-            self.left_behind(patience)
+            self.left_behind(timeout)
         } else {
             vec![]
         };
@@ -383,7 +383,7 @@ impl Running {
         if status.is_none() {
             lines.truncate(said_so_far);
         }
-        let ended = status.map_or(Ended::Never, Ended::from);
+        let ended = status.map_or(Status::TimedOut, Status::from);
         Outcome {
             title: self.title.clone(),
             ended,
@@ -398,10 +398,10 @@ impl Running {
         self.child.try_wait().expect("wait for a test program")
     }
 
-    /// Waits until `is_done`. Returns `false` after `patience`, or when the program is stuck if `may_stick`.
+    /// Waits until `is_done`. Returns `false` after `timeout`, or when the program is stuck if `may_stick`.
     fn wait(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         may_stick: bool,
         is_done: fn(&mut Running) -> bool,
     ) -> bool {
@@ -414,7 +414,7 @@ impl Running {
                 looked = Instant::now();
                 moved = if seen == before { moved } else { looked };
             }
-            if looked - moved >= STILL || begin.elapsed() > patience {
+            if looked - moved >= STILL || begin.elapsed() > timeout {
                 return false;
             }
             thread::sleep(Duration::from_millis(5));
@@ -447,7 +447,7 @@ impl Running {
 
     /// Kills every remaining process of the program.
     fn end_all(&mut self) {
-        let is_gone = self.wait(PATIENCE, false, |program| {
+        let is_gone = self.wait(TEST_TIMEOUT, false, |program| {
             if !program.group_is_gone() {
                 let _ = killpg(program.group, Signal::SIGKILL);
             }
@@ -458,7 +458,7 @@ impl Running {
         });
         assert!(
             is_gone || thread::panicking(),
-            "{}: still there {PATIENCE:?} after SIGKILL",
+            "{}: still there {TEST_TIMEOUT:?} after SIGKILL",
             self.title
         );
     }
@@ -535,7 +535,7 @@ impl Display for Running {
 pub struct Outcome {
     title: String,
     /// The end of the process that the test started.
-    pub ended: Ended,
+    pub ended: Status,
     /// The wait status of that process, or `None` if it had not ended.
     pub status: Option<ExitStatus>,
     /// The time from the start to the end of that process.
@@ -563,19 +563,19 @@ impl Outcome {
     }
 
     /// Returns the lines that the program printed, without its notes (`# ..`).
-    pub fn says(&self) -> Vec<&str> {
+    pub fn stdout_lines(&self) -> Vec<&str> {
         self.from(Source::Output)
             .filter(|text| !text.starts_with('#'))
             .collect()
     }
 
     /// Returns the lines that the program wrote to standard error.
-    pub fn errors(&self) -> Vec<String> {
+    pub fn stderr_lines(&self) -> Vec<String> {
         self.from(Source::Error).map(str::to_owned).collect()
     }
 
     /// Returns the steps of the lines that the library logged on standard error.
-    pub fn steps(&self) -> Vec<&'static str> {
+    pub fn log_events(&self) -> Vec<&'static str> {
         self.lines.iter().filter_map(Line::step).collect()
     }
 
@@ -598,21 +598,21 @@ impl Outcome {
     }
 
     /// Returns `true` if the program ended with `ended`, printed exactly `says`, and left no process behind.
-    pub fn is(&self, ended: Ended, says: &[&str]) -> bool {
-        self.ended == ended && self.says() == says && self.left_behind.is_empty()
+    pub fn is(&self, ended: Status, says: &[&str]) -> bool {
+        self.ended == ended && self.stdout_lines() == says && self.left_behind.is_empty()
     }
 
     /// Returns the reason why the program cannot run on this machine, if it printed one.
-    pub fn left_out(&self) -> Option<&str> {
-        self.says()
+    pub fn skip_reason(&self) -> Option<&str> {
+        self.stdout_lines()
             .into_iter()
             .find_map(|line| line.strip_prefix("left out: "))
     }
 
     /// Fails unless `is` returns `true`. Ends the calling test as skipped if the program printed that it cannot run
     /// here.
-    pub fn expect(&self, ended: Ended, says: &[&str]) {
-        if let Some(reason) = self.left_out() {
+    pub fn expect(&self, ended: Status, says: &[&str]) {
+        if let Some(reason) = self.skip_reason() {
             runner::skip(reason);
         }
         assert!(

@@ -34,13 +34,13 @@ pub fn assert_contains(text: &str, parts: &[&str]) {
 }
 
 /// Returns the folder of the sources.
-pub fn sources() -> &'static Path {
+pub fn source_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Returns the text of a file. A relative path begins at the sources.
 pub fn read(path: impl AsRef<Path>) -> String {
-    fs::read_to_string(sources().join(path)).unwrap()
+    fs::read_to_string(source_dir().join(path)).unwrap()
 }
 
 /// Returns the files and links below a folder, sorted, and relative to it.

@@ -6,7 +6,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::{env, fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use super::machine::require_programs;
-use super::{Running, WARNINGS, forget_settings, prefix, unique_name};
+use super::{Running, WARNINGS, prefix, remove_sam_variables, unique_name};
 
 /// The time limit for a command, far longer than any takes on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -17,7 +17,7 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
     require_programs(&[&program.as_ref().to_string_lossy()]);
 
     let mut command = Command::new(program);
-    forget_settings(&mut command);
+    remove_sam_variables(&mut command);
     command
         .env("LD_LIBRARY_PATH", prefix().join("lib"))
         .env("SAM_LOG", "off");

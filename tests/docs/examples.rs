@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use crate::common::machine::{Ability, require};
 use crate::common::shell::{assert_contains, cmd, exits, files, output, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
-use crate::common::{Ended, PATIENCE, Running, signal};
+use crate::common::{Running, Status, TEST_TIMEOUT, signal};
 
 /// Compiles an example with the first compiler if it is in C, and otherwise with the second.
 fn compile_with([c, cxx]: [&str; 2], scratch: &Scratch, file: &str) -> PathBuf {
@@ -138,7 +138,7 @@ fn python_program_that_crashes_is_restarted_with_its_data() {
 /// Sends a server one line. Returns the connection and the answer, which is empty if the server closes the connection.
 fn ask(server: SocketAddr, line: &str) -> (TcpStream, String) {
     let mut client = TcpStream::connect(server).unwrap_or_else(|error| panic!("{line}: {error}"));
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.write_all(line.as_bytes()).unwrap();
     let mut answer = [0; 64];
     // A server that dies before it reads the line resets the connection.
@@ -168,7 +168,7 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     assert_eq!(ask(address, "crash\n").1, "");
     // The kernel accepts the connection although there is no instance. The next instance answers.
     let waiting = TcpStream::connect(address).expect("connect during the restart delay");
-    let said = server.said();
+    let said = server.lines_so_far();
     assert!(
         !said.iter().any(|line| line.starts_with("instance 2")),
         "connected too late: {said:?}"
@@ -178,7 +178,7 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
 
     let mut hung = TcpStream::connect(address).unwrap();
     hung.write_all(b"hang\n").unwrap();
-    server.wait_for_error("instance 2 hangs");
+    server.wait_for_stderr("instance 2 hangs");
     assert_eq!(ask(address, "add 1\n").1, "7\n");
     signal(server.pid(), Signal::SIGTERM);
     let serves = [
@@ -187,8 +187,8 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
         "instance 3 serves, sum 6",
     ];
     let port = format!("port {port}");
-    server.finish(PATIENCE).expect(
-        Ended::Exit(0),
+    server.finish(TEST_TIMEOUT).expect(
+        Status::Exit(0),
         &[&[&*port], &serves[..], &["instance 3 stops"]].concat(),
     );
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require, require_programs};
-use crate::common::shell::{assert_contains, cmd, files, output, read, sources};
+use crate::common::shell::{assert_contains, cmd, files, output, read, source_dir};
 use crate::common::tools::Scratch;
 
 /// Returns the text of a section of README.
@@ -66,7 +66,7 @@ fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
     let mut shell = cmd!("bash", "-euc", format!("{WORLD}{script}"));
     shell.current_dir(&home).env("HOME", &home);
     shell
-        .env("SOURCES", sources())
+        .env("SOURCES", source_dir())
         .env("PROGRAM", program)
         .env_remove("LD_LIBRARY_PATH");
     shell.env("SAM_NAME", format!("{program}-{}", std::process::id()));
@@ -193,7 +193,7 @@ fn relative_links_lead_to_existing_files_and_headings() {
     let mut seen = 0;
     let documents = ["", "docs"]
         .into_iter()
-        .flat_map(|folder| sources().join(folder).read_dir().unwrap());
+        .flat_map(|folder| source_dir().join(folder).read_dir().unwrap());
     let documents = documents.map(|entry| entry.unwrap().path());
     for document in documents.filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
         let text = read(&document);
@@ -240,7 +240,7 @@ fn files_that_the_documents_name_exist() {
         "benches",
     ];
     let paths = |folder| {
-        files(&sources().join(folder))
+        files(&source_dir().join(folder))
             .into_iter()
             .map(move |file| Path::new(folder).join(file))
     };
@@ -255,7 +255,7 @@ fn files_that_the_documents_name_exist() {
             .filter(|code| !code.contains(char::is_whitespace));
         for name in words.filter(|word| word.ends_with(".rs") || word.starts_with("src/")) {
             let is_there =
-                sources().join(name).exists() || known.iter().any(|path| path.ends_with(name));
+                source_dir().join(name).exists() || known.iter().any(|path| path.ends_with(name));
             assert!(is_there, "{document} names {name}, which does not exist");
             seen += 1;
         }

@@ -4,11 +4,13 @@ use nix::sys::signal::Signal::SIGTERM;
 
 use super::{ONE_HANG, chrooted, program};
 use crate::common::machine::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
-use crate::common::{Ended::Exit, PATIENCE, Process, Program, signal, tools::Scratch, wait_until};
+use crate::common::{
+    Process, Program, Status::Exit, TEST_TIMEOUT, signal, tools::Scratch, wait_until,
+};
 
 fn contained(program: Program) -> Program {
     require(&[Ability::Container]);
-    program.through(&unshare(CONTAINER))
+    program.wrapped_by(&unshare(CONTAINER))
 }
 
 /// Process 1 cannot end by a signal of its own, so the supervisor exits with the status that a shell would report.
@@ -20,7 +22,7 @@ pub fn process_1_exits_as_its_last_instance_ended() {
         ("raise SEGV", 139),
     ] {
         let outcome = contained(program(0, &[end]))
-            .with(&[("SAM_RESTART_LIMIT", "2/3600")])
+            .envs(&[("SAM_RESTART_LIMIT", "2/3600")])
             .run();
         outcome.expect(Exit(code), &["instance 1", "instance 2", "instance 3"]);
     }
@@ -31,12 +33,14 @@ pub fn sigterm_to_process_1_stops_the_container() {
     container.instance(1);
     // From outside of the namespace, as container engines do it. Process 1 is the only child of unshare(1).
     signal(Process::of(container.pid()).first_child(), SIGTERM);
-    let line = container.wait_for_step("stopping");
+    let line = container.wait_for_log_event("stopping");
     assert!(
         line.contains("SIGTERM passed on"),
         "no sender has a pid in the container: {line}"
     );
-    container.finish(PATIENCE).expect(Exit(4), &["instance 1"]);
+    container
+        .finish(TEST_TIMEOUT)
+        .expect(Exit(4), &["instance 1"]);
 }
 
 pub fn process_1_reaps_orphans() {
@@ -44,7 +48,7 @@ pub fn process_1_reaps_orphans() {
         "initialize 0 quit; register; start; fork fork sleep 100; wait; children 1; stop",
     ]);
     contained(program)
-        .with(&[("SAM_LOG", "off")])
+        .envs(&[("SAM_LOG", "off")])
         .expect_instances(1);
 }
 
@@ -61,12 +65,12 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
     ]
     .concat();
     let outcome = program
-        .through(&words)
-        .with(&[("SAM_LOG", "stderr")])
+        .wrapped_by(&words)
+        .envs(&[("SAM_LOG", "stderr")])
         .expect_instances(3);
     assert!(
         outcome
-            .errors()
+            .stderr_lines()
             .iter()
             .all(|line| line.starts_with("sam[1]: ")),
         "{outcome}"
@@ -81,7 +85,7 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
         "restarted",
         "stopped",
     ];
-    assert_eq!(outcome.steps(), steps, "{outcome}");
+    assert_eq!(outcome.log_events(), steps, "{outcome}");
 }
 
 /// The supervisor cannot list its children there, and one of them writes the log.
@@ -95,7 +99,7 @@ pub fn exit_with_0_after_a_fork_is_a_loss_also_without_proc() {
         "stop; exit 4",
     ]);
     program
-        .through(&without_proc)
+        .wrapped_by(&without_proc)
         .run()
         .expect(Exit(4), &["instance 1", "instance 2"]);
 }
@@ -104,12 +108,12 @@ pub fn exit_with_0_after_a_fork_is_a_loss_also_without_proc() {
 pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     require(&[Ability::PidNamespace]);
     let outcome = program(1000, &["hang", "stop"])
-        .through(&unshare(PID_NAMESPACE))
+        .wrapped_by(&unshare(PID_NAMESPACE))
         .expect_instances(2);
     // The process that /proc shows under the instance's pid is another one.
     let mut steps = ONE_HANG.to_vec();
     steps.retain(|&step| step != "diagnosis");
-    assert_eq!(outcome.steps(), steps, "{outcome}");
+    assert_eq!(outcome.log_events(), steps, "{outcome}");
 }
 
 pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless_a_score_was_chosen()
@@ -124,7 +128,7 @@ pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless
             chosen,
         ];
         let program = program(0, &["await R; raise KILL", "await R; stop"])
-            .through(&choose)
+            .wrapped_by(&choose)
             .start();
         for instance in (1..=2).map(|id| program.instance(id)) {
             // The supervisor lowers its score after the fork.

@@ -8,12 +8,12 @@ use nix::sys::signal::Signal::SIGUSR1;
 use super::{ONE_HANG, program};
 use crate::common::machine::{Ability, require};
 use crate::common::tools::{Scratch, command_of};
-use crate::common::{Ended::Exit, PATIENCE, Process, Program, Running, signal, wait_until};
+use crate::common::{Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until};
 
 /// Lets a program write core files into a folder.
 fn with_cores(program: Program, folder: &Scratch) -> Program {
     require(&[Ability::CoreFiles]);
-    program.through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
+    program.wrapped_by(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
 }
 
 pub fn hang_signal_is_sent_to_hung_instance() {
@@ -23,11 +23,11 @@ pub fn hang_signal_is_sent_to_hung_instance() {
         ("SIGTRAP", "SIGTRAP", "raise STOP"),
         ("24", "SIGXCPU", "hang"),
     ] {
-        let program = program(1500, &[hang, "stop"]).with(&[("SAM_HANG_SIGNAL", name)]);
+        let program = program(1500, &[hang, "stop"]).envs(&[("SAM_HANG_SIGNAL", name)]);
         let outcome = program
-            .through(&["prlimit", "--core=0"])
+            .wrapped_by(&["prlimit", "--core=0"])
             .expect_instances(2);
-        assert_eq!(outcome.steps(), ONE_HANG, "{outcome}");
+        assert_eq!(outcome.log_events(), ONE_HANG, "{outcome}");
         assert!(
             outcome.logged("lost")[0].contains(&format!("died of {signal} ")),
             "{outcome}"
@@ -44,12 +44,12 @@ pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
         "children 2; kill supervisor TERM; children 1; stop",
     ]);
     // The writer of standard error would be a further child.
-    program.with(&[("SAM_LOG", "off")]).expect_instances(3);
+    program.envs(&[("SAM_LOG", "off")]).expect_instances(3);
 }
 
 pub fn hang_signal_abrt_leaves_core_file() {
     let folder = Scratch::new("core");
-    let program = program(1500, &["hang", "stop"]).with(&[("SAM_HANG_SIGNAL", "ABRT")]);
+    let program = program(1500, &["hang", "stop"]).envs(&[("SAM_HANG_SIGNAL", "ABRT")]);
     let outcome = with_cores(program, &folder).expect_instances(2);
     assert!(
         outcome.logged("lost")[0].contains("SIGABRT (core requested)"),
@@ -71,15 +71,15 @@ pub fn hang_signal_abrt_leaves_core_file() {
 pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
     let program = program(1500, &["ignore ABRT; hang", "stop"]);
     let program = program
-        .with(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")])
+        .envs(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")])
         .start();
-    program.wait_for_error("sent SIGABRT");
+    program.wait_for_stderr("sent SIGABRT");
     let sent = Instant::now();
-    program.wait_for_error("sent SIGKILL");
+    program.wait_for_stderr("sent SIGKILL");
     let waited = sent.elapsed();
     let outcome = program.expect_instances(2);
     assert_eq!(
-        outcome.steps()[1..6],
+        outcome.log_events()[1..6],
         ["warned", "diagnosis", "killed", "killed", "lost"],
         "{outcome}"
     );
@@ -104,8 +104,8 @@ pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
             ("SAM_HANG_GRACE", "500"),
             ("SAM_CORE_GRACE", "1500"),
         ];
-        let outcome = with_cores(program.with(&variables), &folder).expect_instances(2);
-        assert_eq!(outcome.steps()[1..=steps.len()], *steps, "{outcome}");
+        let outcome = with_cores(program.envs(&variables), &folder).expect_instances(2);
+        assert_eq!(outcome.log_events()[1..=steps.len()], *steps, "{outcome}");
         let cause = format!("died of {signal} (core requested)");
         assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
@@ -116,7 +116,7 @@ pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
 fn start_traced(variables: &[(&str, &str)]) -> (Running, Running) {
     require(&[Ability::Tracing]);
     let waits = "on USR1 { say hangs; silence }; say # ready; beat; sleep";
-    let program = program(1500, &[waits, "stop"]).with(variables).start();
+    let program = program(1500, &[waits, "stop"]).envs(variables).start();
     program.wait_for("# ready");
     let pid = program.instance(1);
     let tracer = Running::start_with_one_pipe(command_of(&[
@@ -135,16 +135,16 @@ fn start_traced(variables: &[(&str, &str)]) -> (Running, Running) {
 
 pub fn debug_hold_suspends_health_checks_of_traced_instance() {
     let (program, tracer) = start_traced(&[("SAM_DEBUG_HOLD", "1")]);
-    program.wait_for_step("held");
+    program.wait_for_log_event("held");
     signal(program.instance(1), SIGUSR1);
     program.wait_for("hangs");
     // Far more than the two intervals after which the supervisor would kill the instance.
     thread::sleep(Duration::from_secs(6));
     drop(tracer);
-    let outcome = program.finish(PATIENCE);
+    let outcome = program.finish(TEST_TIMEOUT);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
     assert_eq!(
-        outcome.steps()[1..6],
+        outcome.log_events()[1..6],
         ["held", "released", "warned", "diagnosis", "killed"],
         "{outcome}"
     );
@@ -154,6 +154,6 @@ pub fn traced_hung_instance_is_killed_without_debug_hold() {
     let (program, _tracer) = start_traced(&[]);
     signal(program.instance(1), SIGUSR1);
     program
-        .finish(PATIENCE)
+        .finish(TEST_TIMEOUT)
         .expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
 }

@@ -12,9 +12,9 @@ use nix::unistd::pipe2;
 
 use super::{chrooted, fails_at_once, inside, journal, program, syslog};
 use crate::common::{
-    Ended::Exit, PATIENCE, Process, Program, Running, eventually, lines_until, signal,
+    Process, Program, Running, Status::Exit, TEST_TIMEOUT, eventually, lines_until, signal,
 };
-use crate::common::{log::step, tools::Scratch};
+use crate::common::{log::event_of, tools::Scratch};
 
 fn message_id(step: &str) -> &'static str {
     &include_str!("../../docs/log.md")
@@ -41,7 +41,7 @@ fn parse(record: &str, supervisor: u32) -> (u32, &'static str) {
         is_date && rest[16..].starts_with(&format!("steps[{supervisor}]: sam: ")),
         "{record:?}"
     );
-    (priority.parse().expect("a number"), step(record))
+    (priority.parse().expect("a number"), event_of(record))
 }
 
 pub fn lines_for_syslog_have_date_name_and_priority() {
@@ -51,7 +51,7 @@ pub fn lines_for_syslog_have_date_name_and_priority() {
     let supervisor = program.pid();
     let outcome = program.expect_instances(3);
     assert!(
-        outcome.errors().is_empty() && journal.unread().is_empty(),
+        outcome.stderr_lines().is_empty() && journal.unread().is_empty(),
         "{outcome}"
     );
     let (priorities, steps): (Vec<_>, Vec<_>) = syslog
@@ -79,10 +79,10 @@ pub fn lines_in_the_journal_have_fields() {
     let folder = Scratch::new("journal");
     let (syslog, journal) = (syslog(&folder), journal(&folder));
     let program = chrooted(&folder, program(1500, &["exit 3", "hang", "stop"]))
-        .with(&[("SAM_LOG", "journal")]);
+        .envs(&[("SAM_LOG", "journal")]);
     let outcome = program.expect_instances(3);
     assert!(
-        outcome.errors().is_empty() && syslog.unread().is_empty(),
+        outcome.stderr_lines().is_empty() && syslog.unread().is_empty(),
         "{outcome}"
     );
     let version = env!("CARGO_PKG_VERSION");
@@ -132,9 +132,9 @@ pub fn absent_log_does_not_disturb_and_stderr_gets_only_what_went_wrong() {
         let folder = Scratch::new("absent");
         let daemon = (route == "off").then(|| syslog(&folder));
         let program = chrooted(&folder, program(0, &["exit 3", "stop"]));
-        let outcome = program.with(&[("SAM_LOG", route)]).expect_instances(2);
+        let outcome = program.envs(&[("SAM_LOG", route)]).expect_instances(2);
         assert!(
-            outcome.steps() == steps && outcome.errors().len() == steps.len(),
+            outcome.log_events() == steps && outcome.stderr_lines().len() == steps.len(),
             "{outcome}"
         );
         assert!(daemon.is_none_or(|daemon| daemon.unread().is_empty()));
@@ -156,8 +156,9 @@ fn expect_all_lines_accounted_for(
         first.into_iter().chain(rest),
         &format!("restarted as instance {} ", STORM + 2),
     );
-    let (reports, received): (Vec<_>, Vec<_>) =
-        lines.iter().partition(|line| step(line) == "lines-lost");
+    let (reports, received): (Vec<_>, Vec<_>) = lines
+        .iter()
+        .partition(|line| event_of(line) == "lines-lost");
     let number = |line: &String| {
         line.split_once(" line")?
             .0
@@ -177,11 +178,11 @@ pub fn full_syslog_socket_does_not_delay_supervisor() {
     let syslog = syslog(&folder);
     let program = chrooted(&folder, fails_at_once(STORM, "hang")).start();
     program.instance(STORM + 1);
-    let rest = iter::from_fn(|| syslog.receive(PATIENCE)).map(|(line, _)| line);
+    let rest = iter::from_fn(|| syslog.receive(TEST_TIMEOUT)).map(|(line, _)| line);
     expect_all_lines_accounted_for(&program, syslog.unread(), rest);
 }
 
-/// Returns the lines of a file, until none arrives for `PATIENCE`.
+/// Returns the lines of a file, until none arrives for `TEST_TIMEOUT`.
 fn lines_of(file: File) -> impl Iterator<Item = String> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
@@ -189,7 +190,7 @@ fn lines_of(file: File) -> impl Iterator<Item = String> {
             .lines()
             .try_for_each(|line| sender.send(line.unwrap()))
     });
-    iter::from_fn(move || receiver.recv_timeout(PATIENCE).ok())
+    iter::from_fn(move || receiver.recv_timeout(TEST_TIMEOUT).ok())
 }
 
 pub fn full_stderr_does_not_delay_supervisor() {
@@ -271,7 +272,7 @@ fn accept(daemon: &UnixListener) -> UnixStream {
     let connection = eventually("a connection to the syslog socket", || {
         Some(daemon.accept().ok()?.0)
     });
-    connection.set_read_timeout(Some(PATIENCE)).unwrap();
+    connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     connection
 }
 
@@ -316,8 +317,8 @@ fn run_with_journal_stream(folder: &Scratch, limit: &str, code: i32) -> Vec<Stri
     let stat = fstat(&writer).unwrap();
     let stream = format!("{}:{}", stat.st_dev, stat.st_ino);
     let program = chrooted(folder, program(0, &["exit 3", "stop"]));
-    let program = program.with(&[("JOURNAL_STREAM", &stream), ("SAM_RESTART_LIMIT", limit)]);
-    let outcome = program.start_with_stderr(&writer).finish(PATIENCE);
+    let program = program.envs(&[("JOURNAL_STREAM", &stream), ("SAM_RESTART_LIMIT", limit)]);
+    let outcome = program.start_with_stderr(&writer).finish(TEST_TIMEOUT);
     drop(writer);
     assert_eq!(outcome.ended, Exit(code), "{outcome}");
     BufReader::new(File::from(reader))
@@ -348,7 +349,7 @@ pub fn log_goes_to_the_journal_if_stderr_does() {
     assert!(
         lines
             .iter()
-            .map(|line| (&line[..8], step(line)))
+            .map(|line| (&line[..8], event_of(line)))
             .eq(expected),
         "{lines:#?}"
     );
@@ -384,7 +385,7 @@ pub fn log_goes_to_no_file_that_the_program_has_opened_as_stderr() {
 pub fn supervisor_leaves_the_number_of_a_closed_standard_error_free() {
     let closed = ["sh", "-c", r#"exec "$@" 2>&-"#, "sh"];
     let program = program(0, &["settle; say settled; hang"])
-        .through(&closed)
+        .wrapped_by(&closed)
         .start();
     // Until it sleeps, the supervisor may open a file for a moment, or not have opened its descriptors yet.
     program.wait_for("settled");

@@ -19,10 +19,10 @@ use crate::common::{Built, Program, daemon::Daemon};
 /// `sam_start`, and the last ones are repeated.
 fn program(interval_ms: u32, instances: &[&str]) -> Program {
     let begin = format!("on TERM set R; initialize {interval_ms}; register; start; pid");
-    let built = if crate::common::has_original() {
-        Built::WithOriginal
+    let built = if crate::common::has_corosync_libsam() {
+        Built::WithCorosync
     } else {
-        Built::WithOurs
+        Built::WithLibsamRs
     };
     Program::steps(&[&[&*begin], instances].concat()).built(built)
 }
@@ -30,7 +30,7 @@ fn program(interval_ms: u32, instances: &[&str]) -> Program {
 /// Returns a program whose first instances fail at once, so many, without a delay. The last one executes `then`.
 fn fails_at_once(failures: usize, then: &str) -> Program {
     let instances = [vec!["exit 3"; failures], vec![then]].concat();
-    program(0, &instances).with(&[("SAM_RESTART_DELAY", "0")])
+    program(0, &instances).envs(&[("SAM_RESTART_DELAY", "0")])
 }
 
 /// The steps in the log of a program whose first instance hangs, and whose second one ends it.
@@ -66,8 +66,8 @@ fn chrooted(root: &Scratch, program: Program) -> Program {
         copy_program(&file, &inside(root, &file.to_string_lossy()));
     }
     program
-        .through(&chroot(&root.0))
-        .with(&[("SAM_LOG", "auto")])
+        .wrapped_by(&chroot(&root.0))
+        .envs(&[("SAM_LOG", "auto")])
 }
 
 crate::common::runner::tests![

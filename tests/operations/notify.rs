@@ -7,14 +7,14 @@ use nix::sys::signal::Signal::{
 };
 
 use super::{fails_at_once, program};
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::tools::{Scratch, command_of, output_of};
-use crate::common::{PATIENCE, Program, Running, daemon::Daemon, log::step, signal};
+use crate::common::{Program, Running, TEST_TIMEOUT, daemon::Daemon, log::event_of, signal};
 
 /// Starts a program with the socket of a new service manager.
 fn manage(program: Program) -> (Daemon, Running) {
     let manager = Daemon::at_abstract_name();
-    let program = program.with(&[("NOTIFY_SOCKET", &manager.name)]).start();
+    let program = program.envs(&[("NOTIFY_SOCKET", &manager.name)]).start();
     (manager, program)
 }
 
@@ -35,7 +35,7 @@ pub fn every_change_is_notified_to_service_manager() {
     ] {
         let program = program(1500, &["sleep 200; exit 1", "hang", "stop"]);
         let program = program
-            .with(&[("SAM_NOTIFY", "1"), ("NOTIFY_SOCKET", &manager.name)])
+            .envs(&[("SAM_NOTIFY", "1"), ("NOTIFY_SOCKET", &manager.name)])
             .start();
         let messages = manager.receive_until(program.pid(), "STATUS=no instance");
         // Each message has the state, and the last line of the log. The third instance ends at once, maybe before the
@@ -46,7 +46,7 @@ pub fn every_change_is_notified_to_service_manager() {
         let steps: Vec<&str> = messages
             .iter()
             .filter(last)
-            .map(|message| step(message))
+            .map(|message| event_of(message))
             .collect();
         assert!(
             messages[0].starts_with("STATUS=instance 1 (pid ")
@@ -65,7 +65,7 @@ pub fn every_change_is_notified_to_service_manager() {
 fn waiting(at_end: &str) -> Program {
     let begin = "on USR1 set A; on USR2 raise SEGV; on TERM { say SIGTERM; set B }; on ABRT say SIGABRT; \
                  initialize 0; register; pid; await A; start; say started; await B; ";
-    Program::steps(&[&format!("{begin}{at_end}")]).with(&[("SAM_NOTIFY", "ready")])
+    Program::steps(&[&format!("{begin}{at_end}")]).envs(&[("SAM_NOTIFY", "ready")])
 }
 
 pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end() {
@@ -87,20 +87,20 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_end(
     signal(program.pid(), SIGTERM);
     let messages = manager.receive_until(program.pid(), "STOPPING=1");
     assert_only_status(&messages[..messages.len() - 1]);
-    assert_eq!(program.finish(PATIENCE).ended, Exit(0));
+    assert_eq!(program.finish(TEST_TIMEOUT).ended, Exit(0));
 }
 
 pub fn ready_is_sent_for_an_instance_that_exits_right_after_its_start() {
     let program = Program::steps(&["initialize 0; register; settle; start; stop"]);
-    let (manager, program) = manage(program.with(&[("SAM_NOTIFY", "ready")]));
+    let (manager, program) = manage(program.envs(&[("SAM_NOTIFY", "ready")]));
     manager.receive_until(program.pid(), "READY=1");
-    assert_eq!(program.finish(PATIENCE).ended, Exit(0));
+    assert_eq!(program.finish(TEST_TIMEOUT).ended, Exit(0));
 }
 
 pub fn reload_that_upgrades_the_program_ends_with_ready() {
     // Without heartbeats, only sam_finalize can end the reload.
     let script = "on HUP set A; on TERM set B; initialize 600000; register; start; await A; finalize; await B";
-    let (manager, program) = manage(Program::steps(&[script]).with(&[("SAM_NOTIFY", "ready")]));
+    let (manager, program) = manage(Program::steps(&[script]).envs(&[("SAM_NOTIFY", "ready")]));
     manager.receive_until(program.pid(), "READY=1");
 
     signal(program.pid(), SIGHUP);
@@ -108,7 +108,7 @@ pub fn reload_that_upgrades_the_program_ends_with_ready() {
     manager.receive_until(program.pid(), "READY=1");
 
     signal(program.pid(), SIGTERM);
-    assert_eq!(program.finish(PATIENCE).ended, Exit(0));
+    assert_eq!(program.finish(TEST_TIMEOUT).ended, Exit(0));
 }
 
 pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
@@ -124,36 +124,36 @@ pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
     signal(&first, SIGKILL);
     manager.receive_until(program.pid(), "STOPPING=1");
     program
-        .finish(PATIENCE)
-        .expect(By(SIGKILL), &["instance 1", "started", "SIGTERM"]);
+        .finish(TEST_TIMEOUT)
+        .expect(KilledBy(SIGKILL), &["instance 1", "started", "SIGTERM"]);
 }
 
 pub fn program_that_ends_before_it_started_is_never_ready() {
     let (manager, program) = manage(waiting("stop"));
     signal(program.instance(1), SIGUSR2);
     program
-        .finish(PATIENCE)
-        .expect(By(SIGSEGV), &["instance 1"]);
+        .finish(TEST_TIMEOUT)
+        .expect(KilledBy(SIGSEGV), &["instance 1"]);
     assert_only_status(&manager.unread());
 }
 
 /// The test is the parent of the supervisor, as systemd is.
 pub fn sigabrt_of_the_watchdog_ends_the_program_without_a_core_or_a_restart() {
     for at_end in ["stop", "hang"] {
-        let (_manager, program) = manage(waiting(at_end).with(&[("WATCHDOG_USEC", "20000000")]));
+        let (_manager, program) = manage(waiting(at_end).envs(&[("WATCHDOG_USEC", "20000000")]));
         signal(program.instance(1), SIGUSR1);
         program.wait_for("started");
         signal(program.pid(), SIGABRT);
-        program.wait_for_step("aborted");
-        let outcome = program.finish(PATIENCE);
-        outcome.expect(By(SIGABRT), &["instance 1", "started", "SIGTERM"]);
+        program.wait_for_log_event("aborted");
+        let outcome = program.finish(TEST_TIMEOUT);
+        outcome.expect(KilledBy(SIGABRT), &["instance 1", "started", "SIGTERM"]);
         assert!(outcome.lived < Duration::from_secs(30), "{outcome}");
     }
 }
 
 pub fn sigabrt_of_another_process_or_without_watchdog_is_forwarded() {
     for watchdog in [Some(("WATCHDOG_USEC", "20000000")), None] {
-        let (_manager, program) = manage(waiting("stop").with(watchdog.as_slice()));
+        let (_manager, program) = manage(waiting("stop").envs(watchdog.as_slice()));
         signal(program.instance(1), SIGUSR1);
         program.wait_for("started");
         if watchdog.is_some() {
@@ -168,14 +168,14 @@ pub fn sigabrt_of_another_process_or_without_watchdog_is_forwarded() {
         program.wait_for("SIGABRT");
         signal(program.pid(), SIGTERM);
         program
-            .finish(PATIENCE)
+            .finish(TEST_TIMEOUT)
             .expect(Exit(0), &["instance 1", "started", "SIGABRT", "SIGTERM"]);
     }
 }
 
 pub fn watchdog_notifications_stop_when_supervisor_is_stopped() {
     // Without an interval, nothing but the watchdog wakes the supervisor.
-    let program = program(0, &["hang"]).with(&[("SAM_NOTIFY", "1"), ("WATCHDOG_USEC", "200000")]);
+    let program = program(0, &["hang"]).envs(&[("SAM_NOTIFY", "1"), ("WATCHDOG_USEC", "200000")]);
     let begin = Instant::now();
     let (manager, program) = manage(program);
     for _ in 0..10 {
@@ -191,14 +191,14 @@ pub fn watchdog_notifications_stop_when_supervisor_is_stopped() {
 }
 
 pub fn nothing_is_notified_unless_the_variables_are_for_the_supervisor() {
-    let program = program(0, &["sleep 100; exit 1", "stop"]).with(&[("WATCHDOG_USEC", "20000")]);
+    let program = program(0, &["sleep 100; exit 1", "stop"]).envs(&[("WATCHDOG_USEC", "20000")]);
     for variables in [&[][..], &[("SAM_NOTIFY", "0")]] {
-        let (manager, program) = manage(program.clone().with(variables));
+        let (manager, program) = manage(program.clone().envs(variables));
         program.expect_instances(2);
         assert_eq!(manager.unread(), [""; 0]);
     }
     // The watchdog is that of another process.
-    let (manager, program) = manage(program.with(&[("SAM_NOTIFY", "1"), ("WATCHDOG_PID", "1")]));
+    let (manager, program) = manage(program.envs(&[("SAM_NOTIFY", "1"), ("WATCHDOG_PID", "1")]));
     program.expect_instances(2);
     assert_only_status(&manager.unread());
 }
@@ -213,7 +213,7 @@ pub fn busy_or_absent_service_manager_does_not_delay_supervisor() {
             ("WATCHDOG_USEC", "1000"),
         ];
         fails_at_once(60, "stop")
-            .with(&variables)
+            .envs(&variables)
             .expect_instances(61);
     }
     // The manager has not read until now, and its socket holds fewer messages than the supervisor sent.

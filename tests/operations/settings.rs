@@ -6,10 +6,10 @@ use std::{fs, os::unix::process::ExitStatusExt, process::Command, time::Duration
 use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGSEGV, SIGTERM, SIGUSR1};
 
 use super::{chrooted, program, syslog};
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::machine::{Ability, require, unshare};
 use crate::common::tools::{Scratch, copy_program, flags, output_of};
-use crate::common::{PATIENCE, Program, prefix, signal};
+use crate::common::{Program, TEST_TIMEOUT, prefix, signal};
 
 pub fn malformed_variable_is_refused_and_named() {
     for (variable, values) in [
@@ -22,11 +22,11 @@ pub fn malformed_variable_is_refused_and_named() {
         ("SAM_NOTIFY", &["2"]),
     ] {
         for value in values {
-            let outcome = program(0, &["stop"]).with(&[(variable, value)]).run();
+            let outcome = program(0, &["stop"]).envs(&[(variable, value)]).run();
             outcome.expect(Exit(99), &["sam_initialize: 7"]);
             let named = format!("{variable} is {value:?}, expected ");
             assert!(
-                outcome.steps() == ["setting"] && outcome.text().contains(&named),
+                outcome.log_events() == ["setting"] && outcome.text().contains(&named),
                 "{outcome}"
             );
         }
@@ -38,7 +38,7 @@ pub fn malformed_sam_log_is_reported_to_syslog() {
         let folder = Scratch::new("route");
         let syslog = syslog(&folder);
         let outcome = chrooted(&folder, program(0, &["stop"]))
-            .with(&[("SAM_LOG", value)])
+            .envs(&[("SAM_LOG", value)])
             .run();
         outcome.expect(Exit(99), &["sam_initialize: 7"]);
         let [line] = syslog.unread().try_into().expect("one line");
@@ -60,7 +60,7 @@ pub fn malformed_variable_is_named_on_stderr_unless_a_log_reads_it() {
         let daemon = has_daemon.then(|| syslog(&folder));
         let settings = [("SAM_LOG", route), ("SAM_RESTART_LIMIT", "5/60x")];
         let outcome = chrooted(&folder, program(0, &["stop"]))
-            .with(&settings)
+            .envs(&settings)
             .run();
         outcome.expect(Exit(99), &["sam_initialize: 7"]);
         let is_read = daemon.is_some_and(|daemon| !daemon.unread().is_empty());
@@ -80,7 +80,7 @@ pub fn values_are_accepted_in_the_forms_in_which_people_type_them() {
         ("SAM_KILL_GROUP", "Yes"),
     ];
     let outcome = program(0, &["exit 3", "stop"])
-        .with(&settings)
+        .envs(&settings)
         .expect_instances(2);
     let told = "at most 5 restarts within 60 s, restart delay 10..60000 ms";
     assert!(outcome.logged("started")[0].contains(told), "{outcome}");
@@ -88,7 +88,7 @@ pub fn values_are_accepted_in_the_forms_in_which_people_type_them() {
 
 pub fn misspelt_variable_is_named_in_the_log() {
     let outcome = program(0, &["stop"])
-        .with(&[("SAM_RESTART_LIMT", "5/60")])
+        .envs(&[("SAM_RESTART_LIMT", "5/60")])
         .expect_instances(1);
     let line = outcome.logged("setting")[0];
     assert!(
@@ -136,17 +136,20 @@ pub fn restart_limit_ends_supervisor_as_last_instance_ended() {
     for (end, ended) in [
         ("exit 3", Exit(3)),
         ("exit 0", Exit(0)),
-        ("raise KILL", By(SIGKILL)),
+        ("raise KILL", KilledBy(SIGKILL)),
     ] {
         let outcome = program(0, &[end])
-            .with(&[("SAM_RESTART_LIMIT", "20/3600")])
+            .envs(&[("SAM_RESTART_LIMIT", "20/3600")])
             .run();
         assert_eq!(
-            (outcome.ended, outcome.says().len()),
+            (outcome.ended, outcome.stdout_lines().len()),
             (ended, 21),
             "{outcome}"
         );
-        assert!(outcome.steps().ends_with(&["lost", "gave-up"]), "{outcome}");
+        assert!(
+            outcome.log_events().ends_with(&["lost", "gave-up"]),
+            "{outcome}"
+        );
         assert!(outcome.left_behind.is_empty(), "{outcome}");
     }
 }
@@ -154,7 +157,7 @@ pub fn restart_limit_ends_supervisor_as_last_instance_ended() {
 pub fn restarts_below_the_limit_continue() {
     let late = "sleep 1100; exit 1";
     program(0, &[late, late, late, "stop"])
-        .with(&[("SAM_RESTART_LIMIT", "1/1")])
+        .envs(&[("SAM_RESTART_LIMIT", "1/1")])
         .expect_instances(4);
 }
 
@@ -162,7 +165,7 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
     // A program whose port is in use, for example, needs a moment to fail, which may be longer than the delay.
     let fails = "sleep 100; exit 1";
     let program = program(0, &[fails, fails, fails, fails, "stop"]);
-    let outcome = program.with(&[("SAM_RESTART_DELAY", "50..200")]).run();
+    let outcome = program.envs(&[("SAM_RESTART_DELAY", "50..200")]).run();
     let delays = outcome.logged("delayed");
     let is_expected = |(line, ms): (&&str, u32)| line.contains(&format!(" {ms} ms"));
     assert!(
@@ -178,7 +181,7 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
 pub fn crash_loop_is_delayed_unless_a_setting_or_success_says_otherwise() {
     let delayed = |end: &str, settings: &[(&str, &str)]| {
         let outcome = program(0, &[&[end; 12][..], &["stop"]].concat())
-            .with(settings)
+            .envs(settings)
             .expect_instances(13);
         outcome
             .logged("delayed")
@@ -206,9 +209,9 @@ pub fn limit_that_the_delays_keep_from_being_exceeded_is_told_in_the_first_line(
             ("SAM_RESTART_DELAY", "100..5000"),
         ];
         let line = program(0, &["hang"])
-            .with(&settings)
+            .envs(&settings)
             .start()
-            .wait_for_step("started");
+            .wait_for_log_event("started");
         assert_eq!(
             line.contains("too long to ever reach the limit"),
             is_told,
@@ -222,22 +225,22 @@ const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, 
 
 pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
     for (number, delay, ended, last) in [
-        (SIGTERM, "600s", By(SIGTERM), 1),
+        (SIGTERM, "600s", KilledBy(SIGTERM), 1),
         (SIGINT, "2s", Exit(0), 2),
     ] {
-        let program = program(0, &["exit 1", "stop"]).with(&[("SAM_RESTART_DELAY", delay)]);
-        let program = program.through(&IN_BACKGROUND).start();
-        program.wait_for_step("delayed");
+        let program = program(0, &["exit 1", "stop"]).envs(&[("SAM_RESTART_DELAY", delay)]);
+        let program = program.wrapped_by(&IN_BACKGROUND).start();
+        program.wait_for_log_event("delayed");
         signal(program.pid(), number);
         program
-            .finish(PATIENCE)
+            .finish(TEST_TIMEOUT)
             .expect(ended, &["instance 1", "instance 2"][..last]);
     }
 }
 
 pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
     let program = program(0, &["hang", "stop"])
-        .through(&IN_BACKGROUND)
+        .wrapped_by(&IN_BACKGROUND)
         .start();
     program.instance(1);
     signal(program.pid(), SIGINT);
@@ -255,9 +258,9 @@ pub fn end_before_sam_start_is_final_unless_restart_early_is_set() {
         "exit 4",
     ]);
     let outcome = early.run();
-    outcome.expect(By(SIGSEGV), &["instance 1", "instance 2"]);
+    outcome.expect(KilledBy(SIGSEGV), &["instance 1", "instance 2"]);
     assert_eq!(
-        outcome.steps(),
+        outcome.log_events(),
         ["started", "lost", "restarted", "lost"],
         "{outcome}"
     );
@@ -265,12 +268,12 @@ pub fn end_before_sam_start_is_final_unless_restart_early_is_set() {
     // The third instance exits with 4 before sam_start as well, which the limit forbids to restart.
     let settings = [("SAM_RESTART_EARLY", "1"), ("SAM_RESTART_LIMIT", "2/3600")];
     early
-        .with(&settings)
+        .envs(&settings)
         .run()
         .expect(Exit(4), &["instance 1", "instance 2", "instance 3"]);
     // The first instance is never restarted before sam_start.
     let first = Program::steps(&["initialize 0; register; exit 5"]);
-    first.with(&settings).run().expect(Exit(5), &["instance 1"]);
+    first.envs(&settings).run().expect(Exit(5), &["instance 1"]);
 }
 
 pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
@@ -281,7 +284,7 @@ pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() 
         )])
         .run();
         outcome.expect(Exit(99), &[&format!("sam_{call}: 19")]);
-        assert_eq!(outcome.steps(), ["namespace"], "{outcome}");
+        assert_eq!(outcome.log_events(), ["namespace"], "{outcome}");
     }
 }
 
@@ -290,16 +293,16 @@ pub fn program_in_a_time_namespace_is_supervised_as_usual() {
     let words = unshare("--time --fork --kill-child --monotonic 100000");
     let recovers = "await R; beat; sleep 3000; stop";
     let outcome = program(1000, &["raise KILL", recovers])
-        .through(&words)
+        .wrapped_by(&words)
         .expect_instances(2);
     assert_eq!(outcome.logged("recovered").len(), 1, "{outcome}");
 }
 
 pub fn supervisor_ends_with_its_last_line_if_no_process_can_be_forked() {
     require(&[Ability::PidNamespace]);
-    let outcome = program(0, &["exit 3"]).through(&unshare("--pid")).run();
+    let outcome = program(0, &["exit 3"]).wrapped_by(&unshare("--pid")).run();
     outcome.expect(Exit(3), &["instance 1"]);
-    assert_eq!(outcome.steps().last(), Some(&"gave-up"), "{outcome}");
+    assert_eq!(outcome.log_events().last(), Some(&"gave-up"), "{outcome}");
 }
 
 pub fn writer_of_the_log_gives_way_to_an_instance_at_a_limit_of_processes() {
@@ -308,7 +311,7 @@ pub fn writer_of_the_log_gives_way_to_an_instance_at_a_limit_of_processes() {
     let begin = "user 61184; limit self NPROC 2; initialize 0; register; start; sleep 50";
     let program = Program::steps(&[begin, "exit 1", "exit 1", "stop"]);
     let outcome = program
-        .with(&[("SAM_RESTART_DELAY", "100")])
+        .envs(&[("SAM_RESTART_DELAY", "100")])
         .expect_instances(3);
     assert_eq!(outcome.logged("restarted").len(), 2, "{outcome}");
 }
@@ -318,19 +321,19 @@ pub fn supervisor_that_ends_by_sigsegv_leaves_no_core_file() {
     let folder = Scratch::new("crash");
     let program = Program::steps(&["initialize 0 quit; register; start; raise SEGV"]);
     let outcome = program
-        .through(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
+        .wrapped_by(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
         .run();
-    outcome.expect(By(SIGSEGV), &["instance 1"]);
+    outcome.expect(KilledBy(SIGSEGV), &["instance 1"]);
     assert!(!outcome.status.unwrap().core_dumped(), "{outcome}");
 }
 
 pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why() {
     let by_kill = [("SAM_WARN_SIGNAL", "KILL")];
     let outcome = program(1000, &["hang", "stop"])
-        .with(&by_kill)
+        .envs(&by_kill)
         .expect_instances(2);
     assert_eq!(
-        outcome.steps(),
+        outcome.log_events(),
         [
             "started",
             "warned",
@@ -351,7 +354,7 @@ pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why()
         "callback unhealthy; start; hang",
         "start; stop",
     ]);
-    let outcome = program.with(&by_kill).expect_instances(2);
+    let outcome = program.envs(&by_kill).expect_instances(2);
     assert!(
         outcome.logged("lost")[0].contains("health check"),
         "{outcome}"
@@ -361,7 +364,7 @@ pub fn program_killed_by_its_warning_signal_is_restarted_and_the_log_tells_why()
 pub fn warn_signal_of_the_environment_overrides_that_of_the_program() {
     let begin = "on USR1 say USR1; on USR2 say USR2; initialize 1000; warn_signal USR1; register";
     let warned_by =
-        |signal| Program::steps(&[begin, "start; hang", ""]).with(&[("SAM_WARN_SIGNAL", signal)]);
+        |signal| Program::steps(&[begin, "start; hang", ""]).envs(&[("SAM_WARN_SIGNAL", signal)]);
     warned_by("USR2")
         .run()
         .expect(Exit(0), &["instance 1", "USR2", "instance 2"]);

@@ -3,9 +3,9 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use super::{program, status::listed_when};
-use crate::common::Ended::{By, Exit};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::machine::{Ability, require};
-use crate::common::{PATIENCE, Program, signal};
+use crate::common::{Program, TEST_TIMEOUT, signal};
 
 pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
     // The sender waits for the end of the instance. The next one has no handlers at first, so a signal would kill it.
@@ -14,8 +14,8 @@ pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
         "start; fork { orphan; kill supervisor USR1; kill supervisor 35 10; kill supervisor 35 20 }; exit 1",
         "sleep 200; on USR1 say USR1; on 35 { value; set A }; start; await A; await A; stop; exit 3",
     ]);
-    let outcome = program.with(&[("SAM_RESTART_DELAY", "3000")]).run();
-    let mut says = outcome.says();
+    let outcome = program.envs(&[("SAM_RESTART_DELAY", "3000")]).run();
+    let mut says = outcome.stdout_lines();
     // The order between different signals is not promised.
     says[2..].sort();
     let expected = ["instance 1", "instance 2", "USR1", "value 10", "value 20"];
@@ -27,7 +27,7 @@ pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_s
     let pid = program.instance(1);
     listed_when(&program, |one| one["state"] == "running");
     signal(program.pid(), SIGTERM);
-    let line = program.wait_for_step("stopping");
+    let line = program.wait_for_log_event("stopping");
     assert!(
         line.contains(&format!("from process {} ", std::process::id())),
         "{line}"
@@ -36,8 +36,8 @@ pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_s
     assert_eq!((one["well"].as_bool(), code), (Some(false), 1), "{one}");
     signal(program.pid(), SIGTERM);
     signal(pid, SIGKILL);
-    let outcome = program.finish(PATIENCE);
-    outcome.expect(By(SIGKILL), &["instance 1"]);
+    let outcome = program.finish(TEST_TIMEOUT);
+    outcome.expect(KilledBy(SIGKILL), &["instance 1"]);
     assert_eq!(outcome.logged("stopping").len(), 1, "{outcome}");
 }
 
@@ -46,25 +46,25 @@ pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
         "on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
                           await A; sleep 1000; exit 3",
     ]);
-    let off = counts.clone().with(&[("SAM_FORWARD_SIGNALS", "0")]);
+    let off = counts.clone().envs(&[("SAM_FORWARD_SIGNALS", "0")]);
     // To the supervisor alone, and to its process group, which kill(2) takes as a negative pid.
     for (program, sign) in [(&counts, 1), (&off, -1)] {
         let program = program.start();
         program.instance(1);
         signal(sign * program.pid() as i32, SIGTERM);
         program
-            .finish(PATIENCE)
+            .finish(TEST_TIMEOUT)
             .expect(Exit(3), &["instance 1", "SIGTERM"]);
     }
     // The end is final also without forwarding.
     let program = off.start();
     let pid = program.instance(1);
     signal(program.pid(), SIGTERM);
-    program.wait_for_step("stopping");
+    program.wait_for_log_event("stopping");
     signal(pid, SIGKILL);
     program
-        .finish(PATIENCE)
-        .expect(By(SIGKILL), &["instance 1"]);
+        .finish(TEST_TIMEOUT)
+        .expect(KilledBy(SIGKILL), &["instance 1"]);
 }
 
 pub fn kill_that_is_refused_is_logged_once() {
@@ -93,7 +93,7 @@ pub fn kill_group_ends_leftover_processes_before_next_instance() {
             ("SAM_STANDBY", standby),
             ("SAM_LOG", "off"),
         ];
-        let outcome = program.with(&settings).run();
+        let outcome = program.envs(&settings).run();
         assert_eq!(
             (outcome.ended, outcome.left_behind.len()),
             (Exit(0), left),

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::program;
 use crate::common::machine::{Ability, PID_NAMESPACE, as_nobody, require, unshare};
 use crate::common::tools::{Scratch, command, command_of, copy_program, example};
-use crate::common::{Built, Ended::Exit, PATIENCE, Process, Program, Running, build};
+use crate::common::{Built, Process, Program, Running, Status::Exit, TEST_TIMEOUT, build};
 use crate::common::{eventually, lock, prefix, signal, unique_name, wait_until};
 
 fn sam_status() -> PathBuf {
@@ -83,13 +83,13 @@ fn times_ms(one: &Value) -> [u64; 3] {
 
 /// Starts a program that hangs without an interval, and waits until it is listed.
 fn start_running(variables: &[(&str, &str)]) -> Running {
-    let program = program(0, &["hang"]).with(variables).start();
+    let program = program(0, &["hang"]).envs(variables).start();
     listed_when(&program, |one| one["state"] == "running");
     program
 }
 
 pub fn hundred_programs_are_listed_with_all_fields() {
-    let program = program(86_400_000, &["hang"]).with(&[("SAM_LOG", "off"), ("SAM_STANDBY", "0")]);
+    let program = program(86_400_000, &["hang"]).envs(&[("SAM_LOG", "off"), ("SAM_STANDBY", "0")]);
     let programs: Vec<Running> = (0..100).map(|_| program.start()).collect();
     let supervisors: Vec<String> = programs
         .iter()
@@ -170,10 +170,10 @@ pub fn state_and_last_end_of_a_program_are_shown() {
     );
 
     let grace = [("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "86400000")];
-    let delayed = program(200, &["exit 3"]).with(&[("SAM_RESTART_DELAY", "86400000")]);
+    let delayed = program(200, &["exit 3"]).envs(&[("SAM_RESTART_DELAY", "86400000")]);
     for one in [
         shows(
-            program(200, &["ignore ABRT; hang"]).with(&grace),
+            program(200, &["ignore ABRT; hang"]).envs(&grace),
             json!({"state": "being killed", "well": false}),
         ),
         shows(
@@ -263,7 +263,7 @@ pub fn name_given_by_root_does_not_mean_the_program_of_another_user() {
     require(&[Ability::OtherUser]);
     let (folder, name) = (Scratch::new("stranger"), unique_name("httpd"));
     let (copy, library) = (folder.path("steps"), folder.path("libsam.so.4"));
-    copy_program(&build(Built::WithOurs, "steps"), &copy);
+    copy_program(&build(Built::WithLibsamRs, "steps"), &copy);
     copy_program(&prefix().join("lib/libsam.so.4"), &library);
     let mut command = command(copy);
     command
@@ -309,8 +309,8 @@ pub fn times_of_a_program_in_a_time_namespace_are_converted() {
     let name = unique_name("elsewhere");
     let begin = Instant::now();
     let program =
-        program(86_400_000, &["exit 3", "hang"]).with(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
-    let _program = program.through(&clocks).start();
+        program(86_400_000, &["exit 3", "hang"]).envs(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
+    let _program = program.wrapped_by(&clocks).start();
     let (one, _) = named_when(&name, |one| {
         has(
             one,
@@ -359,7 +359,7 @@ pub fn program_has_the_name_of_its_file_or_script() {
     let folder = Scratch::new("names");
     // The kernel keeps 15 bytes of the name of a process, and cuts this one inside a character.
     let copy = folder.path("fourteen-bytesä");
-    copy_program(&build(Built::WithOurs, "steps"), &copy);
+    copy_program(&build(Built::WithLibsamRs, "steps"), &copy);
     let binary = command_of(&[
         copy.to_str().unwrap(),
         "initialize 0; register; start; hang",
@@ -465,7 +465,7 @@ pub fn program_whose_library_was_replaced_is_shown_as_old() {
     let copy = folder.path("libsam.so.4");
     copy_program(&prefix().join("lib/libsam.so.4"), &copy);
     let program = program(0, &["hang"])
-        .with(&[("LD_LIBRARY_PATH", &folder.0)])
+        .envs(&[("LD_LIBRARY_PATH", &folder.0)])
         .start();
     listed_when(&program, |one| {
         has(one, &json!({"state": "running", "library_is_old": false}))
@@ -524,12 +524,12 @@ pub fn watch_ends_when_its_reader_closes_the_pipe() {
         let list: Value = serde_json::from_str(&line.unwrap()).unwrap();
         assert_eq!(list[0]["supervisor"], program.pid(), "{list}");
     }
-    watcher.end();
+    watcher.wait_for_exit();
 }
 
 pub fn programs_that_start_and_end_during_listing_cause_no_error() {
     let storm =
-        program(0, &["exit 3"]).with(&[("SAM_LOG", "off"), ("SAM_RESTART_LIMIT", "3000/3600")]);
+        program(0, &["exit 3"]).envs(&[("SAM_LOG", "off"), ("SAM_RESTART_LIMIT", "3000/3600")]);
     let _storms: Vec<Running> = (0..4).map(|_| storm.start()).collect();
     for _ in 0..60 {
         let (list, code) = listed(&["steps"]);
@@ -541,8 +541,8 @@ pub fn programs_that_start_and_end_during_listing_cause_no_error() {
 pub fn program_in_pid_namespace_is_listed_from_outside() {
     require(&[Ability::PidNamespace]);
     let name = unique_name("inside");
-    let program = program(0, &["exit 3", "hang"]).with(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
-    let program = program.through(&unshare(PID_NAMESPACE)).start();
+    let program = program(0, &["exit 3", "hang"]).envs(&[("SAM_LOG", "off"), ("SAM_NAME", &name)]);
+    let program = program.wrapped_by(&unshare(PID_NAMESPACE)).start();
     let (one, _) = named_when(&name, |one| {
         has(one, &json!({"state": "running", "instance": 2}))
     });
@@ -557,7 +557,7 @@ pub fn program_in_pid_namespace_is_listed_from_outside() {
 
 pub fn program_without_page_files_is_supervised_but_not_listed() {
     let program = program(1500, &["exit 3", "hang", "sleep 500; stop"])
-        .through(&["prlimit", "--fsize=0"])
+        .wrapped_by(&["prlimit", "--fsize=0"])
         .start();
     program.instance(2);
     assert_eq!(listed(&[&program.pid().to_string()]), (vec![], 3));
@@ -592,5 +592,7 @@ pub fn adopted_process_is_shown_with_its_control_page() {
         "sam-status did not find the control page: {shown}"
     );
     signal(program.pid(), SIGTERM);
-    program.finish(PATIENCE).expect(Exit(6), &["instance 1"]);
+    program
+        .finish(TEST_TIMEOUT)
+        .expect(Exit(6), &["instance 1"]);
 }

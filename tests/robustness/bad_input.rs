@@ -6,8 +6,8 @@ use std::thread;
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use crate::common::{
-    Ended::{By, Exit},
     Outcome, Program,
+    Status::{Exit, KilledBy},
 };
 
 /// Runs instances that write these patterns to all memory that they share with the supervisor, do `then`, and are silent for
@@ -21,7 +21,7 @@ fn scribble(patterns: &[&str], then: &str) -> Vec<(Outcome, bool)> {
         let next = "any getsize; any restore 8; store new; restore 8";
         let outcome =
             Program::steps(&["initialize 1500; store x; register", &instance, next]).run();
-        let said = outcome.says();
+        let said = outcome.stdout_lines();
         assert!(
             outcome.left_behind.is_empty() && !said.contains(&"the supervisor is busy"),
             "{outcome}"
@@ -32,7 +32,7 @@ fn scribble(patterns: &[&str], then: &str) -> Vec<(Outcome, bool)> {
                 "{outcome}"
             ),
             false => assert!(
-                [By(SIGTERM), By(SIGKILL)].contains(&outcome.ended),
+                [KilledBy(SIGTERM), KilledBy(SIGKILL)].contains(&outcome.ended),
                 "{outcome}"
             ),
         }
@@ -58,7 +58,7 @@ fn hang_after_garbage_on_page_is_ended_on_time() {
     ];
     let mut outcomes = scribble(&patterns, "any stop; try start");
     // The garbage may mean that the supervisor has ended, so the calls may fail.
-    outcomes.retain(|(outcome, _)| outcome.says().contains(&"sam_start: 1"));
+    outcomes.retain(|(outcome, _)| outcome.stdout_lines().contains(&"sam_start: 1"));
     assert!(!outcomes.is_empty(), "sam_start failed in every instance");
     outcomes
         .iter()
@@ -96,20 +96,20 @@ fn run_until_memory_is_short(limit: &str) -> String {
         ("NOTIFY_SOCKET", "@libsam-test-nobody"),
     ];
     let outcome = Program::named(&format!("failing_heap {limit}"))
-        .with(&settings)
-        .with(&others)
+        .envs(&settings)
+        .envs(&others)
         .run();
     let foreign: Vec<_> = outcome
-        .errors()
+        .stderr_lines()
         .into_iter()
         .filter(|line| !line.starts_with("sam["))
         .collect();
     assert!(
-        outcome.ended == Exit(0) && outcome.says().len() == 1,
+        outcome.ended == Exit(0) && outcome.stdout_lines().len() == 1,
         "{limit}: {outcome}"
     );
     assert!(foreign.is_empty(), "{limit}: {foreign:#?}");
-    outcome.says()[0].to_owned()
+    outcome.stdout_lines()[0].to_owned()
 }
 
 fn failing_allocator_ends_neither_program_nor_supervisor() {

@@ -6,8 +6,8 @@
 use std::{collections::HashMap, fmt::Debug, fs, process::Command};
 
 use crate::common::{
-    Ended::Exit,
     Program,
+    Status::Exit,
     machine::{Ability, require},
     prefix,
     tools::Scratch,
@@ -89,11 +89,11 @@ fn counts(of: &str) -> [i64; 3] {
 /// Runs `c-tests/counts.c` once. It prints a line for each restart, of which the medians count, and then the memory.
 fn counts_of_run(of: &str) -> [i64; 3] {
     let outcome = Program::named(&format!("counts {of} 9 0"))
-        .with(&[("SAM_LOG", "off")])
+        .envs(&[("SAM_LOG", "off")])
         .run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
     let numbers = |line: &&str| line.split(' ').flat_map(str::parse).collect();
-    let lines: Vec<Vec<i64>> = outcome.says().iter().map(numbers).collect();
+    let lines: Vec<Vec<i64>> = outcome.stdout_lines().iter().map(numbers).collect();
     let (memory, restarts) = lines.split_last().expect("lines");
     let median = |column: usize| {
         let mut values: Vec<i64> = restarts.iter().map(|line| line[column]).collect();
@@ -171,8 +171,9 @@ fn count(what: &str, calls: &[String], ignored: &[&str], most: usize) {
 fn system_calls_of_restart_heartbeat_and_store_are_counted() {
     require(&[Ability::Tracing]);
     let threads = system_calls("calls", |options| {
-        let program = Program::named("counts sam 4 1000").through(&[&["strace"], options].concat());
-        let outcome = program.with(&[("SAM_LOG", "off")]).run();
+        let program =
+            Program::named("counts sam 4 1000").wrapped_by(&[&["strace"], options].concat());
+        let outcome = program.envs(&[("SAM_LOG", "off")]).run();
         assert_eq!(outcome.ended, Exit(0), "{outcome}");
     });
     let mark = |calls: &[String], step: &str| find(calls, &format!("write(-1, \"{step}\""));
@@ -281,7 +282,7 @@ fn supervisor_is_found_beside_processes_with_too_many_descriptors() {
     let pages = Program::named("many_files 100 9000 pages").start();
     pages.wait_for("ready");
     let program = Program::steps(&[HANGS])
-        .through(&["c-tests/many_files", "1", "150"])
+        .wrapped_by(&["c-tests/many_files", "1", "150"])
         .start();
     program.wait_for("# pid of 1 ");
 
@@ -339,7 +340,7 @@ fn instructions(heartbeats: &str) -> u64 {
     let output = format!("--callgrind-out-file={}", scratch.path("%p").display());
     let valgrind = ["valgrind", "--quiet", "--tool=callgrind", &output];
     let outcome = Program::named(&format!("counts sam 0 {heartbeats}"))
-        .through(&valgrind)
+        .wrapped_by(&valgrind)
         .run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
     texts(&scratch)

@@ -6,8 +6,8 @@
 use std::{thread, time::Duration};
 
 use crate::common::{
-    Ended::{By, ByRealTime, Exit},
     Outcome, Program,
+    Status::{Exit, KilledBy, KilledByRealTime},
     machine::{Ability, require},
 };
 
@@ -22,9 +22,9 @@ fn run(harm: &str, seed: u64, time: Duration) -> Outcome {
 }
 
 /// Returns `true` if the instances reached their hang. Fails if the supervisor did not replace the hung instance within
-/// `PATIENCE`.
+/// `TEST_TIMEOUT`.
 fn was_replaced(seed: u64, outcome: &Outcome) -> bool {
-    let said = outcome.says();
+    let said = outcome.stdout_lines();
     let expected = ["hangs", "instance after the hang", "new data"];
     if !said.starts_with(&expected[..1]) {
         return false;
@@ -55,9 +55,9 @@ fn garbage_from_unprivileged_instances_does_not_stop_root_supervisor() {
         } else {
             // The garbage ended the recovery: the instance exited or was killed, or was warned by a deadly signal that the
             // garbage named, while its page said that health checking was stopped.
-            let is_end = matches!(outcome.ended, Exit(0) | By(_) | ByRealTime(_));
+            let is_end = matches!(outcome.ended, Exit(0) | KilledBy(_) | KilledByRealTime(_));
             assert!(
-                is_end && outcome.says().is_empty(),
+                is_end && outcome.stdout_lines().is_empty(),
                 "seed {seed}: {outcome}"
             );
         }
@@ -82,7 +82,7 @@ fn instance_as_nobody_reaches_no_other_page_of_its_supervisor() {
     // The children of the supervisor are the instance, the writer of the log, and a spare.
     for (standby, command) in [("0", "reach_pages 2"), ("1", "reach_pages 3")] {
         let outcome = Program::named(command)
-            .with(&[("SAM_STANDBY", standby)])
+            .envs(&[("SAM_STANDBY", standby)])
             .run();
         outcome.expect(Exit(0), &["looked everywhere"]);
     }
@@ -97,7 +97,7 @@ fn process_left_by_an_instance_cannot_send_heartbeats_for_a_hung_successor() {
         "kill child KILL",
     ]);
     program
-        .with(&[("SAM_STANDBY", "0")])
+        .envs(&[("SAM_STANDBY", "0")])
         .run()
         .expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
 }

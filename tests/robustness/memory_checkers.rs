@@ -39,11 +39,11 @@ fn compare(programs: Vec<Program>, watched: impl Fn(Program) -> Outcome + Sync) 
     let compare_one = |program: Program| {
         let plain = program.run();
         let outcome = watched(program);
-        let mut complaints = outcome.errors();
+        let mut complaints = outcome.stderr_lines();
         // Valgrind starts its own notes with "--".
         complaints.retain(|line| !line.starts_with("sam[") && !line.starts_with("--"));
         assert!(complaints.is_empty(), "{complaints:#?}: {outcome}");
-        plain.expect(outcome.ended, &outcome.says());
+        plain.expect(outcome.ended, &outcome.stdout_lines());
         assert!(outcome.left_behind.is_empty(), "{outcome}");
     };
     thread::scope(|scope| {
@@ -61,7 +61,7 @@ fn valgrind_finds_no_error_and_no_leak_in_either_process() {
         "--errors-for-leak-kinds=definite",
     ];
     let valgrind = [&["valgrind", "--quiet"], &leaks[..]].concat();
-    compare(programs(), |program| program.through(&valgrind).run());
+    compare(programs(), |program| program.wrapped_by(&valgrind).run());
 }
 
 fn sanitizers_find_no_error_in_the_programs() {
@@ -70,7 +70,7 @@ fn sanitizers_find_no_error_in_the_programs() {
     let sanitized = |program: Program| {
         program
             .built(Built::Sanitized)
-            .with(&[("ASAN_OPTIONS", "detect_leaks=0")])
+            .envs(&[("ASAN_OPTIONS", "detect_leaks=0")])
             .run()
     };
     compare([programs(), fast_programs()].concat(), sanitized);

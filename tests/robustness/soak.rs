@@ -23,9 +23,9 @@ use nix::sys::{
 
 use crate::cluster::program::Said;
 use crate::common::{
-    self,
-    Ended::{self, By, Exit},
-    Library, PATIENCE, Process, Program, Running, canary, runner, wait_for,
+    self, Library, Process, Program, Running,
+    Status::{self, Exit, KilledBy},
+    TEST_TIMEOUT, canary, runner, wait_for,
 };
 
 /// The longest time in ms from a deadline until a warning or a restart is observed, while many other programs run.
@@ -89,7 +89,7 @@ impl Supervised {
     fn start(random: &mut Random) -> Supervised {
         let interval_ms = 2000 + random.below(1000);
         let restarts = random.below(4) > 0;
-        let mut command = program(&[]).command(Library::Ours);
+        let mut command = program(&[]).command(Library::LibsamRs);
         command.stdin(Stdio::piped());
         let running = Running::start_with_one_pipe(command);
         let mut supervised = Supervised {
@@ -108,7 +108,7 @@ impl Supervised {
             supervised.ask(&format!("on {signal} say got"), 1);
         }
         supervised.ask("on USR2 say warned", 1);
-        supervised.running.tell("register");
+        supervised.running.send_line("register");
         supervised.expect_instance();
         supervised
     }
@@ -137,7 +137,7 @@ impl Supervised {
 
     /// Tells the instance to do something, and expects this result.
     fn ask(&mut self, command: &str, result: i64) -> Said {
-        self.running.tell(command);
+        self.running.send_line(command);
         self.hear(command.split(' ').next().expect("a word"), result)
     }
 
@@ -145,14 +145,14 @@ impl Supervised {
 
     /// Expects the next instance if there must be one, and returns the time of its start in ms. Otherwise expects the
     /// supervisor to end as the instance did, without further output, and to leave no process behind.
-    fn expect_next(&mut self, ended: Ended) -> Option<u64> {
+    fn expect_next(&mut self, ended: Status) -> Option<u64> {
         if self.instance.started && self.restarts {
             return Some(self.expect_instance());
         }
         assert_eq!(self.listen(), None, "expected the end of the program");
-        assert_eq!(self.running.end(), ended, "end of the supervisor");
+        assert_eq!(self.running.wait_for_exit(), ended, "end of the supervisor");
         assert_eq!(
-            self.running.left_behind(PATIENCE),
+            self.running.left_behind(TEST_TIMEOUT),
             [""; 0],
             "processes left behind by the supervisor"
         );
@@ -189,7 +189,7 @@ impl Supervised {
     fn looks_right(&mut self) -> Result<(), String> {
         let (supervisor, instance) = (self.running.pid() as i32, self.instance.pid);
         let children = Process::of(supervisor).children();
-        let lives = |child| Process::of(child).lives();
+        let lives = |child| Process::of(child).is_alive();
         // The instance, the writer of the log, and a spare.
         let number = 2 + usize::from(self.restarts && number_from("SAM_STANDBY") == Some(1));
         if !children.contains(&instance) || children.len() != number || !children.iter().all(lives)
@@ -227,29 +227,29 @@ impl Supervised {
         if !self.instance.started {
             return match random.below(12) {
                 0 => self.ends(Exit(random.below(256) as i32)),
-                1 => self.ends(By(SIGSEGV)),
+                1 => self.ends(KilledBy(SIGSEGV)),
                 2 => self.store(random),
                 way => self.start_checking(way <= 5),
             };
         }
         match random.below(22) {
             0 | 1 => self.ends(Exit(random.below(256) as i32)),
-            2 | 3 => self.ends(By(
-                random.pick(&[SIGKILL, SIGSEGV, SIGABRT, SIGALRM, SIGTERM])
+            2 | 3 => self.ends(KilledBy(
+                random.pick(&[SIGKILL, SIGSEGV, SIGABRT, SIGALRM, SIGTERM]),
             )),
             4 | 5 => {
                 self.signal(self.instance.pid, SIGKILL);
-                self.expect_next(By(SIGKILL));
+                self.expect_next(KilledBy(SIGKILL));
                 "kills"
             }
             6 | 7 => self.stop_checking(),
             8 | 9 => self.store(random),
             10..=12 => {
                 let size = random.pick(&SIZES);
-                self.running.tell(&format!(
+                self.running.send_line(&format!(
                     "any {{ die_within 400; repeat 1000000 fill {size} }}"
                 ));
-                self.expect_next(By(SIGKILL));
+                self.expect_next(KilledBy(SIGKILL));
                 "deaths around a store"
             }
             13 | 14 if self.instance.has_callback => self.fails_health_check(),
@@ -259,13 +259,13 @@ impl Supervised {
             19 => {
                 self.is_signalled(SIGTERM);
                 self.restarts = false;
-                self.ends(random.pick(&[Exit(0), Exit(77), By(SIGTERM), By(SIGKILL)]));
+                self.ends(random.pick(&[Exit(0), Exit(77), KilledBy(SIGTERM), KilledBy(SIGKILL)]));
                 "ends after SIGTERM to the supervisor"
             }
             20 => self.loses_supervisor(),
             _ => {
                 self.end_checking("finalize");
-                self.ends(random.pick(&[Exit(0), Exit(78), By(SIGSEGV)]));
+                self.ends(random.pick(&[Exit(0), Exit(78), KilledBy(SIGSEGV)]));
                 "finalized"
             }
         }
@@ -309,10 +309,10 @@ impl Supervised {
     }
 
     /// Tells the instance to end.
-    fn ends(&mut self, ended: Ended) -> &'static str {
-        self.running.tell(&match ended {
-            By(SIGKILL) => "raise KILL".to_owned(),
-            By(signal) => format!("{{ reset {0}; raise {0} }}", signal as i32),
+    fn ends(&mut self, ended: Status) -> &'static str {
+        self.running.send_line(&match ended {
+            KilledBy(SIGKILL) => "raise KILL".to_owned(),
+            KilledBy(signal) => format!("{{ reset {0}; raise {0} }}", signal as i32),
             Exit(code) => format!("exit {code}"),
             _ => unreachable!("no step ends an instance like that"),
         });
@@ -324,7 +324,7 @@ impl Supervised {
     /// an interval later.
     fn fails_health_check(&mut self) -> &'static str {
         // In braces it prints no line, which the warning could overtake.
-        self.running.tell("{ unhealthy }");
+        self.running.send_line("{ unhealthy }");
         let warned = self.hear("warned", SIGUSR2 as i64).at_ms;
         // The interval counts from the failed check, which precedes the delivery of the warning.
         self.expect_kill(warned, self.interval_ms / 2);
@@ -360,7 +360,7 @@ impl Supervised {
 
     /// Expects the supervisor to kill the instance, at least `least_ms` and at most two intervals after `since_ms`.
     fn expect_kill(&mut self, since_ms: u64, least_ms: u64) {
-        if let Some(born) = self.expect_next(By(SIGKILL)) {
+        if let Some(born) = self.expect_next(KilledBy(SIGKILL)) {
             in_time("restart", born - since_ms, least_ms, 2 * self.interval_ms);
         }
     }
@@ -382,7 +382,7 @@ impl Supervised {
         thread::sleep(Duration::from_millis(random.below(2 * self.interval_ms)));
         self.signal(self.running.pid(), SIGCONT);
         if dies {
-            self.expect_next(By(SIGKILL));
+            self.expect_next(KilledBy(SIGKILL));
         }
         "stops of the supervisor"
     }
@@ -393,9 +393,9 @@ impl Supervised {
         self.signal(self.running.pid(), SIGKILL);
         self.hear("got", SIGTERM as i64);
         self.ask("heartbeat", 2);
-        self.running.tell("exit 0");
+        self.running.send_line("exit 0");
         self.restarts = false;
-        self.expect_next(By(SIGKILL));
+        self.expect_next(KilledBy(SIGKILL));
         "supervisors killed"
     }
 }
@@ -520,7 +520,7 @@ fn random_attacks() {
     }
     // Orphans are reparented to this process, which is a subreaper.
     let mut left = Process::of(std::process::id()).children();
-    left.retain(|pid| Process::of(pid).lives() && Some(*pid) != canary::process());
+    left.retain(|pid| Process::of(pid).is_alive() && Some(*pid) != canary::process());
     assert!(left.is_empty(), "processes left behind: {left:?}");
 }
 
@@ -531,9 +531,9 @@ fn restart(per_second: u64, first: &str, check: &str, death: &str) {
     let script = format!(
         "initialize 0; {first}; register quietly; {check}; at {last} exit 0; start; {death}"
     );
-    let program = program(&[&script]).with(&[("SAM_LOG", "off"), ("SAM_RESTART_DELAY", "0")]);
+    let program = program(&[&script]).envs(&[("SAM_LOG", "off"), ("SAM_RESTART_DELAY", "0")]);
     for running in [(); AT_ONCE as usize].map(|()| program.start()) {
-        let outcome = running.finish(10 * PATIENCE + Duration::from_secs(seconds()));
+        let outcome = running.finish(10 * TEST_TIMEOUT + Duration::from_secs(seconds()));
         assert!(outcome.is(Exit(0), &[]), "{outcome}");
     }
 }
@@ -553,7 +553,7 @@ fn no_death_in_a_store_tears_data() {
 
 /// Returns a program that has a warm spare if the caller of the tests has set SAM_STANDBY=1.
 fn program(scripts: &[&str]) -> Program {
-    Program::steps(scripts).with(&[(
+    Program::steps(scripts).envs(&[(
         "SAM_STANDBY",
         &number_from("SAM_STANDBY").unwrap_or(0).to_string(),
     )])

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal::{SIGCONT, SIGSTOP, SIGTERM};
 
 use crate::common::runner::{Module, Test, allow_lateness};
 use crate::common::{
-    Ended, Ended::Exit, PATIENCE, Process, Program, Running, canary, signal, wait_until,
+    Process, Program, Running, Status, Status::Exit, TEST_TIMEOUT, canary, signal, wait_until,
 };
 
 /// The variable that names the inner test.
@@ -65,10 +65,10 @@ fn stall_instance(supervisor: &str) {
 }
 
 /// Fails unless the inner test ended like this, after so many repetitions.
-fn expect(inner: Running, ended: Ended, repeated: usize) {
-    let outcome = inner.finish(PATIENCE);
+fn expect(inner: Running, ended: Status, repeated: usize) {
+    let outcome = inner.finish(TEST_TIMEOUT);
     let seen = outcome
-        .says()
+        .stdout_lines()
         .iter()
         .filter(|line| line.starts_with("repeated "))
         .count();
@@ -76,7 +76,7 @@ fn expect(inner: Running, ended: Ended, repeated: usize) {
 }
 
 /// The exit status of a test program with a test that failed.
-const FAILED: Ended = Exit(101);
+const FAILED: Status = Exit(101);
 
 fn stall_of_instance_alone_is_a_failure() {
     allow_lateness(ALLOWED);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Stdio;
 
 use crate::common::shell::read;
-use crate::common::{Ended::Exit, Library, PATIENCE, Program, Running};
+use crate::common::{Library, Program, Running, Status::Exit, TEST_TIMEOUT};
 
 const BAD_SCRIPT: i32 = 97;
 
@@ -36,7 +36,7 @@ fn mistake_is_rejected_before_any_script_runs() {
 
         assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{script}: {outcome}");
         assert!(
-            matches!(outcome.says()[..], [line] if line.starts_with(&message)),
+            matches!(outcome.stdout_lines()[..], [line] if line.starts_with(&message)),
             "{script}: {outcome}"
         );
     }
@@ -44,12 +44,12 @@ fn mistake_is_rejected_before_any_script_runs() {
 
 fn mistake_on_standard_input_is_rejected() {
     for line in ["kill supervsor KILL", "say one; say two", &"x".repeat(200)] {
-        let mut command = Program::steps(&[]).command(Library::Ours);
+        let mut command = Program::steps(&[]).command(Library::LibsamRs);
         command.stdin(Stdio::piped());
         let mut program = Running::start(command);
-        program.tell(line);
+        program.send_line(line);
 
-        let outcome = program.finish(PATIENCE);
+        let outcome = program.finish(TEST_TIMEOUT);
         assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{line}: {outcome}");
     }
 }
@@ -67,7 +67,7 @@ fn reference_lists_every_command_with_its_syntax() {
         .collect();
 
     let outcome = Program::named("steps --commands").run();
-    let defined: BTreeSet<&str> = outcome.says().into_iter().collect();
+    let defined: BTreeSet<&str> = outcome.stdout_lines().into_iter().collect();
 
     assert!(defined.contains("start"), "{outcome}");
     let differences: Vec<_> = listed.symmetric_difference(&defined).collect();
