@@ -1,5 +1,6 @@
-//! Gives the cdylib that cargo links the soname of libsam, for LD_PRELOAD during development. It lacks the symbol versions,
-//! which rustc cannot set: the Makefile links the library that is installed.
+//! Sets the soname of the cdylib that cargo links, which is useful for LD_PRELOAD during
+//! development. That library lacks symbol versions, which rustc cannot set, so the Makefile links
+//! the one that is installed.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

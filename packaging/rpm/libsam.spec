@@ -1,15 +1,15 @@
-# Beside corosync's own library, not over it: corosynclib, as Fedora has it, holds libsam.so.4 together with libraries
-# that we do not replace. The loader looks into the folders of /etc/ld.so.conf.d before its default ones.
+# The library is installed alongside corosync's instead of replacing it, because Fedora's corosynclib bundles libsam.so.4
+# with other libraries. Ours takes precedence: the loader searches the directories in /etc/ld.so.conf.d before the default ones.
 %bcond_without check
 # sam-run-static needs the static C library, which Enterprise Linux has only in its CodeReady Builder repository.
 %bcond_without static_tools
-%global folder %{_libdir}/libsam
-# In that folder it serves this machine, but is not the libsam.so.4 by which other packages mean corosynclib.
-%global __provides_exclude_from ^%{folder}/.*$
+%global private_libdir %{_libdir}/libsam
+# Do not provide libsam.so.4: a package that requires it expects all of corosynclib.
+%global __provides_exclude_from ^%{private_libdir}/.*$
 %global __requires_exclude ^libsam\\.so\\.4
 # Every crate is in vendor/. The build path stays in the debug information, where find-debuginfo looks for the sources.
 %global cargo_environment export CARGO_NET_OFFLINE=true RUSTFLAGS="%{?build_rustflags}"
-# How rpm names a library of this architecture.
+# The suffix of rpm's library dependencies on this architecture.
 %if 0%{?__isa_bits} == 64
 %global elf ()(64bit)
 %endif
@@ -18,7 +18,7 @@ Name:           libsam-rs
 Version:        0.3.0
 Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
-# scripts/release/crates writes the tags License and the provides bundled(crate(NAME)), of each package.
+# scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
 Provides:       bundled(crate(bitflags)) = 2.13.2
 Provides:       bundled(crate(cfg-if)) = 1.0.5
@@ -40,23 +40,22 @@ BuildRequires:  glibc-devel-static
 BuildRequires:  glibc-static
 %endif
 %endif
-# Opened at run time, by programs that ask for quorum or cmap.
+# Loaded at run time by programs that use quorum or cmap.
 Recommends:     libcmap.so.4%{?elf}
 Recommends:     libquorum.so.5%{?elf}
 Suggests:       corosync
 Suggests:       sam-tools
-# The project has no public address yet, and example.org is reserved for examples: a distribution puts its own here.
+# The project has no public address yet, and example.org is reserved for examples. Distributions should replace it.
 URL:            https://libsam.example.org/
 
 %description
-Turns any program into a supervised one: when it crashes or falls silent it is
-warned, killed and started again as it was at one line of its code, with the
-data it stored.
+libsam-rs supervises a program, and restarts it when it crashes or stops sending
+heartbeats. The program resumes from its call to sam_register(), with the data
+that it has stored.
 
-This libsam.so.4 is found before the one from corosync: existing programs run on
-it unchanged. corosync is needed only by programs that want its quorum or its
-watchdog. As corosynclib-devel has a manual page of the same name, this one is in
-a folder of its own:
+This libsam.so.4 takes precedence over corosync's, and existing programs run on
+it unchanged. Only programs that use quorum or cmap need corosync. The manual
+page is in its own directory, because corosynclib-devel has one of that name:
 
     man -M %{_datadir}/libsam/man sam_overview
 
@@ -69,7 +68,7 @@ Requires:       %{name}%{?_isa} = %{version}-%{release}
 The headers, the files for the linker and pkg-config, and the manual pages. As
 corosynclib-devel has files of the same names, these are in their own directories:
 
-    export PKG_CONFIG_PATH=%{folder}/pkgconfig MANPATH=%{_datadir}/libsam/man:
+    export PKG_CONFIG_PATH=%{private_libdir}/pkgconfig MANPATH=%{_datadir}/libsam/man:
 
 %package        static
 Summary:        Static library of %{name}
@@ -115,7 +114,7 @@ Provides:       bundled(crate(terminal_size)) = 0.4.4
 Provides:       bundled(crate(unicode-segmentation)) = 1.13.3
 Provides:       bundled(crate(unicode-width)) = 0.2.3
 Provides:       bundled(crate(zmij)) = 1.0.23
-# Opened at run time, by sam-run with --quorum or --cmap.
+# Loaded at run time by sam-run with --quorum or --cmap.
 Recommends:     libcmap.so.4%{?elf}
 Recommends:     libquorum.so.5%{?elf}
 
@@ -169,12 +168,12 @@ scripts/release/licences > LICENSE.dependencies
 
 %install
 %cargo_environment
-# rpm takes the symbols out.
-%make_install %{?with_static_tools:install-static} prefix=%{_prefix} libdir=%{folder} includedir=%{_includedir}/libsam \
+# rpm does the stripping.
+%make_install %{?with_static_tools:install-static} prefix=%{_prefix} libdir=%{private_libdir} includedir=%{_includedir}/libsam \
     mandir=%{_datadir}/libsam/man STRIP=no LDFLAGS="%{?build_ldflags}"
 mkdir -p %{buildroot}%{_sysconfdir}/ld.so.conf.d
-echo %{folder} > %{buildroot}%{_sysconfdir}/ld.so.conf.d/%{name}-%{_arch}.conf
-# Pages that corosynclib-devel does not have are where man looks.
+echo %{private_libdir} > %{buildroot}%{_sysconfdir}/ld.so.conf.d/%{name}-%{_arch}.conf
+# Move the man pages that do not conflict with corosynclib-devel to the standard directories.
 for page in %{buildroot}%{_datadir}/libsam/man/man*/sam-* %{buildroot}%{_datadir}/libsam/man/man7/*; do
     section=%{buildroot}%{_mandir}/$(basename $(dirname $page))
     mkdir -p $section
@@ -184,12 +183,12 @@ rmdir --ignore-fail-on-non-empty %{buildroot}%{_datadir}/libsam/man/*
 
 %if %{with check}
 %check
-# What needs no corosync and no root; upstream runs the rest.
+# Run the tests that need neither corosync nor root. Upstream's CI runs the rest.
 %cargo_environment
 SAM_TESTS=elf CARGO_PROFILE_DEV_DEBUG=0 %{__make} test TESTS="--lib --test system" LDFLAGS="%{?build_ldflags}"
-# A program that crashes is restarted by the library that goes into the package.
-gcc -D_GNU_SOURCE examples/daemon.c -o target/daemon -I%{buildroot}%{_includedir}/libsam -L%{buildroot}%{folder} -lsam
-LD_LIBRARY_PATH=%{buildroot}%{folder} SAM_LOG=stderr timeout 60 target/daemon 3 > target/daemon.log 2>&1
+# Check that the packaged library restarts a program that crashes.
+gcc -D_GNU_SOURCE examples/daemon.c -o target/daemon -I%{buildroot}%{_includedir}/libsam -L%{buildroot}%{private_libdir} -lsam
+LD_LIBRARY_PATH=%{buildroot}%{private_libdir} SAM_LOG=stderr timeout 60 target/daemon 3 > target/daemon.log 2>&1
 grep 'restarted as instance 2' target/daemon.log
 grep -x 'instance 2 is done' target/daemon.log
 %endif
@@ -202,8 +201,8 @@ grep -x 'instance 2 is done' target/daemon.log
 %license LICENSE LICENSE.dependencies
 %doc README.md CHANGELOG.md docs
 %config(noreplace) %{_sysconfdir}/ld.so.conf.d/%{name}-%{_arch}.conf
-%dir %{folder}
-%{folder}/libsam.so.4*
+%dir %{private_libdir}
+%{private_libdir}/libsam.so.4*
 %dir %{_datadir}/libsam
 %dir %{_datadir}/libsam/man
 %dir %{_datadir}/libsam/man/man*
@@ -212,12 +211,12 @@ grep -x 'instance 2 is done' target/daemon.log
 %files devel
 %doc examples
 %{_includedir}/libsam
-%{folder}/libsam.so
-%{folder}/pkgconfig
+%{private_libdir}/libsam.so
+%{private_libdir}/pkgconfig
 %{_datadir}/libsam/man/man3/sam_[!o]*
 
 %files static
-%{folder}/libsam.a
+%{private_libdir}/libsam.a
 
 %if %{with static_tools}
 %files -n sam-run-static

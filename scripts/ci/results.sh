@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The beginning and the end of each check script, which reads this file first and calls `finish` last.
+# Counts and reports the results of a check script. Source this file first, and call `finish` last.
 set -uo pipefail
 project=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 ci=$project/scripts/ci
@@ -25,7 +25,7 @@ skip() {
     printf 'skipped: %s\n\n' "$2"
 }
 
-# need_root NUMBER PACKAGE..: installs the packages. If this user cannot, skips that number of tests and ends the script.
+# need_root NUMBER PACKAGE..: installs the packages. If that is not possible, skips NUMBER tests and exits.
 need_root() {
     [ "$(id -u)" -eq 0 ] && "$ci/install-packages" "${@:2}" >/dev/null && return
     skip "$1" "$0 needs root, and the Debian packages ${*:2}"
