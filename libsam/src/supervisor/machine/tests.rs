@@ -1,14 +1,27 @@
-//! What checks the machine: tests of single decisions, and a small [`world`] for every sequence of events up to a length
-//! and for random ones.
+//! Tests of the state machine.
+//!
+//! Most modules test single decisions, with their exact times and log lines, and are named after
+//! the file that makes those decisions. `search` tries every sequence of events up to a given
+//! length in a simulated [`world`], which the fuzz targets use as well.
 
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
-mod decisions;
+mod daemonized;
 #[cfg(test)]
-mod drop_in;
+mod exit;
+#[cfg(test)]
+mod fixtures;
+#[cfg(test)]
+mod health;
+#[cfg(test)]
+mod restarts;
 #[cfg(test)]
 mod search;
+#[cfg(test)]
+mod signals;
+#[cfg(test)]
+mod spare;
 #[cfg(test)]
 mod warned_end;
 pub mod world;

@@ -1,4 +1,5 @@
-//! Every sequence of acts up to a length, the shorter ones first. States that were seen before are left out.
+//! A breadth-first search of every sequence of acts up to a given length. A state that has been
+//! seen before is not explored again.
 
 use std::collections::HashSet;
 use std::env;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
-use crate::policy::{Policy, Recovery};
+use crate::policy::Recovery;
 use crate::settings::{RestartDelay, Rules, Settings};
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
@@ -16,9 +17,11 @@ use crate::supervisor::machine::{DaemonizedChild, Event};
 use crate::time;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The offset of a genuine time on the control page.
 const NOW: Duration = Duration::ZERO;
+/// The offset of a forged time that is never reached.
 const FAR: Duration = Duration::from_secs(1 << 20);
-/// Times that are longer ago are alike: no decision depends on them.
+/// All times further in the past are treated as equal, because no decision depends on them.
 const LONG_AGO: Duration = Duration::from_secs(6);
 
 const fn signal(signal: Signal, ends_program: bool) -> Act {
@@ -36,13 +39,13 @@ const fn signal(signal: Signal, ends_program: bool) -> Act {
     })
 }
 
-const fn end(status: ExitStatus) -> Act {
+const fn exit(status: ExitStatus) -> Act {
     Act::Event(Event::Died(status))
 }
 
 const TERM: Act = signal(Signal::TERM, true);
-const EXIT: Act = end(ExitStatus::Exited(0));
-const CRASH: Act = end(ExitStatus::Killed {
+const EXIT: Act = exit(ExitStatus::Exited(0));
+const CRASH: Act = exit(ExitStatus::Killed {
     signal: Signal::SEGV,
     core: false,
 });
@@ -97,123 +100,147 @@ const FORKS: &[Act] = &[
     Act::Event(Event::SpareLost),
 ];
 
-/// `make explore` runs this test optimised, with the depths below or with DEPTH. Other builds are slower, and search less deep.
-#[test]
-fn no_sequence_of_acts_breaks_a_promise() {
-    let less = if cfg!(miri) {
-        5
-    } else {
-        2 * usize::from(cfg!(debug_assertions))
-    };
-    let theme = |name: &str, acts: &[&[Act]], rules: &[Rules], depth: usize| {
-        let depth = env::var("DEPTH")
-            .ok()
-            .and_then(|depth| depth.parse().ok())
-            .unwrap_or(depth - less);
-        for &rules in rules {
-            let states = explore(rules, &[ALWAYS, &acts.concat()].concat(), depth);
-            println!(
-                "{name:20} {:20} depth {depth:2}, {states:9} states",
-                rules.policy.to_string()
-            );
-        }
-    };
-    let settings = Settings {
-        standby: Some(false),
-        ..Settings::default()
-    };
-    let policy = Policy {
-        recovery: Recovery::Restart,
-        quorum: false,
-        cmap: false,
-    };
-    let plain = Rules {
-        policy,
-        interval: Some(INTERVAL),
-        settings,
-    };
-    let endless = Rules {
-        interval: None,
-        ..plain
-    };
-    let quit = Rules {
-        policy: Policy {
-            recovery: Recovery::Quit,
-            ..policy
-        },
-        ..plain
-    };
-    let clustered = |rules: Rules| Rules {
-        policy: Policy {
-            quorum: true,
-            cmap: true,
-            ..rules.policy
-        },
-        ..rules
-    };
-    let with = |settings| Rules { settings, ..plain };
-    let held = with(Settings {
-        debug_hold: true,
-        ..settings
-    });
+/// A part of the search, which concentrates on one subject to keep the number of states manageable.
+struct Theme {
+    name: &'static str,
+    /// The acts to try in addition to [`ALWAYS`].
+    acts: &'static [&'static [Act]],
+    /// The search is run once for each of these.
+    rules: Vec<Rules>,
+    /// The length of the sequences in an optimised build.
+    depth: usize,
+}
+
+fn plain_rules() -> Rules {
+    let mut rules = Rules::default();
+    rules.policy.recovery = Recovery::Restart;
+    rules.interval = Some(INTERVAL);
+    rules.settings.standby = Some(false);
+    rules
+}
+
+fn clustered(mut rules: Rules) -> Rules {
+    rules.policy.quorum = true;
+    rules.policy.cmap = true;
+    rules
+}
+
+fn with_restart_delay(standby: Option<bool>) -> Rules {
     let first = Duration::from_millis(300);
     let restart_delay = RestartDelay {
         reset: 4 * first,
         ..RestartDelay::between(first, 2 * first)
     };
-    let standby = |standby| {
-        with(Settings {
-            standby,
-            restart_delay,
-            ..settings
-        })
+    let settings = Settings {
+        standby,
+        restart_delay,
+        ..Settings::default()
     };
-    theme("silence", &[STOPS, HEALTH], &[plain, quit, endless], 7);
-    theme(
-        "forged times",
-        &[STOPS, HEALTH, FORGERY],
-        &[plain, clustered(plain)],
-        6,
-    );
-    theme("debugger", &[HEALTH, DEBUGGER], &[held, clustered(held)], 8);
-    theme(
-        "quorum and cmap",
-        &[STOPS, HEALTH, CLUSTER],
-        &[plain, quit, endless].map(clustered),
-        7,
-    );
-    theme(
-        "daemons",
-        &[STOPS, DAEMONS],
-        &[plain, endless, clustered(plain)],
-        7,
-    );
-    theme(
-        "restarts and spares",
-        &[STOPS, FORKS],
-        &[standby(Some(true)), standby(None)],
-        8,
-    );
+    Rules {
+        settings,
+        ..plain_rules()
+    }
 }
 
-/// Hashes times by their distance from the present, so that states which differ in nothing else are alike.
-struct Relative {
+fn themes() -> [Theme; 6] {
+    let plain = plain_rules();
+    let mut no_interval = plain;
+    no_interval.interval = None;
+    let mut quit = plain;
+    quit.policy.recovery = Recovery::Quit;
+    let mut debug_hold = plain;
+    debug_hold.settings.debug_hold = true;
+
+    [
+        Theme {
+            name: "silence",
+            acts: &[STOPS, HEALTH],
+            rules: vec![plain, quit, no_interval],
+            depth: 7,
+        },
+        Theme {
+            name: "forged times",
+            acts: &[STOPS, HEALTH, FORGERY],
+            rules: vec![plain, clustered(plain)],
+            depth: 6,
+        },
+        Theme {
+            name: "debugger",
+            acts: &[HEALTH, DEBUGGER],
+            rules: vec![debug_hold, clustered(debug_hold)],
+            depth: 8,
+        },
+        Theme {
+            name: "quorum and cmap",
+            acts: &[STOPS, HEALTH, CLUSTER],
+            rules: vec![clustered(plain), clustered(quit), clustered(no_interval)],
+            depth: 7,
+        },
+        Theme {
+            name: "daemons",
+            acts: &[STOPS, DAEMONS],
+            rules: vec![plain, no_interval, clustered(plain)],
+            depth: 7,
+        },
+        Theme {
+            name: "restarts and spares",
+            acts: &[STOPS, FORKS],
+            rules: vec![with_restart_delay(Some(true)), with_restart_delay(None)],
+            depth: 8,
+        },
+    ]
+}
+
+/// Returns the value of the variable DEPTH, or else the theme's depth, reduced for slow builds.
+fn search_depth(theme: &Theme) -> usize {
+    if let Ok(depth) = env::var("DEPTH").unwrap_or_default().parse() {
+        depth
+    } else if cfg!(miri) {
+        theme.depth - 5
+    } else if cfg!(debug_assertions) {
+        theme.depth - 2
+    } else {
+        theme.depth
+    }
+}
+
+/// `make explore` runs this test in an optimised build, and so at its full depth.
+#[test]
+fn no_sequence_of_acts_breaks_a_promise() {
+    for theme in themes() {
+        let name = theme.name;
+        let depth = search_depth(&theme);
+        let acts = [ALWAYS, &theme.acts.concat()].concat();
+
+        for rules in theme.rules {
+            let states = explore(rules, &acts, depth);
+            let policy = rules.policy.to_string();
+            println!("{name:20} {policy:20} depth {depth:2}, {states:9} states");
+        }
+    }
+}
+
+/// Hashes times by their distance from the present, so that states which differ only in the
+/// absolute time have the same hash.
+struct RelativeTimeHasher {
     hasher: DefaultHasher,
     now: u64,
 }
 
-impl Hasher for Relative {
+impl Hasher for RelativeTimeHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.hasher.write(bytes);
     }
 
     fn write_u64(&mut self, number: u64) {
         let is_time = number >= START.as_ns();
-        let distance = number
-            .max(self.now - time::ns(LONG_AGO))
-            .wrapping_sub(self.now);
-        self.hasher
-            .write_u64(if is_time { distance } else { number });
+        if !is_time {
+            return self.hasher.write_u64(number);
+        }
+
+        let long_ago = self.now - time::ns(LONG_AGO);
+        let distance = number.max(long_ago).wrapping_sub(self.now);
+        self.hasher.write_u64(distance);
     }
 
     fn finish(&self) -> u64 {
@@ -222,7 +249,7 @@ impl Hasher for Relative {
 }
 
 fn fingerprint(world: &World) -> u64 {
-    let mut hasher = Relative {
+    let mut hasher = RelativeTimeHasher {
         hasher: DefaultHasher::new(),
         now: world.now.as_ns(),
     };
@@ -230,27 +257,55 @@ fn fingerprint(world: &World) -> u64 {
     hasher.finish()
 }
 
-/// Tries every sequence of `acts` up to `depth`. Returns the number of states. Panics after the first sequence that breaks
-/// a promise, one of the shortest, and prints it.
+/// A state of the search.
+struct Node {
+    world: World,
+    /// The acts that have led here, as indices to save memory.
+    path: Vec<usize>,
+}
+
+impl Node {
+    /// Returns the world after `act`. If `act` breaks a promise, panics with the whole sequence.
+    fn world_after(&self, act: Act, acts: &[Act]) -> World {
+        let mut world = self.world.clone();
+
+        let result = catch_unwind(AssertUnwindSafe(|| world.apply(act)));
+        if result.is_err() {
+            let mut sequence: Vec<Act> = self.path.iter().map(|&index| acts[index]).collect();
+            sequence.push(act);
+            panic!("{world:?}\nafter {sequence:#?}");
+        }
+        world
+    }
+}
+
+/// Tries every sequence of up to `depth` of the `acts`, and returns the number of distinct states.
+///
+/// # Panics
+/// If a sequence breaks a promise. The one that is reported is among the shortest that do.
 fn explore(rules: Rules, acts: &[Act], depth: usize) -> usize {
-    // Each state has the places in `acts` that lead to it.
-    let mut layer = vec![(vec![], World::new(rules))];
-    let mut known = HashSet::from([fingerprint(&layer[0].1)]);
+    let world = World::new(rules);
+    let mut seen = HashSet::from([fingerprint(&world)]);
+    let mut frontier = vec![Node {
+        world,
+        path: vec![],
+    }];
+
     for length in 1..=depth {
-        for (before, world) in std::mem::take(&mut layer) {
-            for (place, &act) in acts.iter().enumerate() {
-                let (mut world, way) = (world.clone(), || [&before[..], &[place]].concat());
-                if catch_unwind(AssertUnwindSafe(|| world.apply(act))).is_err() {
-                    panic!(
-                        "{world:?}\nafter {:#?}",
-                        way().iter().map(|&it| acts[it]).collect::<Vec<_>>()
-                    );
+        for node in std::mem::take(&mut frontier) {
+            for (index, &act) in acts.iter().enumerate() {
+                let world = node.world_after(act, acts);
+                if length == depth || world.is_over {
+                    continue;
                 }
-                if length < depth && !world.is_over && known.insert(fingerprint(&world)) {
-                    layer.push((way(), world));
+
+                let is_new = seen.insert(fingerprint(&world));
+                if is_new {
+                    let path = [node.path.as_slice(), &[index]].concat();
+                    frontier.push(Node { world, path });
                 }
             }
         }
     }
-    known.len()
+    seen.len()
 }

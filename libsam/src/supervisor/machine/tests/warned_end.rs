@@ -1,23 +1,21 @@
-//! `Instance::end` after a warning. Times are as in `decisions.rs`.
+//! Whether a restart follows when a Rust program calls `Instance::end` after a warning.
 
-use super::decisions::{
-    TERM, at, deeds, launch, machine, machine_of, rules, signal, started, view,
-};
-use crate::cluster::mailbox::{ClusterReport, QuorumState};
+use super::fixtures::*;
+use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
 use crate::settings::Settings;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Signal};
-use crate::supervisor::machine::{Effect, Event, EventContext, Machine};
+use crate::supervisor::machine::{Effect, Event, Machine};
 
-const SUCCESS: ExitStatus = ExitStatus::Exited(0);
-const FINISHED: [Effect; 1] = [Effect::Finish(SUCCESS)];
+const FINISH: Effect = Effect::Finish(SUCCESS);
 const WARNED_AT: u64 = 1101;
 
-/// Warns the instance of `machine`, which then resumes its heartbeats.
-fn warn(mut machine: Machine) -> Machine {
+/// Returns `machine` after its instance has been warned and has resumed its heartbeats.
+fn after_warning(mut machine: Machine) -> Machine {
     let effects = machine.tick(WARNED_AT, &started(1001));
     assert!(effects.contains(&Effect::Send(Signal::TERM)));
+
     machine.tick(1150, &view(Phase::Started, 1001, 1150));
     machine
 }
@@ -32,109 +30,98 @@ fn ended(since: u64) -> View {
 
 #[test]
 fn end_within_90_seconds_of_a_warning_is_followed_by_a_restart() {
-    let last = WARNED_AT + 90_000;
-    for (now, next) in [
-        (1160, launch(2)),
-        (last, launch(2)),
-        (last + 1, FINISHED.into()),
-    ] {
-        assert_eq!(warn(machine()).end(now, SUCCESS, &ended(now)), next);
+    let limit = WARNED_AT + 90_000;
+    for (now, expected) in [(1160, launch(2)), (limit, launch(2)), (limit + 1, FINISH)] {
+        let mut machine = after_warning(machine());
+
+        assert_eq!(machine.report_exit(now, SUCCESS, &ended(now)), [expected]);
     }
 }
 
 #[test]
 fn forged_end_of_a_c_program_does_not_delay_its_kill() {
-    let settings = Settings {
+    let mut machine = after_warning(machine_with(Settings {
         uses_c_api: true,
         ..Settings::default()
-    };
-    let mut machine = warn(machine_of(rules(Recovery::Restart, settings)));
+    }));
     machine.tick(1160, &ended(1160));
+    machine.tick(1170, &started(1170));
 
-    let silent = started(1170);
-    machine.tick(1170, &silent);
-    assert!(
-        machine
-            .tick(1271, &silent)
-            .contains(&Effect::Send(Signal::TERM))
-    );
-    assert!(
-        machine
-            .tick(1372, &silent)
-            .contains(&Effect::Send(Signal::KILL))
-    );
+    let effects = machine.tick(1271, &started(1170));
+    assert!(effects.contains(&Effect::Send(Signal::TERM)));
+
+    let effects = machine.tick(1372, &started(1170));
+    assert!(effects.contains(&Effect::Send(Signal::KILL)));
 }
 
 #[test]
 fn end_without_a_warning_is_final() {
-    assert_eq!(machine().end(1050, SUCCESS, &ended(1050)), FINISHED);
+    assert_eq!(machine().report_exit(1050, SUCCESS, &ended(1050)), [FINISH]);
 }
 
 #[test]
 fn warning_of_an_earlier_instance_does_not_count() {
-    let mut machine = warn(machine());
-    assert_eq!(machine.end(1160, SUCCESS, &ended(1160)), launch(2));
-
-    machine.step(
-        1161,
-        Event::Launched(super::decisions::PID),
-        &View::NO_INSTANCE,
+    let mut machine = after_warning(machine());
+    assert_eq!(
+        machine.report_exit(1160, SUCCESS, &ended(1160)),
+        [launch(2)]
     );
-    assert_eq!(machine.end(1170, SUCCESS, &ended(1170)), FINISHED);
+
+    machine.report_launch(1161);
+    assert_eq!(machine.report_exit(1170, SUCCESS, &ended(1170)), [FINISH]);
 }
 
 #[test]
 fn sam_finalize_after_a_warning_is_final() {
-    let page = view(Phase::Finalized, 1160, 1150);
-    assert_eq!(warn(machine()).end(1170, SUCCESS, &page), FINISHED);
+    let mut machine = after_warning(machine());
+    let finalized = view(Phase::Finalized, 1160, 1150);
+
+    assert_eq!(machine.report_exit(1170, SUCCESS, &finalized), [FINISH]);
 }
 
 #[test]
 fn end_is_acknowledged_but_keeps_the_listeners() {
-    let mut effects = vec![];
-    warn(machine()).handle(
-        Event::Tick,
-        EventContext {
-            now: at(1160),
-            view: &ended(1160),
-            effects: &mut effects,
-        },
-    );
-    assert_eq!(deeds(effects), [Effect::AckPublished(at(1160))]);
+    let mut machine = after_warning(machine());
+
+    let effects = machine.step_unfiltered(1160, Event::Tick, &ended(1160));
+
+    assert_eq!(actions(effects), [Effect::AckPublished(at(1160))]);
 }
 
 #[test]
 fn instance_that_does_not_exit_after_end_is_killed_90_seconds_later() {
-    let (mut machine, page) = (warn(machine()), ended(1160));
+    let page = ended(1160);
+    let mut machine = after_warning(machine());
+
     machine.tick(1160, &page);
-    assert_eq!(machine.wakes_at(), Some(91_160));
+    assert_eq!(machine.wake_at_ms(), Some(91_160));
     assert_eq!(machine.tick(91_159, &page), []);
 
-    let effects = deeds(machine.tick(91_160, &page));
-    assert_eq!(effects, [Effect::Send(Signal::KILL)]);
+    let effects = machine.tick(91_160, &page);
+    assert_eq!(actions(effects), [Effect::Send(Signal::KILL)]);
 
-    let killed = ExitStatus::Killed {
-        signal: Signal::KILL,
-        core: false,
-    };
-    assert_eq!(machine.end(91_161, killed, &page), launch(2));
+    let effects = machine.report_exit(91_161, killed_by(Signal::KILL), &page);
+    assert_eq!(effects, [launch(2)]);
 }
 
 #[test]
 fn request_to_stop_before_the_warning_makes_end_final() {
-    for request in Signal::TERMINATION {
+    for signal in Signal::TERMINATION {
         let mut machine = machine();
-        machine.step(1050, signal(request), &started(1001));
-        assert_eq!(warn(machine).end(1160, SUCCESS, &ended(1160)), FINISHED);
+        machine.step(1050, termination(signal), &started(1001));
+        let mut machine = after_warning(machine);
+
+        assert_eq!(machine.report_exit(1160, SUCCESS, &ended(1160)), [FINISH]);
     }
 }
 
 #[test]
 fn request_to_stop_after_end_cancels_the_restart() {
-    let mut machine = warn(machine());
+    let mut machine = after_warning(machine());
     machine.tick(1160, &ended(1160));
     machine.step(1165, TERM, &ended(1160));
-    assert_eq!(machine.end(1170, SUCCESS, &ended(1160)), FINISHED);
+
+    assert_eq!(machine.report_exit(1170, SUCCESS, &ended(1160)), [FINISH]);
 }
 
 #[test]
@@ -143,30 +130,28 @@ fn failed_check_counts_even_if_the_supervisor_has_not_seen_it() {
         unhealthy: Some(at(1040)),
         ..ended(1050)
     };
-    assert_eq!(machine().end(1060, SUCCESS, &page), launch(2));
+
+    assert_eq!(machine().report_exit(1060, SUCCESS, &page), [launch(2)]);
 }
 
 #[test]
 fn end_after_the_loss_of_quorum_is_followed_by_a_restart() {
-    let mut rules = rules(Recovery::Restart, Settings::default());
+    let mut rules = default_rules();
     rules.policy.quorum = true;
     let mut machine = machine_of(rules);
 
-    let loss = Event::Corosync(ClusterReport {
-        quorum: QuorumState::No,
-        published: None,
-        lost: false,
-    });
-    let effects = machine.step(1020, loss, &started(1001));
+    let effects = machine.step(1020, cluster_report(QuorumState::No, None), &started(1001));
     assert!(effects.contains(&Effect::Send(Signal::TERM)));
-    assert_eq!(machine.end(1060, SUCCESS, &ended(1050)), launch(2));
+
+    let effects = machine.report_exit(1060, SUCCESS, &ended(1050));
+    assert_eq!(effects, [launch(2)]);
 }
 
 #[test]
 fn supervisor_that_may_not_restart_reports_the_failure() {
-    let machine = machine_of(rules(Recovery::Quit, Settings::default()));
-    assert_eq!(
-        warn(machine).end(1170, SUCCESS, &ended(1160)),
-        [Effect::Finish(ExitStatus::Exited(124))]
-    );
+    let mut machine = after_warning(machine_of(rules(Recovery::Quit, Settings::default())));
+
+    let effects = machine.report_exit(1170, SUCCESS, &ended(1160));
+
+    assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(124))]);
 }

@@ -1,12 +1,14 @@
-//! A small simulated world around the machine: an instance that may store anything on its control page, the kernel, a
-//! debugger and corosync. It answers the effects of the machine as the event loop does, and panics if the machine breaks
-//! one of the promises of the library.
+//! A small simulated world around the state machine: the kernel, a debugger, corosync, and an
+//! instance that may store anything on its control page.
+//!
+//! The world answers effects as the event loop does. It keeps its own account of what the state
+//! machine is allowed to do, and panics if one of the library's promises is broken.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
-use crate::cluster::record::CmapState;
+use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::settings::Rules;
 use crate::shared::control_page::{Phase, View};
@@ -18,21 +20,21 @@ use crate::supervisor::machine::{
 use crate::time::MonotonicTime;
 use crate::wrapper::{EXIT_AFTER_HANG, SHUTDOWN_TIME};
 
-// The promises of sam_overview(3) and docs/migrating.md. A panic begins with the promise that is broken.
+// The promises of sam_overview(3) and docs/migrating.md. A panic message begins with the promise
+// that was broken.
 const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
 const WARNING: &str = "no instance is killed without a warning that it had time to answer";
-const DYING: &str =
-    "a crashed instance is not taken for a silent one, and has the time to write its core file";
+const DYING: &str = "a crashed instance is not mistaken for a hung one, and has time to dump core";
 const QUORUM: &str =
-    "an instance starts with quorum alone, and is killed an interval after its loss";
-const WAKE_UP: &str = "the supervisor wakes up in time, and not all the time";
-const DEAD: &str = "no signal is sent when the instance has ended";
-const ONE: &str = "there is one instance at most, and one spare";
-const NEXT: &str = "the next instance has the next id";
-const RESTART: &str = "an instance that ended while started is restarted, unless it was not to be";
-const TOLD: &str = "no restart follows when the program was told to end";
-const END: &str = "the supervisor ends as its last instance did";
-const CMAP: &str = "cmap shows heartbeats that were sent, and no failure where there was none";
+    "an instance starts only with quorum, and is killed an interval after its loss";
+const WAKE_UP: &str = "the supervisor wakes up in time, and does not spin";
+const NO_STRAY_SIGNAL: &str = "no signal is sent after the instance has exited";
+const ONE_INSTANCE: &str = "there is at most one instance and one spare";
+const NEXT_ID: &str = "the next instance has the next id";
+const RESTART: &str = "a started instance is restarted exactly if the policy calls for it";
+const TERMINATION: &str = "no restart follows a termination signal";
+const EXIT_STATUS: &str = "the supervisor exits with the status of its last instance";
+const CMAP: &str = "cmap shows only real heartbeats and real failures";
 
 const PID: Pid = Pid::from_raw(4711);
 const SECOND: Duration = Duration::from_secs(1);
@@ -40,16 +42,19 @@ const SECOND: Duration = Duration::from_secs(1);
 const ABORT_GRACE: Duration = Duration::from_secs(5);
 /// The time that the kernel has to write a core file.
 const CORE_GRACE: Duration = Duration::from_secs(30);
-/// The time at which the first instance is made. All numbers in a world that are no times are smaller.
+/// The time at which the first instance is launched. It is greater than any number in a world that
+/// is not a time.
 pub const START: MonotonicTime = MonotonicTime::from_ns(1 << 50);
 
-/// Something that happens around the supervisor. Where it has a duration, the instance forges a time that is so much later
-/// than the present.
+/// Something that happens around the supervisor.
+///
+/// The duration in `Enter`, `Heartbeat` and `Unhealthy` is added to the time that the instance
+/// stores. Anything but zero forges a time in the future.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Act {
-    /// Time passes, until the supervisor wakes up at the latest.
+    /// This much time passes, or less if the supervisor wakes up earlier.
     Pass(Duration),
-    /// The supervisor sleeps until the machine wants to wake up, and so much longer.
+    /// The supervisor sleeps until its next deadline, and wakes up this much too late.
     Sleep(Duration),
     Enter(Phase, Duration),
     Heartbeat(Duration),
@@ -72,11 +77,11 @@ pub enum Act {
     CmapShows,
 }
 
-/// The latest step of the recovery of a living instance.
+/// How far the recovery of a running instance has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Hash, Default)]
 enum Stage {
     #[default]
-    Well,
+    Healthy,
     Warned,
     LostQuorum,
     Dying,
@@ -90,201 +95,277 @@ enum Stage {
 pub struct World {
     pub now: MonotonicTime,
     pub machine: Machine,
-    page: View,
-    lives: bool,
-    has_spare: bool,
-    id: u32,
-    /// The latest time on the control page that is not forged, or the birth of the instance.
-    last_activity: MonotonicTime,
-    stage: Stage,
-    /// The time of the warning, or of the last sign of life before it.
-    since: MonotonicTime,
-    /// The supervisor may put the next step off until this time.
-    put_off: MonotonicTime,
-    /// `true` if the supervisor has postponed the next step, after lateness or SIGCONT. That is allowed once per step.
-    is_excused: bool,
-    told_to_end: bool,
-    /// `true` if the last exit followed an `Instance::end` that did not count.
-    ended_after_warning: bool,
-    /// The end of the last instance, and whether the log said that it is restarted.
-    ended: (ExitStatus, bool),
+    /// `true` once the supervisor has exited.
     pub is_over: bool,
-    daemon: DaemonizedChild,
-    forks: bool,
+
+    // The instance.
+    id: u32,
+    page: View,
+    has_instance: bool,
     is_traced: bool,
-    /// A debugger traced the instance at the last look, and its silence does not count.
-    is_held: bool,
     is_dying: bool,
-    /// The time of the last look that found no crash.
-    seen_alive: MonotonicTime,
+
+    // The rest of the system.
+    has_spare: bool,
+    fork_succeeds: bool,
+    daemonized_child: DaemonizedChild,
     quorum: QuorumState,
-    /// The state that cmap is to show, and the one that it shows.
-    cmap: [Option<CmapState>; 2],
+    cmap_requested: Option<CmapState>,
+    cmap_shown: Option<CmapState>,
+
+    // The world's own account of the recovery.
+    stage: Stage,
+    /// The time of the warning, or of the last sign of life if there has been no warning.
+    stage_since: MonotonicTime,
+    /// The latest time on the control page that is not forged, or else the launch of the instance.
+    last_activity: MonotonicTime,
+    /// The supervisor may postpone the next step until this time.
+    extended_until: MonotonicTime,
+    /// `true` if the deadline has been extended after lateness or SIGCONT, which is allowed once
+    /// per step.
+    extension_used: bool,
+    /// `true` if the last inspection found a debugger, so that silence does not count.
+    is_held: bool,
+    /// The time of the last inspection that found no crash.
+    seen_alive_at: MonotonicTime,
+
+    // The world's own account of the last exit.
+    stop_requested: bool,
+    last_status: ExitStatus,
+    /// `true` if the log has announced a restart.
+    restart_announced: bool,
+    /// `true` if the exit followed an `Instance::end` that was only a response to a warning.
+    ended_after_warning: bool,
 }
 
 impl World {
-    /// Returns a world in which the first instance was just made.
+    /// Returns a world in which the first instance has just been launched.
     pub fn new(rules: Rules) -> World {
         let mut machine = Machine::new(rules, Some(Signal::TERM));
-        // Long enough for a spare behind an instance that was warned.
+        // This is slow enough for a warned instance to get a spare.
         machine.note_fork(Duration::from_millis(5));
+
         let mut world = World {
             now: START,
             machine,
-            forks: true,
+            fork_succeeds: true,
             ..World::default()
         };
         world.wake_up(Some(Event::Launched(PID)));
         world
     }
 
-    /// Does nothing if `act` is not possible.
+    /// Lets `act` happen, unless it is impossible in the current state.
     pub fn apply(&mut self, act: Act) {
-        let now = self.now;
+        if !self.is_possible(act) {
+            return;
+        }
+
         match act {
-            _ if self.is_over => {}
-            Act::Pass(time) => {
-                let wake = self.machine.wake_at().filter(|&wake| wake <= now + time);
-                self.now = wake.unwrap_or(now + time);
-                if wake.is_some() {
-                    self.wake_up(None);
-                }
-            }
-            Act::Sleep(late) => {
-                let Some(wake) = self.machine.wake_at() else {
-                    return;
-                };
-                self.now = wake + late;
-                self.look_for_activity(false);
-                let was_excused = self.is_excused;
-                if !late.is_zero() && self.is_due() {
-                    self.excuse();
-                }
-                self.wake_up(None);
-                // A supervisor that still searches for a daemonized child has put no deadline off.
-                self.is_excused &= self.lives || was_excused;
-            }
-            Act::Event(Event::Died(_) | Event::Stopped(_)) if !self.lives => {}
-            Act::Event(Event::SpareLost) if !self.has_spare => {}
+            Act::Pass(duration) => self.pass(duration),
+            Act::Sleep(lateness) => self.sleep(lateness),
             Act::Event(event) => self.wake_up(Some(event)),
-            Act::Leave(daemon) => self.daemon = daemon,
-            Act::Fork(forks) => self.forks = forks,
+            Act::Leave(child) => self.daemonized_child = child,
+            Act::Fork(succeeds) => self.fork_succeeds = succeeds,
             Act::Trace(is_traced) => self.is_traced = is_traced,
             Act::Quorum(quorum) => {
                 self.quorum = quorum;
                 self.wake_up(None);
             }
             Act::CmapShows => {
-                self.cmap[1] = self.cmap[0];
+                self.cmap_shown = self.cmap_requested;
                 self.wake_up(None);
             }
-            // The remaining acts are those of the instance, or of a process that may be its daemonized child.
-            _ if matches!(self.stage, Stage::Killed | Stage::ShuttingDown)
-                || self.is_dying
-                || !self.lives && self.daemon == DaemonizedChild::None => {}
-            Act::Crash => self.is_dying = self.lives,
-            Act::Enter(phase, later) => (self.page.phase, self.page.since) = (phase, now + later),
-            Act::Heartbeat(later) => self.page.heartbeat = Some(now + later),
-            Act::Unhealthy(later) => self.page.unhealthy = Some(now + later),
+            Act::Crash => self.is_dying = self.has_instance,
+            Act::Enter(phase, offset) => {
+                self.page.phase = phase;
+                self.page.since = self.now + offset;
+            }
+            Act::Heartbeat(offset) => self.page.heartbeat = Some(self.now + offset),
+            Act::Unhealthy(offset) => self.page.unhealthy = Some(self.now + offset),
             Act::MarkFailed => self.page.marked_failed = true,
             Act::Store(view) => self.page = view,
         }
     }
 
-    /// Has the machine handle `event`, what follows from it, and a tick, as the event loop does before it sleeps again.
+    fn is_possible(&self, act: Act) -> bool {
+        if self.is_over {
+            return false;
+        }
+
+        match act {
+            Act::Event(Event::Died(_) | Event::Stopped(_)) => self.has_instance,
+            Act::Event(Event::SpareLost) => self.has_spare,
+            Act::Crash
+            | Act::Enter(..)
+            | Act::Heartbeat(_)
+            | Act::Unhealthy(_)
+            | Act::MarkFailed
+            | Act::Store(_) => self.program_can_act(),
+            _ => true,
+        }
+    }
+
+    /// Returns `true` if the instance, or a process that may be its daemonized child, is running.
+    fn program_can_act(&self) -> bool {
+        let exists = self.has_instance || self.daemonized_child != DaemonizedChild::None;
+        let is_exiting = self.is_dying || matches!(self.stage, Stage::Killed | Stage::ShuttingDown);
+        exists && !is_exiting
+    }
+
+    fn pass(&mut self, duration: Duration) {
+        let until = self.now + duration;
+        match self.machine.wake_at() {
+            Some(wake) if wake <= until => {
+                self.now = wake;
+                self.wake_up(None);
+            }
+            _ => self.now = until,
+        }
+    }
+
+    fn sleep(&mut self, lateness: Duration) {
+        let Some(wake) = self.machine.wake_at() else {
+            return;
+        };
+        self.now = wake + lateness;
+        self.note_activity(false);
+
+        let extension_was_used = self.extension_used;
+        if !lateness.is_zero() && self.is_due() {
+            self.allow_extension();
+        }
+        self.wake_up(None);
+
+        // A supervisor that is still searching for a daemonized child has not extended a deadline.
+        if !self.has_instance && !extension_was_used {
+            self.extension_used = false;
+        }
+    }
+
+    /// Runs one iteration of the event loop: `event`, whatever follows from it, and a tick.
     fn wake_up(&mut self, event: Option<Event>) {
-        let events = [event, self.report(), Some(Event::Tick)];
-        let mut events: VecDeque<Event> = events.into_iter().flatten().collect();
+        let mut events = VecDeque::from_iter(event);
+        events.extend(self.cluster_report());
+        events.push_back(Event::Tick);
+
         while let Some(event) = events.pop_front() {
-            self.note(event);
-            let mut effects = vec![];
-            self.machine.handle(
-                event,
-                EventContext {
-                    now: self.now,
-                    view: &self.page,
-                    effects: &mut effects,
-                },
-            );
-            assert!(effects.len() <= MAX_EFFECTS);
-            for effect in effects {
+            self.note_event(event);
+            for effect in self.decide(event) {
                 self.carry_out(effect, &mut events);
                 if self.is_over {
                     return;
                 }
             }
         }
-        self.check_sleep();
+        self.check_next_wake_up();
     }
 
-    /// Returns what the cluster helper reports, if there is one.
-    fn report(&self) -> Option<Event> {
+    fn decide(&mut self, event: Event) -> Vec<Effect> {
+        let mut effects = vec![];
+        let cx = EventContext {
+            now: self.now,
+            view: &self.page,
+            effects: &mut effects,
+        };
+        self.machine.handle(event, cx);
+
+        assert!(effects.len() <= MAX_EFFECTS);
+        effects
+    }
+
+    /// Returns the report of the cluster helper, if the policy calls for one.
+    fn cluster_report(&self) -> Option<Event> {
         let policy = self.machine.rules.policy;
         let report = ClusterReport {
             quorum: self.quorum,
-            published: self.cmap[1],
+            published: self.cmap_shown,
             lost: false,
         };
         (policy.quorum || policy.cmap).then_some(Event::Corosync(report))
     }
 
-    fn note(&mut self, event: Event) {
+    /// Updates the world for an event that the state machine is about to receive.
+    fn note_event(&mut self, event: Event) {
         match event {
-            Event::Launched(_) => {
-                (self.lives, self.page, self.last_activity) = (true, View::NO_INSTANCE, self.now);
-                (self.is_dying, self.is_held) = (false, false);
-                self.id += 1;
-                self.enter(Stage::Well, self.now);
+            Event::Launched(_) => self.note_launch(),
+            Event::Died(status) => {
+                self.has_instance = false;
+                self.last_status = status;
+                self.restart_announced = false;
             }
-            Event::Died(status) => (self.lives, self.ended) = (false, (status, false)),
-            Event::Searched(DaemonizedChild::Failed(status)) => self.ended.0 = status,
-            Event::Signal { received, .. } => self.told_to_end |= received.ends_program,
-            Event::Aborted => self.told_to_end = true,
+            Event::Searched(DaemonizedChild::Failed(status)) => self.last_status = status,
+            Event::Signal { received, .. } => self.stop_requested |= received.ends_program,
+            Event::Aborted => self.stop_requested = true,
             Event::SpareLost => self.has_spare = false,
+            Event::Inspected { traced, .. } => {
+                if !self.is_dying {
+                    self.seen_alive_at = self.now;
+                }
+                self.is_held = traced && self.machine.rules.settings.debug_hold;
+            }
             _ => {}
         }
-        if let Event::Inspected { traced, .. } = event {
-            if !self.is_dying {
-                self.seen_alive = self.now;
-            }
-            self.is_held = traced && self.machine.rules.settings.debug_hold;
-        }
-        self.look_for_activity(self.is_held && matches!(event, Event::Inspected { .. }));
-        // After a sign of life, which would forget it.
+
+        let found_debugger = self.is_held && matches!(event, Event::Inspected { .. });
+        self.note_activity(found_debugger);
+
+        // This must follow `note_activity`, which would reset the extension.
         if matches!(event, Event::Signal { received, .. } if received.signal == Signal::CONT) {
-            self.excuse();
+            self.allow_extension();
         }
+    }
+
+    fn note_launch(&mut self) {
+        self.id += 1;
+        self.page = View::NO_INSTANCE;
+        self.has_instance = true;
+        self.is_dying = false;
+        self.is_held = false;
+        self.last_activity = self.now;
+        self.enter(Stage::Healthy, self.now);
     }
 
     fn enter(&mut self, stage: Stage, since: MonotonicTime) {
-        (self.stage, self.since, self.is_excused) = (stage, since, false);
+        self.stage = stage;
+        self.stage_since = since;
+        self.extension_used = false;
     }
 
-    /// A sign of life, or the end of health checking, calls a warning off. Only the latter helps after a loss of quorum.
-    fn look_for_activity(&mut self, is_traced: bool) {
-        let traced_at = is_traced.then_some(self.now);
-        let signs = [Some(self.page.since), self.page.heartbeat, traced_at]
-            .into_iter()
-            .flatten();
-        let last_activity = signs
-            .filter(|&sign| sign <= self.now)
-            .fold(self.last_activity, MonotonicTime::max);
-        let is_alive = last_activity > self.last_activity;
-        self.last_activity = last_activity;
+    /// Looks for new signs of life, of which a debugger is one.
+    ///
+    /// A sign of life cancels a warning, and so does stopping health checking. Only the latter
+    /// helps after a loss of quorum.
+    fn note_activity(&mut self, found_debugger: bool) {
+        let previous = self.last_activity;
+        let debugger = found_debugger.then_some(self.now);
+        let signs = [Some(self.page.since), self.page.heartbeat, debugger];
+        for sign in signs.into_iter().flatten() {
+            if sign <= self.now {
+                self.last_activity = self.last_activity.max(sign);
+            }
+        }
+        let has_new_sign = self.last_activity > previous;
+
         let is_started = self.page.phase == Phase::Started;
         if !is_started {
-            // The next look is an interval later.
-            self.put_off = self.in_an_interval();
+            // The supervisor reads the control page again an interval later.
+            self.extended_until = self.in_an_interval();
         }
-        let since = if is_started { last_activity } else { self.now };
-        let is_well = match self.stage {
-            Stage::Well => is_alive || since != self.since,
-            Stage::Warned => is_alive || is_traced || !is_started,
+
+        let since = if is_started {
+            self.last_activity
+        } else {
+            self.now
+        };
+        let resets_deadline = match self.stage {
+            Stage::Healthy => has_new_sign || since != self.stage_since,
+            Stage::Warned => has_new_sign || found_debugger || !is_started,
             Stage::LostQuorum => !is_started,
             Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Killed => false,
         };
-        if is_well {
-            self.enter(Stage::Well, since);
+        if resets_deadline {
+            self.enter(Stage::Healthy, since);
         }
     }
 
@@ -292,9 +373,10 @@ impl World {
         self.now + self.machine.rules.interval.unwrap_or_default()
     }
 
-    fn excuse(&mut self) {
-        if !std::mem::replace(&mut self.is_excused, true) {
-            self.put_off = self.in_an_interval();
+    fn allow_extension(&mut self) {
+        if !self.extension_used {
+            self.extension_used = true;
+            self.extended_until = self.in_an_interval();
         }
     }
 
@@ -306,18 +388,23 @@ impl World {
     fn due(&self) -> Option<MonotonicTime> {
         let interval = self.machine.rules.interval;
         let wait = match self.stage {
-            Stage::Well | Stage::Warned => interval?,
+            Stage::Healthy | Stage::Warned => interval?,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
             Stage::Dying => CORE_GRACE,
             Stage::ShuttingDown => SHUTDOWN_TIME,
             Stage::Aborted => ABORT_GRACE,
             Stage::Killed => return None,
         };
-        Some(self.since + wait)
+        Some(self.stage_since + wait)
     }
 
     fn has_ended_conditionally(&self) -> bool {
         self.page.phase == Phase::Finalized && self.page.end_is_conditional
+    }
+
+    /// Returns `true` if health checking is started, or counts as started despite `Instance::end`.
+    fn counts_as_started(&self) -> bool {
+        self.page.phase == Phase::Started || self.ended_after_warning
     }
 
     fn lacks_quorum(&self) -> bool {
@@ -325,164 +412,180 @@ impl World {
             && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
     }
 
-    fn check_sleep(&self) {
+    /// Checks that the supervisor may go to sleep now, and that it will wake up in time.
+    fn check_next_wake_up(&self) {
         let wake = self.machine.wake_at();
-        assert!(
-            wake.is_none_or(|wake| wake > self.now),
-            "{WAKE_UP}: {wake:?}"
-        );
-        if !self.lives {
-            let soon = self.now + SECOND;
-            return assert!(
-                wake.is_some_and(|wake| wake <= soon),
+        let wakes_by = |latest| wake.is_some_and(|wake| wake <= latest);
+        assert!(!wakes_by(self.now), "{WAKE_UP}: {wake:?}");
+
+        if !self.has_instance {
+            assert!(
+                wakes_by(self.now + SECOND),
                 "{WAKE_UP}: {wake:?}, no instance"
             );
+            return;
         }
-        let is_checked =
-            self.page.phase == Phase::Started && matches!(self.stage, Stage::Well | Stage::Warned);
-        assert!(
-            !(is_checked && self.lacks_quorum()),
-            "{QUORUM}: it was not warned"
-        );
-        let mut latest = self.due();
-        if matches!(self.stage, Stage::Well | Stage::Warned) {
-            latest = latest.map(|due| due.max(self.put_off));
+
+        let watches_silence = matches!(self.stage, Stage::Healthy | Stage::Warned);
+        if watches_silence && self.page.phase == Phase::Started {
+            assert!(!self.lacks_quorum(), "{QUORUM}: it was not warned");
         }
-        let is_in_time = latest.is_none_or(|latest| wake.is_some_and(|wake| wake <= latest));
-        let promise = if self.stage == Stage::LostQuorum {
-            QUORUM
-        } else {
-            SILENCE
+
+        let Some(mut due) = self.due() else { return };
+        if watches_silence {
+            due = due.max(self.extended_until);
+        }
+        let promise = match self.stage {
+            Stage::LostQuorum => QUORUM,
+            _ => SILENCE,
         };
         assert!(
-            is_in_time,
-            "{promise}: wakes up at {wake:?}, due at {latest:?}"
+            wakes_by(due),
+            "{promise}: wakes up at {wake:?}, due at {due:?}"
         );
     }
 
+    /// Checks that `effect` is allowed, carries it out, and queues the event that answers it.
     fn carry_out(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
-        let answer = match effect {
-            Effect::Launch { id, .. } => {
-                assert!(!self.lives, "{ONE}");
-                assert!(id == self.id + 1, "{NEXT}: {id}");
-                assert!(self.ended.1, "{RESTART}: it was not to be");
-                assert!(!self.told_to_end, "{TOLD}");
-                let is_made = std::mem::take(&mut self.has_spare) || self.forks;
-                if is_made {
-                    Event::Launched(PID)
-                } else {
-                    Event::LaunchFailed(libc::EAGAIN)
-                }
+        match effect {
+            Effect::Launch { id, .. } => events.push_front(self.launch(id)),
+            Effect::MakeSpare => events.push_front(self.make_spare()),
+            Effect::DropSpare => self.has_spare = false,
+            Effect::FindDaemonizedChild => {
+                events.push_front(Event::Searched(self.daemonized_child));
             }
-            Effect::MakeSpare => {
-                assert!(self.lives && !self.has_spare, "{ONE}");
-                self.has_spare = self.forks;
-                if self.forks {
-                    Event::SpareMade
-                } else {
-                    Event::SpareLost
-                }
-            }
-            Effect::FindDaemonizedChild => Event::Searched(self.daemon),
-            Effect::Inspect => Event::Inspected {
+            Effect::Adopt(_) => self.adopt(),
+            Effect::Inspect => events.push_front(Event::Inspected {
                 traced: self.is_traced,
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
-            },
+            }),
+            Effect::Send(Signal::KILL) => self.kill(),
+            Effect::Send(_) | Effect::Forward(_) => assert!(self.has_instance, "{NO_STRAY_SIGNAL}"),
             Effect::Publish(record) => {
-                let failed = (self.page.phase == Phase::Started || self.ended_after_warning)
-                    && !(self.told_to_end && self.stage == Stage::Well);
-                assert!(
-                    record.state != CmapState::Failed || failed || self.page.marked_failed,
-                    "{CMAP}"
-                );
-                // A warning counts as a heartbeat.
-                let is_silent = record.state == CmapState::Running && self.stage == Stage::Well;
-                let latest = if is_silent {
-                    self.last_activity
-                } else {
-                    self.now
-                };
-                assert!(record.last_updated <= Some(latest), "{CMAP}: {record:?}");
-                self.cmap[0] = Some(record.state);
-                return events.extend(self.report());
-            }
-            effect => return self.carry_out_silently(effect),
-        };
-        events.push_front(answer);
-    }
-
-    /// Carries out an effect that has no answer.
-    fn carry_out_silently(&mut self, effect: Effect) {
-        match effect {
-            Effect::DropSpare => self.has_spare = false,
-            Effect::Adopt(_) => {
-                assert!(!self.lives, "{ONE}");
-                self.lives = true;
-                // The silence of the daemonized child begins now if the debugger held the instance.
-                let was_held = std::mem::take(&mut self.is_held);
-                self.look_for_activity(was_held);
-            }
-            Effect::Send(Signal::KILL) => {
-                assert!(self.lives, "{DEAD}");
-                // SIGKILL may be the warning signal.
-                let is_warning =
-                    self.since == self.now && self.machine.warn_signal == Some(Signal::KILL);
-                let is_due = self.is_due() || is_warning;
-                assert!(
-                    self.stage != Stage::Well && is_due,
-                    "{WARNING}: {:?}",
-                    (self.stage, self.since)
-                );
-                if !is_warning {
-                    self.enter(Stage::Killed, self.now);
-                }
-            }
-            Effect::Send(_) | Effect::Forward(_) => assert!(self.lives, "{DEAD}"),
-            Effect::GrantStart(since) => {
-                let waits = self.page.phase == Phase::Waiting && self.page.since == since;
-                assert!(
-                    waits && self.quorum == QuorumState::Yes,
-                    "{QUORUM}: it was started"
-                );
-                (self.page.phase, self.page.since) = (Phase::Started, self.now);
+                self.publish(record);
+                events.extend(self.cluster_report());
             }
             Effect::AckPublished(since) => {
-                assert!(
-                    self.page.since == since && self.cmap[0] == self.cmap[1],
-                    "{CMAP}: not yet"
+                assert_eq!(self.page.since, since, "{CMAP}: wrong phase");
+                assert_eq!(
+                    self.cmap_requested, self.cmap_shown,
+                    "{CMAP}: not shown yet"
                 );
             }
-            Effect::Log(event) => self.judge(event),
-            Effect::Finish(status) => {
-                let (last, restarts) = self.ended;
-                assert!(!self.lives && (!restarts || self.told_to_end), "{RESTART}");
-                let reports_hang =
-                    self.ended_after_warning && status == ExitStatus::Exited(EXIT_AFTER_HANG);
-                assert!(
-                    status == last || reports_hang || self.told_to_end,
-                    "{END}: {status}"
-                );
-                self.is_over = true;
-            }
+            Effect::GrantStart(since) => self.grant_start(since),
+            Effect::Log(event) => self.follow_log(event),
+            Effect::Finish(status) => self.finish(status),
             _ => {}
         }
     }
 
-    /// Takes the steps of the recovery from the log.
-    fn judge(&mut self, event: LogEvent) {
+    fn launch(&mut self, id: u32) -> Event {
+        assert!(!self.has_instance, "{ONE_INSTANCE}");
+        assert_eq!(id, self.id + 1, "{NEXT_ID}");
+        assert!(self.restart_announced, "{RESTART}: none was announced");
+        assert!(!self.stop_requested, "{TERMINATION}");
+
+        if !self.has_spare && !self.fork_succeeds {
+            return Event::LaunchFailed(libc::EAGAIN);
+        }
+        self.has_spare = false;
+        Event::Launched(PID)
+    }
+
+    fn make_spare(&mut self) -> Event {
+        assert!(self.has_instance && !self.has_spare, "{ONE_INSTANCE}");
+
+        if !self.fork_succeeds {
+            return Event::SpareLost;
+        }
+        self.has_spare = true;
+        Event::SpareMade
+    }
+
+    fn adopt(&mut self) {
+        assert!(!self.has_instance, "{ONE_INSTANCE}");
+        self.has_instance = true;
+
+        // If a debugger held the instance, the silence of the daemonized child begins now.
+        let was_held = std::mem::take(&mut self.is_held);
+        self.note_activity(was_held);
+    }
+
+    fn kill(&mut self) {
+        assert!(self.has_instance, "{NO_STRAY_SIGNAL}");
+        assert_ne!(self.stage, Stage::Healthy, "{WARNING}");
+
+        // SIGKILL may itself be the warning signal.
+        if self.stage_since == self.now && self.machine.warn_signal == Some(Signal::KILL) {
+            return;
+        }
+
+        assert!(
+            self.is_due(),
+            "{WARNING}: {:?} since {:?}",
+            self.stage,
+            self.stage_since
+        );
+        self.enter(Stage::Killed, self.now);
+    }
+
+    fn publish(&mut self, record: CmapRecord) {
+        let is_healthy = self.stage == Stage::Healthy;
+        if record.state == CmapState::Failed {
+            let has_obeyed = self.stop_requested && is_healthy;
+            let has_failed = self.counts_as_started() && !has_obeyed;
+            assert!(has_failed || self.page.marked_failed, "{CMAP}");
+        }
+
+        // A warning counts as a heartbeat, so only a healthy instance is held to its own.
+        let latest = if record.state == CmapState::Running && is_healthy {
+            self.last_activity
+        } else {
+            self.now
+        };
+        assert!(record.last_updated <= Some(latest), "{CMAP}: {record:?}");
+
+        self.cmap_requested = Some(record.state);
+    }
+
+    fn grant_start(&mut self, since: MonotonicTime) {
+        assert_eq!(self.page.phase, Phase::Waiting, "{QUORUM}");
+        assert_eq!(self.page.since, since, "{QUORUM}");
+        assert_eq!(self.quorum, QuorumState::Yes, "{QUORUM}");
+
+        self.page.phase = Phase::Started;
+        self.page.since = self.now;
+    }
+
+    fn finish(&mut self, status: ExitStatus) {
+        assert!(!self.has_instance, "{RESTART}");
+        if !self.stop_requested {
+            assert!(!self.restart_announced, "{RESTART}");
+
+            let reports_hang =
+                self.ended_after_warning && status == ExitStatus::Exited(EXIT_AFTER_HANG);
+            assert!(
+                status == self.last_status || reports_hang,
+                "{EXIT_STATUS}: {status}"
+            );
+        }
+
+        self.is_over = true;
+    }
+
+    /// Checks the step of the recovery that `event` announces, and advances the stage accordingly.
+    fn follow_log(&mut self, event: LogEvent) {
         match event.kind {
             LogKind::Dying { .. } => {
                 assert!(self.is_dying, "{DYING}");
                 self.enter(Stage::Dying, self.now);
             }
             LogKind::Warned { .. } => {
-                // The look precedes the warning by a moment.
-                let was_alive = self.now <= self.seen_alive + Duration::from_millis(2);
-                assert!(was_alive || !self.is_dying, "{DYING}");
-                assert!(
-                    self.stage == Stage::Well && self.is_due(),
-                    "{SILENCE}: warned early"
-                );
+                // The instance may crash in the moment between the inspection and the warning.
+                let was_just_alive = self.now <= self.seen_alive_at + Duration::from_millis(2);
+                assert!(was_just_alive || !self.is_dying, "{DYING}");
+                assert_eq!(self.stage, Stage::Healthy, "{SILENCE}");
+                assert!(self.is_due(), "{SILENCE}: warned early");
                 self.enter(Stage::Warned, self.now);
             }
             LogKind::Unhealthy { .. } => {
@@ -490,10 +593,8 @@ impl World {
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
             }
             LogKind::QuorumWarning { .. } => {
-                assert!(
-                    self.lacks_quorum() && self.page.phase == Phase::Started,
-                    "{QUORUM}: warned"
-                );
+                assert!(self.lacks_quorum(), "{QUORUM}: warned");
+                assert_eq!(self.page.phase, Phase::Started, "{QUORUM}: warned");
                 self.enter(Stage::LostQuorum, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),
@@ -510,14 +611,17 @@ impl World {
                 // `tests/warned_end.rs` checks which warnings count.
                 self.ended_after_warning =
                     self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
-                let failed = (self.page.phase == Phase::Started || self.ended_after_warning)
-                    && !self.told_to_end
-                    && !self.page.marked_failed;
-                let expected = failed && self.machine.rules.policy.recovery == Recovery::Restart;
-                assert!(restarts == expected, "{RESTART}: {event}");
-                self.ended.1 = restarts;
+                assert_eq!(restarts, self.expects_restart(), "{RESTART}: {event}");
+                self.restart_announced = restarts;
             }
             _ => {}
         }
+    }
+
+    fn expects_restart(&self) -> bool {
+        self.machine.rules.policy.recovery == Recovery::Restart
+            && self.counts_as_started()
+            && !self.stop_requested
+            && !self.page.marked_failed
     }
 }

@@ -1,17 +1,14 @@
-//! The decisions that differ under sam-run. Times are as in `decisions.rs`.
+//! The decisions that differ under sam-run.
 
 use std::sync::LazyLock;
 
-use super::decisions::{PID, TERM, at, launch, machine, machine_of, rules, signal, started, view};
+use super::fixtures::*;
 use crate::policy::Recovery;
 use crate::settings::{RestartDelay, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Signal};
-use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::{Effect, Event, Machine};
 use crate::wrapper::{ExitReport, Wrapper};
-
-const SUCCESS: ExitStatus = ExitStatus::Exited(0);
 
 static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
     warn_signal: Some(Signal::TERM),
@@ -21,7 +18,7 @@ static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
     alias: None,
 });
 
-fn settings() -> Settings {
+fn wrapper_settings() -> Settings {
     Settings {
         wrapper: Some(&WRAPPER),
         restart_delay: RestartDelay::NONE,
@@ -30,9 +27,10 @@ fn settings() -> Settings {
 }
 
 fn wrapped(recovery: Recovery) -> Machine {
-    machine_of(rules(recovery, settings()))
+    machine_of(rules(recovery, wrapper_settings()))
 }
 
+/// Returns the control page of a started wrapper that has left `exit_report` there.
 fn reporting(exit_report: ExitReport) -> View {
     View {
         exit_report,
@@ -53,6 +51,7 @@ fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
             postponed: Some(at(postponed_ms)),
             ..started(1001)
         };
+
         assert!(!machine.tick(killed_ms - 1, &page).contains(&kill));
         assert!(machine.tick(killed_ms, &page).contains(&kill));
     }
@@ -60,41 +59,42 @@ fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
 
 #[test]
 fn exit_status_0_after_a_hang_becomes_124_unless_a_stop_was_requested() {
-    let page = reporting(ExitReport {
+    let exit_124 = [Effect::Finish(ExitStatus::Exited(124))];
+    let was_silent = reporting(ExitReport {
         was_silent: true,
         ..ExitReport::NONE
     });
-    let after_hang = [Effect::Finish(ExitStatus::Exited(124))];
-    assert_eq!(
-        wrapped(Recovery::Quit).end(1050, SUCCESS, &page),
-        after_hang
-    );
 
-    let mut warned = wrapped(Recovery::Quit);
-    warned.tick(1101, &started(1001));
-    let mut stopped = warned.clone();
-    assert_eq!(warned.end(1110, SUCCESS, &started(1001)), after_hang);
+    // The wrapper has noticed the hang.
+    let mut machine = wrapped(Recovery::Quit);
+    assert_eq!(machine.report_exit(1050, SUCCESS, &was_silent), exit_124);
 
-    stopped.step(1105, TERM, &page);
-    assert_eq!(stopped.end(1110, SUCCESS, &page), [Effect::Finish(SUCCESS)]);
+    // The supervisor has noticed the hang.
+    let mut machine = wrapped(Recovery::Quit);
+    machine.tick(1101, &started(1001));
+    let mut terminated = machine.clone();
+    assert_eq!(machine.report_exit(1110, SUCCESS, &started(1001)), exit_124);
+
+    terminated.step(1105, TERM, &was_silent);
+    let effects = terminated.report_exit(1110, SUCCESS, &was_silent);
+    assert_eq!(effects, [Effect::Finish(SUCCESS)]);
 }
 
 #[test]
 fn core_dump_of_the_program_is_reported() {
-    let crash = |core| ExitStatus::Killed {
-        signal: Signal::SEGV,
-        core,
-    };
     let page = reporting(ExitReport {
         dumped_core: true,
         ..ExitReport::NONE
     });
-    let effects = wrapped(Recovery::Restart).step(1050, Event::Died(crash(false)), &page);
-    let status = effects.iter().find_map(|effect| match effect {
-        Effect::Log(event) => LogEvent::exit_status(event),
+    let died_without_core = Event::Died(killed_by(Signal::SEGV));
+
+    let effects = wrapped(Recovery::Restart).step(1050, died_without_core, &page);
+
+    let logged_status = effects.iter().find_map(|effect| match effect {
+        Effect::Log(event) => event.exit_status(),
         _ => None,
     });
-    assert_eq!(status, Some(crash(true)));
+    assert_eq!(logged_status, Some(CRASHED));
 }
 
 #[test]
@@ -103,39 +103,43 @@ fn wrapper_that_has_seen_sigquit_decides_whether_the_exit_is_final() {
         has_judged_quit: true,
         ..ExitReport::NONE
     };
-    for (page, next) in [
+    let judged_and_stopped = View {
+        exit_report,
+        ..view(Phase::Stopped, 1020, 1001)
+    };
+
+    for (page, expected) in [
         (reporting(exit_report), launch(2)),
-        (
-            View {
-                exit_report,
-                ..view(Phase::Stopped, 1020, 1001)
-            },
-            vec![Effect::Finish(SUCCESS)],
-        ),
-        (started(1001), vec![Effect::Finish(SUCCESS)]),
+        (judged_and_stopped, Effect::Finish(SUCCESS)),
+        (started(1001), Effect::Finish(SUCCESS)),
     ] {
         let mut machine = wrapped(Recovery::Restart);
-        machine.step(1010, signal(Signal::QUIT), &started(1001));
-        assert_eq!(machine.end(1050, SUCCESS, &page), next, "{page:?}");
+        machine.step(1010, QUIT, &started(1001));
+
+        let effects = machine.report_exit(1050, SUCCESS, &page);
+
+        assert_eq!(effects, [expected], "{page:?}");
     }
 }
 
 #[test]
-fn wrapper_is_told_of_a_termination_signal_that_is_not_forwarded() {
+fn wrapper_is_notified_of_a_termination_signal_that_is_not_forwarded() {
     let withholding = Settings {
         withhold_signals: true,
-        ..settings()
+        ..wrapper_settings()
     };
-    for told in [Signal::TERM, Signal::QUIT, Signal::WINCH] {
+
+    for signal in [Signal::TERM, Signal::QUIT, Signal::WINCH] {
         let mut machine = Machine::new(rules(Recovery::Restart, withholding), None);
-        machine.step(0, Event::Launched(PID), &View::NO_INSTANCE);
-        let effects = machine.step(1010, signal(told), &started(1001));
-        assert!(effects.contains(&Effect::NoteDelivered(told)));
-        assert!(
-            !effects
-                .iter()
-                .any(|effect| matches!(effect, Effect::Forward(_)))
-        );
-        assert_eq!(machine.end_is_final(), told != Signal::QUIT);
+        machine.report_launch(0);
+
+        let effects = machine.step(1010, termination(signal), &started(1001));
+
+        let forwards = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Forward(_)));
+        assert!(!forwards);
+        assert!(effects.contains(&Effect::NoteDelivered(signal)));
+        assert_eq!(machine.end_is_final(), signal != Signal::QUIT);
     }
 }

@@ -1,0 +1,151 @@
+//! The search for a daemonized child after the instance has exited with 0.
+
+use super::fixtures::*;
+use crate::policy::Recovery;
+use crate::settings::{Rules, Settings};
+use crate::shared::control_page::{Phase, View};
+use crate::signal::{Pid, Received, Signal};
+use crate::supervisor::log_event::{ForwardOutcome, LogKind};
+use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
+
+const DAEMON: Pid = Pid::from_raw(72);
+const ADOPT: Effect = Effect::Adopt(DAEMON);
+const FINISH: Effect = Effect::Finish(SUCCESS);
+
+/// Lets the instance exit with 0 at 1050 ms, and answers every search with `found`. Returns the
+/// time at which the state machine acts, and its actions.
+fn search_until_decided(
+    machine: &mut Machine,
+    found: DaemonizedChild,
+    page: &View,
+) -> (u64, Vec<Effect>) {
+    let mut now = 1050;
+    let mut effects = machine.step(now, Event::Died(SUCCESS), page);
+    loop {
+        assert_eq!(effects, [Effect::FindDaemonizedChild]);
+        let decision = actions(machine.step(now, Event::Searched(found), page));
+        if !decision.is_empty() {
+            return (now, decision);
+        }
+
+        now = machine.wake_at_ms().expect("another search is scheduled");
+        effects = machine.tick(now, page);
+    }
+}
+
+#[test]
+fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
+    let running = started(1040);
+    let registered = view(Phase::Registered, 0, 0);
+    let heartbeat_after_exit = view(Phase::Started, 1040, 1060);
+    let nothing = DaemonizedChild::None;
+    let silent = Silent(Some(DAEMON));
+    let interval = Some(INTERVAL);
+
+    for (interval, page, found, expected, earliest_ms) in [
+        (interval, running, nothing, launch(2), 1050),
+        (interval, registered, nothing, FINISH, 1050),
+        (interval, running, Caller(DAEMON), ADOPT, 1050),
+        // A heartbeat is due, so the search lasts for one interval.
+        (interval, running, silent, launch(2), 1150),
+        (interval, running, OutOfReach, launch(2), 1150),
+        (interval, heartbeat_after_exit, OutOfReach, FINISH, 1150),
+        // No heartbeat is due. The child gets 100 ms in which it may execute another program.
+        (interval, registered, silent, ADOPT, 1150),
+        (None, running, silent, ADOPT, 1150),
+        (None, running, OutOfReach, FINISH, 2050),
+    ] {
+        let mut machine = machine_of(Rules {
+            interval,
+            ..default_rules()
+        });
+
+        let (decided_ms, decision) = search_until_decided(&mut machine, found, &page);
+
+        assert_eq!(decision, [expected], "{found:?}, {page:?}");
+        let in_time = earliest_ms..earliest_ms + 200;
+        assert!(
+            in_time.contains(&decided_ms),
+            "{found:?} at {decided_ms} ms"
+        );
+    }
+}
+
+#[test]
+fn daemonized_child_has_the_rest_of_the_interval() {
+    let page = started(1040);
+    let mut machine = machine();
+    machine.step(1050, Event::Died(SUCCESS), &page);
+    machine.step(1050, Event::Searched(Silent(None)), &page);
+
+    let effects = machine.step(1120, Event::Searched(Caller(DAEMON)), &page);
+
+    assert_eq!(actions(effects), [ADOPT]);
+    assert_eq!(machine.wake_at_ms(), Some(1139));
+}
+
+#[test]
+fn termination_signal_reaches_the_daemonized_child_or_limits_the_search_to_a_second() {
+    let page = view(Phase::Registered, 0, 0);
+    let undecided = Event::Searched(Silent(None));
+
+    // The signal and the exit may arrive in either order.
+    for signal_is_first in [false, true] {
+        let mut machine = machine();
+        if signal_is_first {
+            machine.step(1040, TERM, &page);
+        }
+        machine.step(1050, Event::Died(SUCCESS), &page);
+        machine.step(1051, undecided, &page);
+        if !signal_is_first {
+            assert_eq!(machine.step(1052, TERM, &page), []);
+        }
+
+        let if_not_found = machine.clone().step(2050, undecided, &page);
+        assert_eq!(actions(if_not_found), [FINISH]);
+
+        let if_found = machine.step(1054, Event::Searched(Caller(DAEMON)), &page);
+        let stopping = stop_requested(Signal::TERM, ForwardOutcome::Forwarded);
+        let expected = [
+            ADOPT,
+            log_about(1, Some(DAEMON), LogKind::Adopted { before: Some(PID) }),
+            Effect::Forward(Received::by_supervisor(Signal::TERM)),
+            log_about(1, Some(DAEMON), stopping),
+        ];
+        assert_eq!(if_found, expected);
+    }
+}
+
+#[test]
+fn silent_process_is_awaited_but_not_adopted_after_sam_stop() {
+    let page = view(Phase::Stopped, 1001, 1001);
+
+    for (kill_group, finishes) in [(false, false), (true, true)] {
+        let mut machine = machine_with(Settings {
+            kill_group,
+            ..Settings::default()
+        });
+        let effects = machine.step(1010, Event::Died(SUCCESS), &page);
+        assert_eq!(effects, [Effect::FindDaemonizedChild]);
+
+        let effects = machine.step(9000, Event::Searched(Silent(Some(DAEMON))), &page);
+
+        let adopts = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Adopt(_)));
+        assert!(!adopts);
+        assert_eq!(effects.contains(&FINISH), finishes);
+    }
+}
+
+#[test]
+fn daemonized_child_that_fails_before_its_adoption_decides_the_exit_status() {
+    let mut machine = machine_of(rules(Recovery::Quit, Settings::default()));
+    machine.step(1010, Event::Died(SUCCESS), &started(1001));
+
+    let failed = Event::Searched(DaemonizedChild::Failed(FAILURE));
+    let effects = machine.step(1011, failed, &started(1001));
+
+    assert!(effects.contains(&Effect::Finish(FAILURE)));
+}

@@ -1,0 +1,346 @@
+//! When a running instance is warned and killed: silence, failed health checks, core dumps and
+//! debuggers.
+
+use super::fixtures::*;
+use crate::policy::Recovery;
+use crate::settings::{Rules, Settings};
+use crate::shared::control_page::{Phase, View};
+use crate::shared::status_page::Activity;
+use crate::signal::Signal;
+use crate::supervisor::log_event::{LogKind, WarnReason};
+use crate::supervisor::machine::{Effect, Event};
+
+const SEND_TERM: Effect = Effect::Send(Signal::TERM);
+const SEND_KILL: Effect = Effect::Send(Signal::KILL);
+
+#[test]
+fn silence_and_recovery_are_logged_with_their_lengths() {
+    let mut machine = machine();
+
+    let effects = machine.tick(1103, &started(1000));
+    let warned = LogKind::Warned {
+        silent: ms(103),
+        limit: INTERVAL,
+        signal: Some(Signal::TERM),
+        then: Signal::KILL,
+    };
+    assert_eq!(effects, [log(warned), SEND_TERM]);
+
+    let if_silent = machine.clone().tick(1204, &started(1000));
+    let killed = LogKind::Killed {
+        silent: ms(204),
+        signal: Signal::KILL,
+        grace: None,
+    };
+    assert_eq!(if_silent, [log(killed), SEND_KILL]);
+
+    let after_heartbeat = machine.tick(1110, &view(Phase::Started, 1000, 1107));
+    let recovered = LogKind::Recovered {
+        silent: ms(107),
+        at: at(1103),
+    };
+    assert_eq!(after_heartbeat, [log(recovered)]);
+}
+
+#[test]
+fn invalid_signal_number_leaves_the_warning_signal_unchanged() {
+    for (stored, expected) in [(10, 10), (0, 0), (65, 15), (-1, 15), (64, 64)] {
+        let warn_signal = Signal::from_number(expected);
+        let page = View {
+            warn_signal: stored,
+            ..started(1000)
+        };
+
+        let after_silence = actions(machine().tick(1100, &page));
+        let warning = warn_signal.map(Effect::Send);
+        assert_eq!(after_silence, warning.as_slice(), "{stored}");
+
+        // The next instance inherits the warning signal.
+        let after_crash = actions(machine().step(1050, Event::Died(CRASHED), &page));
+        assert_eq!(after_crash, [Effect::Launch { id: 2, warn_signal }]);
+    }
+}
+
+#[test]
+fn heartbeat_counts_even_if_a_slower_thread_overwrites_it() {
+    let mut machine = machine();
+    machine.tick(1050, &view(Phase::Started, 1000, 1050));
+
+    let overwritten = view(Phase::Started, 1000, 1010);
+    assert_eq!(machine.tick(1149, &overwritten), []);
+    assert_eq!(actions(machine.tick(1150, &overwritten)), [SEND_TERM]);
+}
+
+#[test]
+fn failed_health_check_leads_to_a_kill_unless_a_heartbeat_follows() {
+    let mut machine = machine();
+
+    // A failure before the last heartbeat is only logged, and only once.
+    let mut page = started(1060);
+    page.unhealthy = Some(at(1050));
+    assert_eq!(machine.tick(1100, &page), [log(LogKind::BrieflyUnhealthy)]);
+    assert_eq!(machine.tick(1110, &page), []);
+
+    page.unhealthy = Some(at(1120));
+    let unhealthy = LogKind::Unhealthy {
+        after: ms(90),
+        then: Signal::KILL,
+    };
+    assert_eq!(machine.tick(1130, &page), [log(unhealthy)]);
+    assert_eq!(actions(machine.tick(1220, &page)), [SEND_KILL]);
+}
+
+#[test]
+fn slightly_late_supervisor_warns_at_once() {
+    for lateness in [20, 25] {
+        let mut machine = machine();
+        machine.tick(1099, &started(1000));
+
+        let effects = machine.tick(1100 + lateness, &started(1000));
+
+        assert_eq!(actions(effects), [SEND_TERM], "{lateness} ms late");
+    }
+}
+
+#[test]
+fn late_supervisor_extends_a_deadline_once() {
+    for (lateness, extension) in [(26, 26), (60, 60), (100, 100), (5000, 100)] {
+        let mut machine = machine();
+        machine.tick(1099, &started(1000));
+
+        let now = 1100 + lateness;
+        let effects = machine.tick(now, &started(1000));
+        assert_eq!(actions(effects), [], "{lateness} ms late");
+        assert_eq!(machine.wake_at_ms(), Some(now + extension));
+
+        // Being late again does not extend the same deadline.
+        let effects = machine.clone().tick(now + extension + 90, &started(1000));
+        assert_eq!(actions(effects), [SEND_TERM]);
+
+        // A heartbeat sets a new deadline, which can be extended.
+        machine.tick(now + 1, &started(now + 1));
+        let effects = machine.tick(now + 200, &started(now + 1));
+        assert_eq!(actions(effects), []);
+    }
+}
+
+#[test]
+fn constant_sigcont_extends_each_deadline_only_once() {
+    let mut machine = machine();
+
+    let mut timeline = vec![];
+    for now in 1010..1410 {
+        machine.step(now, handled_signal(Signal::CONT), &started(1000));
+        for action in actions(machine.tick(now, &started(1000))) {
+            timeline.push((now, action));
+        }
+    }
+
+    assert_eq!(timeline, [(1110, SEND_TERM), (1211, SEND_KILL)]);
+}
+
+#[test]
+fn refused_kill_is_retried_every_second_and_logged_once() {
+    let refused = |signal| Event::Refused(signal, libc::EPERM);
+    let page = started(1000);
+    let mut machine = machine();
+
+    // A refused warning is logged, but not repeated.
+    machine.tick(1100, &page);
+    let effects = machine.step(1100, refused(Signal::TERM), &page);
+    let refusal = LogKind::SignalRefused {
+        signal: Signal::TERM,
+        errno: libc::EPERM,
+    };
+    assert_eq!(effects, [log(refusal)]);
+    assert_eq!(machine.wake_at_ms(), Some(1200));
+
+    machine.tick(1200, &page);
+    for now in [1200, 2200, 3200] {
+        assert_eq!(machine.step(now, refused(Signal::KILL), &page), []);
+        assert_eq!(machine.tick(now + 999, &page), []);
+        assert_eq!(machine.tick(now + 1000, &page), [SEND_KILL]);
+    }
+
+    // The last SIGKILL was not refused.
+    assert_eq!(machine.wake_at_ms(), None);
+}
+
+#[test]
+fn aborted_instance_gets_sigterm_once_and_sigkill_after_five_seconds() {
+    let mut machine = machine();
+
+    let effects = machine.step(1050, Event::Aborted, &started(1040));
+    assert_eq!(effects, [log(LogKind::Aborted), SEND_TERM]);
+
+    // systemd sends the signal once, but any process may repeat it.
+    assert_eq!(machine.step(1060, Event::Aborted, &started(1060)), []);
+
+    let effects = machine.tick(6050, &started(6050));
+    let killed = LogKind::KilledAfterAbort { grace: ms(5000) };
+    assert_eq!(effects, [log(killed), SEND_KILL]);
+
+    // If the kill is refused, sam_stop does not prevent the next attempt.
+    let stopped = view(Phase::Stopped, 6051, 6050);
+    machine.step(6052, Event::Refused(Signal::KILL, libc::EPERM), &stopped);
+    assert_eq!(machine.tick(7052, &stopped), [SEND_KILL]);
+}
+
+#[test]
+fn nothing_saves_an_instance_after_the_hang_signal() {
+    let mut machine = machine_after_hang_signal(default_rules());
+
+    for page in [
+        started(1299),
+        view(Phase::Stopped, 1299, 1000),
+        view(Phase::Finalized, 1299, 1000),
+    ] {
+        assert_eq!(machine.tick(1300, &page), []);
+        assert_eq!(machine.wake_at_ms(), Some(1900));
+    }
+
+    let effects = machine.tick(1900, &started(1899));
+    let killed = LogKind::KilledAfterHangSignal {
+        hang_signal: Signal::ABRT,
+        after: ms(700),
+    };
+    assert_eq!(effects, [log(killed), SEND_KILL]);
+}
+
+#[test]
+fn crashed_instance_is_not_warned_and_has_time_for_its_core_file() {
+    let page = started(1000);
+    let settings = Settings {
+        core_grace: Some(ms(500)),
+        ..Settings::default()
+    };
+    let after_hang_signal = machine_after_hang_signal(rules(Recovery::Restart, settings));
+
+    for (mut machine, now, reason) in [
+        (machine_with(settings), 1100, None),
+        (after_hang_signal, 1900, Some(WarnReason::Silent)),
+    ] {
+        assert_eq!(machine.step(now, Event::Tick, &page), [Effect::Inspect]);
+        let effects = machine.step(now, FOUND_DYING, &page);
+        let dying = LogKind::Dying {
+            end: CRASHED,
+            grace: ms(500),
+        };
+        assert_eq!(effects, [log(dying)]);
+        assert_eq!(machine.activity().0, Activity::Dying);
+        assert_eq!(machine.wake_at_ms(), Some(now + 500));
+
+        // If SIGKILL cuts the core dump short, the log still shows the crash.
+        let killed = Event::Died(killed_by(Signal::KILL));
+        let effects = machine.clone().step(now + 1, killed, &page);
+        let lost = LogKind::Lost {
+            status: CRASHED,
+            phase: Phase::Started,
+            reason,
+            planned: false,
+            restarts: true,
+        };
+        assert_eq!(effects[0], log(lost));
+
+        let effects = machine.tick(now + 500, &page);
+        assert_eq!(effects, [log(LogKind::KilledWhileDying), SEND_KILL]);
+    }
+}
+
+#[test]
+fn inspection_precedes_the_deadline_and_is_repeated_by_a_late_supervisor() {
+    let page = started(1000);
+    let mut machine = machine();
+
+    assert_eq!(machine.wake_at_ms(), Some(1099));
+    assert_eq!(machine.tick_untraced(1099, &page), []);
+    assert_eq!(machine.wake_at_ms(), Some(1100));
+
+    let if_late = machine.clone().step(1105, Event::Tick, &page);
+    assert_eq!(if_late, [Effect::Inspect]);
+
+    let if_on_time = machine.step(1100, Event::Tick, &page);
+    assert_eq!(actions(if_on_time), [SEND_TERM]);
+
+    let before_kill = machine.step(1200, Event::Tick, &page);
+    assert_eq!(before_kill, [Effect::Inspect]);
+}
+
+#[test]
+fn silence_of_a_traced_instance_begins_when_the_debugger_detaches() {
+    let attached = [log(LogKind::Traced { traced: true })];
+    let detached = [log(LogKind::Traced { traced: false })];
+    let page = started(1000);
+    let mut machine = machine_with(Settings {
+        debug_hold: true,
+        ..Settings::default()
+    });
+
+    assert_eq!(machine.tick_untraced(1000, &page), []);
+    assert_eq!(machine.wake_at_ms(), Some(1025));
+
+    assert_eq!(machine.tick_traced(1025, &page), attached);
+    assert_eq!(machine.tick_traced(3000, &page), []);
+
+    assert_eq!(machine.tick_untraced(3025, &page), detached);
+    assert_eq!(machine.tick_untraced(3099, &page), []);
+    assert_eq!(actions(machine.tick_untraced(3100, &page)), [SEND_TERM]);
+
+    // A debugger that attaches after the warning cancels the kill.
+    assert_eq!(machine.tick_traced(3150, &page), attached);
+    assert_eq!(machine.activity(), (Activity::Held, None));
+}
+
+#[test]
+fn debugger_restarts_the_timeout_of_the_hang_signal() {
+    let page = started(1000);
+    let mut machine = machine_after_hang_signal(default_rules());
+    machine.rules.settings.debug_hold = true;
+
+    machine.tick_traced(1900, &page);
+    assert_eq!(machine.activity(), (Activity::Held, None));
+
+    assert_eq!(actions(machine.tick_untraced(2599, &page)), []);
+    assert_eq!(actions(machine.tick_untraced(2600, &page)), [SEND_KILL]);
+}
+
+#[test]
+fn supervisor_polls_for_a_debugger_only_with_an_interval_and_debug_hold() {
+    let debug_hold = Settings {
+        debug_hold: true,
+        ..Settings::default()
+    };
+    let without_interval = Rules {
+        interval: None,
+        ..rules(Recovery::Restart, debug_hold)
+    };
+
+    for (rules, wake_at_ms) in [(without_interval, None), (default_rules(), Some(1099))] {
+        let mut machine = machine_of(rules);
+
+        assert_eq!(machine.tick(1050, &started(1000)), []);
+        assert_eq!(machine.wake_at_ms(), wake_at_ms);
+    }
+}
+
+#[test]
+fn activity_follows_the_steps_of_a_recovery() {
+    let page = started(1000);
+    let mut machine = machine();
+    assert_eq!(machine.activity(), (Activity::Watched, None));
+
+    machine.tick(1100, &page);
+    assert_eq!(machine.activity(), (Activity::Warned, Some(at(1200))));
+
+    machine.tick(1200, &page);
+    assert_eq!(machine.activity(), (Activity::Ending, None));
+
+    machine.step(1201, Event::Died(CRASHED), &page);
+    assert_eq!(machine.activity(), (Activity::Launching, None));
+
+    machine.step(1201, Event::LaunchFailed(libc::EAGAIN), &page);
+    assert_eq!(machine.activity(), (Activity::Pausing, Some(at(1211))));
+
+    let machine = machine_after_hang_signal(default_rules());
+    assert_eq!(machine.activity(), (Activity::Ending, Some(at(1900))));
+}

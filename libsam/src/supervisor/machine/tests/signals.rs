@@ -1,0 +1,191 @@
+//! Signal forwarding, job control, and what else follows from a signal to the supervisor.
+
+use super::fixtures::*;
+use crate::policy::Recovery;
+use crate::settings::{RestartDelay, Settings};
+use crate::shared::control_page::{Phase, View};
+use crate::signal::{Received, Signal};
+use crate::supervisor::log_event::ForwardOutcome::{ByTerminal, Forwarded, Withheld};
+use crate::supervisor::machine::{Effect, Event, Machine};
+
+/// Returns the event for `signal`. `is_default` is `true` if the program had left it at `SIG_DFL`.
+fn arrival_of(signal: Signal, is_default: bool) -> Event {
+    let received = Received {
+        is_default,
+        ..Received::by_supervisor(signal)
+    };
+    Event::Signal {
+        received,
+        shared: false,
+    }
+}
+
+#[test]
+fn signal_is_forwarded_unless_the_instance_already_has_it() {
+    for (withhold_signals, by_kernel, shared, signal, now, delivery) in [
+        (false, false, false, Signal::HUP, 1500, Forwarded),
+        (false, false, false, Signal::INT, 9000, Forwarded),
+        (false, true, true, Signal::INT, 9000, ByTerminal),
+        (true, false, false, Signal::HUP, 1500, Withheld),
+        (true, true, false, Signal::HUP, 9000, Forwarded),
+        // The sender may have missed an instance that is less than a second old.
+        (true, false, false, Signal::TERM, 1999, Forwarded),
+        (true, false, false, Signal::TERM, 2000, Withheld),
+    ] {
+        let mut machine = machine_with(Settings {
+            withhold_signals,
+            ..Settings::default()
+        });
+        let received = Received {
+            by_kernel,
+            ..Received::by_supervisor(signal)
+        };
+        let event = Event::Signal { received, shared };
+
+        let first = machine.step(now, event, &started(now - 1));
+        let second = machine.step(now, event, &started(now - 1));
+
+        let mut expected = vec![];
+        if delivery == Forwarded {
+            expected.push(Effect::Forward(received));
+        }
+        if received.ends_program {
+            expected.push(log(stop_requested(signal, delivery)));
+        }
+        assert_eq!(first, expected, "{signal} at {now} ms");
+        assert!(!logs_anything(&second), "{signal} was logged twice");
+    }
+}
+
+#[test]
+fn restarted_instance_receives_all_signals_once_started_or_a_second_old() {
+    let registered = View::NO_INSTANCE;
+
+    // The first instance receives them from its launch.
+    let mut machine = machine();
+    assert_eq!(machine.takes_signals_from(&registered), Some(at(1000)));
+
+    machine.step(1100, Event::Died(CRASHED), &started(1001));
+    assert_eq!(machine.takes_signals_from(&started(1001)), None);
+
+    machine.report_launch(1100);
+    assert_eq!(machine.takes_signals_from(&registered), Some(at(2100)));
+    assert_eq!(machine.takes_signals_from(&started(1101)), Some(at(1100)));
+}
+
+#[test]
+fn supervisor_stops_with_an_instance_that_a_terminal_has_stopped() {
+    for (from_terminal, stopped_by, now, expected) in [
+        (None, Signal::TSTP, 1012, false),
+        (Some(Signal::TSTP), Signal::TSTP, 9000, true),
+        (Some(Signal::TTIN), Signal::STOP, 2009, true),
+        (Some(Signal::TTOU), Signal::STOP, 2010, false),
+    ] {
+        let stopped = Event::Stopped(stopped_by);
+        let mut machine = machine();
+        if let Some(signal) = from_terminal {
+            machine.step(1010, handled_signal(signal), &started(1000));
+        }
+
+        let effects = machine.clone().step(now, stopped, &started(now));
+        let suspends = effects.contains(&Effect::Suspend(Signal::STOP));
+        assert_eq!(suspends, expected, "{from_terminal:?} at {now} ms");
+
+        // SIGCONT cancels the signal from the terminal.
+        machine.step(1011, handled_signal(Signal::CONT), &started(1000));
+        assert_eq!(machine.step(1012, stopped, &started(1000)), []);
+    }
+}
+
+#[test]
+fn only_a_default_job_control_signal_stops_a_supervisor_without_an_instance() {
+    let page = started(1001);
+    let mut machine = machine_with(Settings {
+        restart_delay: RestartDelay::between(ms(500), ms(500)),
+        ..Settings::default()
+    });
+    machine.step(1010, Event::Died(CRASHED), &page);
+
+    for signal in Signal::JOB_CONTROL {
+        let if_handled = machine.step(1020, arrival_of(signal, false), &page);
+        let if_default = machine.step(1020, arrival_of(signal, true), &page);
+
+        assert_eq!(if_handled, []);
+        assert_eq!(if_default, [Effect::Suspend(signal)]);
+    }
+}
+
+#[test]
+fn exit_handlers_are_skipped_after_a_signal_that_is_fatal_by_default() {
+    for (signal, is_default, exit_ms, expected) in [
+        (Signal::TERM, true, 1_000_000, false),
+        (Signal::QUIT, true, 1_000_000, false),
+        (Signal::TERM, false, 1020, true),
+        (Signal::HUP, true, 11_010, false),
+        (Signal::HUP, true, 11_011, true),
+        (Signal::WINCH, true, 1020, true),
+    ] {
+        let mut machine = machine();
+
+        machine.step(1010, arrival_of(signal, is_default), &started(1001));
+
+        let runs_handlers = machine.runs_exit_handlers(at(exit_ms));
+        assert_eq!(runs_handlers, expected, "{signal}, exit at {exit_ms} ms");
+    }
+}
+
+/// Returns `true` if `effects` release the listening sockets. Asserts that this precedes any
+/// forwarded signal, so that new clients are refused once the instance closes its own socket.
+fn releases_listeners(effects: &[Effect]) -> bool {
+    let mut has_forwarded = false;
+    for effect in effects {
+        match effect {
+            Effect::Forward(_) => has_forwarded = true,
+            Effect::ReleaseListeners => {
+                assert!(!has_forwarded, "{effects:?}");
+                return true;
+            }
+            _ => {}
+        }
+    }
+    false
+}
+
+#[test]
+fn listening_sockets_are_released_once_as_soon_as_no_restart_can_follow() {
+    use Recovery::{Quit, Restart};
+
+    // The last column says whether they are released at the launch, at `event`, and at SIGTERM.
+    for (recovery, event, phase, expected) in [
+        (Restart, TERM, Phase::Started, [false, true, false]),
+        (
+            Restart,
+            Event::Aborted,
+            Phase::Started,
+            [false, true, false],
+        ),
+        (Restart, Event::Tick, Phase::Finalized, [false, true, false]),
+        (Restart, Event::Tick, Phase::Stopped, [false, false, true]),
+        (Restart, QUIT, Phase::Started, [false, false, true]),
+        (Quit, Event::Tick, Phase::Started, [true, false, false]),
+    ] {
+        let settings = Settings {
+            standby: Some(true),
+            ..Settings::default()
+        };
+        let mut machine = Machine::new(rules(recovery, settings), None);
+        let page = view(phase, 1001, 1001);
+
+        let effects = [
+            machine.step_unfiltered(1050, Event::Launched(PID), &View::NO_INSTANCE),
+            machine.step_unfiltered(1050, event, &page),
+            machine.step_unfiltered(1050, TERM, &page),
+        ];
+        let released = effects.map(|effects| releases_listeners(&effects));
+        assert_eq!(released, expected, "{recovery:?}, {event:?}, {phase:?}");
+
+        // A spare would keep the sockets open.
+        let effects = machine.step(2000, Event::Tick, &page);
+        assert!(!effects.contains(&Effect::MakeSpare));
+    }
+}
