@@ -1,7 +1,7 @@
 //! The agent, which is the parent of the program.
 //!
 //! It turns what happens to the program into events for [`State`], carries out the effects, and
-//! finally exits as the program has.
+//! finally exits with the program's status.
 
 mod clock;
 mod exit;
@@ -18,10 +18,10 @@ use libsam::engine::signal::Signal;
 use nix::sys::prctl;
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
-use sam_run::evidence::Evidence;
+use sam_run::evidence::{Evidence, FailedCheck};
 use sam_run::options::Restart;
 use sam_run::protocol::{Notice, Request};
-use sam_run::state::{Effect, Event, Rules, State, Time};
+use sam_run::state::{Effect, Event, Hold, Rules, State, Time};
 
 use self::clock::Clock;
 use self::exit::Stage;
@@ -35,15 +35,15 @@ use crate::program::{self, StartError};
 use crate::service_manager::ServiceManager;
 use crate::setup::Setup;
 
-/// The pause before a message that the service manager had no room for is sent again.
+/// The pause before a message is sent again after the service manager's queue was full.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the agent gets from the guard.
+/// What the agent inherits from the guard.
 pub struct Link {
     pub guard: Pid,
     pub channel: AgentEnd,
     pub signals: SignalFd,
-    /// The agent writes only the evidence for a diagnosis to it.
+    /// The control page. The agent writes only the evidence for a hang diagnosis there.
     pub page: &'static InstanceSide,
 }
 
@@ -55,27 +55,28 @@ struct Agent {
     log: Log,
     clock: Clock,
     state: State,
-    is_first: bool,
+    is_first_instance: bool,
     main: MainProcess,
     stage: Stage,
     check: Option<Check>,
     evidence: Evidence,
     /// The reasons for which notifications were ignored so far. Each is logged only once.
-    refusals: Vec<&'static str>,
+    logged_rejections: Vec<&'static str>,
 }
 
-/// Runs the program, and exits as it does.
+/// Runs the program, and exits with its status.
 pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static NotifySocket) -> ! {
     let _ = prctl::set_name(c"sam-agent");
 
-    // Both read variables that `program::start` removes.
+    // These come first, because they read environment variables that `program::start` removes.
     let mut log = setup.log();
     let service_manager = ServiceManager::from_environment();
 
     let pid = match start_program(setup, notify) {
         Ok(pid) => pid,
         Err(error) => {
-            if program::report_failure(&error, &rules, &mut log) {
+            error.report(&rules, &mut log);
+            if error.is_final(&rules) {
                 link.channel.send(Request::Stop);
             }
             exit_now(error.code)
@@ -84,6 +85,9 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
     link.channel.send(Request::SetProgram(pid.as_raw()));
 
     let times = setup.options.check_times();
+    let target = setup.check.as_ref();
+    let check = target.map(|target| Check::new(target, times, &setup.signals));
+
     let mut agent = Agent {
         setup,
         link,
@@ -91,16 +95,13 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
         service_manager,
         log,
         clock: Clock::start(),
-        is_first: rules.is_first,
+        is_first_instance: rules.is_first,
         state: State::new(rules),
         main: MainProcess::new(ProcessHandle::open(pid)),
         stage: Stage::Running,
-        check: setup
-            .check
-            .as_ref()
-            .map(|target| Check::new(target, times, &setup.signals)),
+        check,
         evidence: Evidence::default(),
-        refusals: Vec::new(),
+        logged_rejections: Vec::new(),
     };
     agent.watch()
 }
@@ -113,7 +114,8 @@ fn start_program(setup: &'static Setup, notify: &'static NotifySocket) -> Result
     if setup.options.restart == Restart::Never {
         setup.sockets.release();
     }
-    // The terminal signals the program's group, and the agent has to know of that.
+
+    // Join the program's process group, in order to see the signals that the terminal sends to it.
     let _ = process::join_group(pid);
     Ok(pid)
 }
@@ -124,11 +126,11 @@ impl Agent {
             self.run_timers();
             self.sleep();
 
-            // Before any process is reaped, so that the sender of a message can be looked up.
+            // Read notifications before reaping, while their senders can still be looked up.
             self.read_notifications();
             self.read_channel();
             let has_child_changed = self.read_signals();
-            if has_child_changed || self.main.has_just_exited() {
+            if has_child_changed || self.main.has_unhandled_exit() {
                 self.reap();
             }
         }
@@ -138,14 +140,7 @@ impl Agent {
         self.handle(Event::Tick);
 
         if self.wants_checks() {
-            let (now, main) = (self.clock.now(), self.main.pid());
-            if let Some(outcome) = self
-                .check
-                .as_mut()
-                .and_then(|check| check.run_due(now, main))
-            {
-                self.check_finished(&outcome);
-            }
+            self.run_check_timer();
         }
         if let Some(manager) = &mut self.service_manager {
             manager.send_unsent();
@@ -153,11 +148,20 @@ impl Agent {
         self.advance_exit();
     }
 
+    fn run_check_timer(&mut self) {
+        let Some(check) = &mut self.check else {
+            return;
+        };
+        if let Some(outcome) = check.run_due(self.clock.now(), self.main.pid()) {
+            self.check_finished(&outcome);
+        }
+    }
+
     fn wants_checks(&self) -> bool {
         self.state.wants_checks() && self.main.status.is_none()
     }
 
-    /// Sleeps until something happens or is due.
+    /// Sleeps until there is input or a timer expires.
     fn sleep(&mut self) {
         let mut fds = vec![
             self.link.signals.as_fd(),
@@ -168,16 +172,24 @@ impl Agent {
         fds.extend(self.main.pidfd());
         let sleep = self.clock.sleep(fds, self.next_timer());
 
-        let settings = &self.setup.settings;
-        let mut hold = None;
-        if self.setup.options.interval().is_some() || settings.debug_hold {
-            hold = self
-                .main
-                .hold(settings)
-                .filter(|&hold| self.state.respects(hold));
+        let hold = self.current_hold();
+        if hold.is_some() {
+            self.clock.discount_hold(sleep);
+        } else {
+            self.clock.discount_suspension(sleep);
         }
-        self.clock.account(sleep, hold.is_some());
         self.handle(Event::Held(hold));
+    }
+
+    /// Returns the hold that pauses the program's clock, if there is one.
+    fn current_hold(&mut self) -> Option<Hold> {
+        let settings = &self.setup.settings;
+        if self.setup.options.interval().is_none() && !settings.debug_hold {
+            return None;
+        }
+
+        let hold = self.main.hold(settings)?;
+        self.state.pauses_clock(hold).then_some(hold)
     }
 
     fn next_timer(&self) -> Option<Time> {
@@ -188,14 +200,11 @@ impl Agent {
             timers.push(self.check.as_ref().map(Check::due));
         }
         if let Some(interval) = self.setup.options.interval() {
-            // Nothing announces a core dump or a debugger, so the agent has to look.
+            // Nothing announces a core dump or a debugger, so the agent has to poll for them.
             timers.push(Some(now + interval / HEARTBEATS_PER_INTERVAL));
         }
-        if self
-            .service_manager
-            .as_ref()
-            .is_some_and(ServiceManager::has_unsent)
-        {
+        let manager = self.service_manager.as_ref();
+        if manager.is_some_and(ServiceManager::has_unsent) {
             timers.push(Some(now + RETRY_PAUSE));
         }
         timers.into_iter().flatten().min()
@@ -232,7 +241,8 @@ impl Agent {
             }
             Effect::Log(line) => self.log.warn(line),
             Effect::ExplainHowToStop => self.log.warn(format_args!(
-                "an exit with status 0 does not stop the program for good: `kill {}` does, or use --restart on-failure",
+                "an exit with status 0 does not stop the program for good: `kill {}` does, \
+                 or use --restart on-failure",
                 self.setup.supervisor
             )),
         }
@@ -253,8 +263,8 @@ impl Agent {
 
     /// Reads the agent's own signals, and returns `true` if SIGCHLD is among them.
     ///
-    /// Of the rest, only those of the terminal matter. The agent gets them together with the
-    /// program, whereas all other signals for the program come through the guard.
+    /// Apart from SIGCHLD, only signals from the terminal matter. The agent receives those together
+    /// with the program, whereas all other signals for the program arrive through the guard.
     fn read_signals(&mut self) -> bool {
         let mut has_child_changed = false;
         while let Ok(Some(info)) = self.link.signals.read_signal() {
@@ -281,9 +291,10 @@ impl Agent {
 
         self.evidence.failed_check = match outcome {
             Outcome::Passed { .. } => None,
-            Outcome::Failed(failure) => {
-                Some((failure.summary.clone(), failure.explanation.clone()))
-            }
+            Outcome::Failed(failure) => Some(FailedCheck {
+                summary: failure.summary.clone(),
+                explanation: failure.explanation.clone(),
+            }),
         };
         self.publish_evidence();
 

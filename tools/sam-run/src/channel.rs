@@ -28,32 +28,30 @@ pub fn pair() -> nix::Result<(GuardEnd, AgentEnd)> {
         None,
         SockFlag::SOCK_CLOEXEC,
     )?;
-    Ok((
-        Channel {
-            socket: guard,
-            messages: PhantomData,
-        },
-        Channel {
-            socket: agent,
-            messages: PhantomData,
-        },
-    ))
+    Ok((Channel::new(guard), Channel::new(agent)))
 }
 
 impl<Out: Encode, In: Encode> Channel<Out, In> {
-    /// Sends a message, and waits if the other process has hundreds of them still to read.
+    fn new(socket: OwnedFd) -> Self {
+        Channel {
+            socket,
+            messages: PhantomData,
+        }
+    }
+
+    /// Sends a message. Blocks if the channel is full, which takes hundreds of unread messages.
     pub fn send(&self, message: Out) {
         self.send_with(message, MsgFlags::empty());
     }
 
-    /// Sends a message, or drops it rather than wait.
+    /// Sends a message, or drops it if the channel is full.
     pub fn try_send(&self, message: Out) {
         self.send_with(message, MsgFlags::MSG_DONTWAIT);
     }
 
     fn send_with(&self, message: Out, flags: MsgFlags) {
         let packet = message.encode().map(i32::to_ne_bytes);
-        // If the other process has exited, `receive` says so.
+        // The error can be ignored, because `receive` reports that the other process has exited.
         let _ = send(
             self.socket.as_raw_fd(),
             packet.as_flattened(),
@@ -64,15 +62,14 @@ impl<Out: Encode, In: Encode> Channel<Out, In> {
     /// Returns the next message, or `None` if there is none. Never waits.
     pub fn receive(&self) -> Result<Option<In>, Closed> {
         loop {
-            let mut packet = [[0; 4]; 2];
-            match recv(
-                self.socket.as_raw_fd(),
-                packet.as_flattened_mut(),
-                MsgFlags::MSG_DONTWAIT,
-            ) {
+            let mut packet = [[0; size_of::<i32>()]; 2];
+            let buffer = packet.as_flattened_mut();
+
+            match recv(self.socket.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT) {
                 Ok(0) => return Err(Closed),
                 Ok(_) => return Ok(In::decode(packet.map(i32::from_ne_bytes))),
-                // The other process has exited with messages unread. Its own follow this error.
+                // The other process has exited without reading all of our messages. The messages
+                // that it has sent can still be read after this error.
                 Err(Errno::ECONNRESET) => {}
                 Err(_) => return Ok(None),
             }

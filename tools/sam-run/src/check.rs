@@ -1,4 +1,4 @@
-//! The check, which tells whether the program is healthy: when it runs, and what is logged of it.
+//! The check, which tests whether the program is healthy: scheduling it, and logging its results.
 //!
 //! Each check runs in a process of its own, so that it can never block the agent.
 
@@ -18,7 +18,7 @@ use nix::unistd::{AccessFlags, ForkResult, Pid, access, pipe2};
 use sam_run::http::Url;
 use sam_run::options::{CheckTimes, Options};
 use sam_run::state::Time;
-use sam_run::values::{self, show_time};
+use sam_run::values::{self, format_time};
 
 use crate::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::log::Log;
@@ -48,7 +48,7 @@ impl Target {
     ///
     /// # Errors
     /// The check cannot be run on this system.
-    pub fn of(options: &Options) -> Result<Option<Target>, String> {
+    pub fn from_options(options: &Options) -> Result<Option<Target>, String> {
         if let Some(url) = &options.check_http {
             // A static glibc would load the name services of whatever C library is installed.
             if cfg!(target_feature = "crt-static") && url.known_addresses().is_none() {
@@ -77,7 +77,8 @@ impl Target {
         }
     }
 
-    /// Returns the signal that aborts a check. A command has processes that must be killed first.
+    /// Returns the signal that aborts a check. The process that runs a command gets SIGTERM,
+    /// because it has to kill the command before it exits.
     fn abort_signal(&self) -> Signal {
         match self {
             Target::Command { .. } => Signal::SIGTERM,
@@ -103,6 +104,39 @@ pub struct Failure {
     is_broken: bool,
 }
 
+impl Failure {
+    /// Returns a failure that may be the program's fault.
+    fn unhealthy(summary: String) -> Failure {
+        Failure {
+            summary,
+            explanation: String::new(),
+            is_broken: false,
+        }
+    }
+
+    /// Returns a failure of the check itself.
+    fn broken(summary: String) -> Failure {
+        Failure {
+            is_broken: true,
+            ..Failure::unhealthy(summary)
+        }
+    }
+
+    /// Returns the failure of a command that has exited with `status`.
+    fn from_status(status: ExitStatus) -> Failure {
+        match status {
+            ExitStatus::Exited(NOT_EXECUTABLE) => {
+                Failure::broken(format!("{status}, as for a file that is not executable"))
+            }
+            ExitStatus::Exited(NOT_FOUND) => {
+                Failure::broken(format!("{status}, as for a command that is not found"))
+            }
+            _ => Failure::unhealthy(status.to_string()),
+        }
+    }
+}
+
+/// A check that is in progress.
 #[derive(Debug)]
 struct Running {
     pid: Pid,
@@ -120,7 +154,7 @@ pub struct Check {
     running: Option<Running>,
     has_passed: bool,
     /// The summary of the last failure that was logged, until a check passes.
-    logged: Option<String>,
+    logged_failure: Option<String>,
 }
 
 impl Check {
@@ -137,7 +171,7 @@ impl Check {
             next_start: Time::ZERO,
             running: None,
             has_passed: false,
-            logged: None,
+            logged_failure: None,
         }
     }
 
@@ -165,21 +199,17 @@ impl Check {
             return None;
         }
 
-        let (summary, is_broken) = if self.running.is_some() {
+        if self.running.is_some() {
             self.abort();
-            (
-                format!("was killed after {}", show_time(self.times.timeout)),
-                false,
-            )
-        } else {
-            let error = self.start(now, main).err()?;
-            (format!("cannot be started: {error}"), true)
-        };
-        Some(Outcome::Failed(Failure {
-            summary,
-            explanation: String::new(),
-            is_broken,
-        }))
+            let summary = format!("was killed after {}", format_time(self.times.timeout));
+            return Some(Outcome::Failed(Failure::unhealthy(summary)));
+        }
+
+        if let Err(error) = self.start(now, main) {
+            let summary = format!("cannot be started: {error}");
+            return Some(Outcome::Failed(Failure::broken(summary)));
+        }
+        None
     }
 
     /// Aborts the check that is running, if any.
@@ -222,6 +252,7 @@ impl Check {
                 Err(error) => (ExitStatus::Exited(1), error.to_string().into_bytes()),
             },
         };
+
         explanation.truncate(MAX_EXPLANATION_BYTES);
         let _ = explanation_pipe.write_all(&explanation);
         process::exit_as(status)
@@ -232,6 +263,7 @@ impl Check {
         let mut running = self.running.take_if(|running| running.pid == pid)?;
         if status == ExitStatus::Exited(0) {
             if !self.has_passed {
+                // The check was scheduled with START_PAUSE so far.
                 self.has_passed = true;
                 self.next_start = running.started + self.times.every;
             }
@@ -242,41 +274,33 @@ impl Check {
 
         let mut explanation = Vec::new();
         let _ = running.explanation.read_to_end(&mut explanation);
-        let (summary, is_broken) = match (self.target, status) {
-            (Target::Http(_), _) => ("failed".to_owned(), false),
-            (_, ExitStatus::Exited(NOT_EXECUTABLE)) => (
-                format!("{status}, as for a file that is not executable"),
-                true,
-            ),
-            (_, ExitStatus::Exited(NOT_FOUND)) => (
-                format!("{status}, as for a command that is not found"),
-                true,
-            ),
-            _ => (status.to_string(), false),
+
+        let mut failure = match self.target {
+            Target::Command { .. } => Failure::from_status(status),
+            Target::Http(_) => Failure::unhealthy("failed".to_owned()),
         };
-        let explanation = String::from_utf8_lossy(&explanation).into_owned();
-        Some(Outcome::Failed(Failure {
-            summary,
-            explanation,
-            is_broken,
-        }))
+        failure.explanation = String::from_utf8_lossy(&explanation).into_owned();
+        Some(Outcome::Failed(failure))
     }
 
-    /// Logs a change of the outcome. A program that `may_be_starting` is expected to fail.
+    /// Logs `outcome` if it differs from the previous one. A failure is not logged while the
+    /// program `may_be_starting` and has never passed, unless the check itself is broken.
     pub fn log(&mut self, outcome: &Outcome, may_be_starting: bool, log: &mut Log) {
         let name = self.target.name();
         let Outcome::Failed(failure) = outcome else {
-            if self.logged.take().is_some() {
+            if self.logged_failure.is_some() {
+                self.logged_failure = None;
                 log.warn(format_args!("{name} succeeds again"));
             }
             return;
         };
 
         let is_expected = may_be_starting && !self.has_passed && !failure.is_broken;
-        if is_expected || self.logged.as_ref() == Some(&failure.summary) {
+        let is_repeated = self.logged_failure.as_ref() == Some(&failure.summary);
+        if is_expected || is_repeated {
             return;
         }
-        self.logged = Some(failure.summary.clone());
+        self.logged_failure = Some(failure.summary.clone());
 
         if failure.explanation.is_empty() {
             log.warn(format_args!("{name} {}", failure.summary));

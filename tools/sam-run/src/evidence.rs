@@ -2,28 +2,40 @@
 
 use std::fmt;
 
-/// The most bytes that are quoted of a text that the program or its check has written.
+/// The length at which text from the program or its check is truncated.
 const MAX_QUOTED_BYTES: usize = 120;
 
 #[derive(Debug, Default)]
 pub struct Evidence {
-    /// What happened to the latest check and its explanation, unless it passed.
-    pub failed_check: Option<(String, String)>,
+    /// The latest check, unless it passed.
+    pub failed_check: Option<FailedCheck>,
     /// The value of the program's last `STATUS=`.
     pub status: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct FailedCheck {
+    /// What happened, such as "exited 1".
+    pub summary: String,
+    /// The last line of the command's output, or the error of the request. May be empty.
+    pub explanation: String,
+}
+
+impl fmt::Display for FailedCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the check {}", self.summary)?;
+        if !self.explanation.is_empty() {
+            write!(f, ": {}", quote(&self.explanation))?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for Evidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
-        match &self.failed_check {
-            Some((summary, explanation)) if explanation.is_empty() => {
-                parts.push(format!("the check {summary}"))
-            }
-            Some((summary, explanation)) => {
-                parts.push(format!("the check {summary}: {}", quote(explanation)))
-            }
-            None => {}
+        if let Some(check) = &self.failed_check {
+            parts.push(check.to_string());
         }
         if let Some(status) = self.status.as_deref().filter(|status| !status.is_empty()) {
             parts.push(format!("last status: {}", quote(status)));
@@ -32,7 +44,7 @@ impl fmt::Display for Evidence {
     }
 }
 
-/// Returns `text` in quotes, escaped, and cut short after the escaping.
+/// Returns `text` escaped and in double quotes. The length limit applies to the escaped text.
 fn quote(text: &str) -> String {
     let mut quoted = String::new();
     for character in text.chars() {
@@ -53,19 +65,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn untrusted_text_is_quoted_escaped_and_bounded() {
+    fn no_evidence_is_an_empty_string() {
         assert_eq!(Evidence::default().to_string(), "");
+    }
 
-        let failed_check = Some(("exited 1".to_owned(), "can't \"open\"\x1b".to_owned()));
-        let text = Evidence {
-            failed_check,
+    #[test]
+    fn untrusted_text_is_quoted_escaped_and_bounded() {
+        let evidence = Evidence {
+            failed_check: Some(FailedCheck {
+                summary: "exited 1".to_owned(),
+                explanation: "can't \"open\"\x1b".to_owned(),
+            }),
             status: Some("\x1b".repeat(4000)),
-        }
-        .to_string();
-        assert!(
-            text.starts_with(r#"the check exited 1: "can't \"open\"\u{1b}"; last status: "\u{1b}"#),
-            "{text}"
-        );
-        assert!(text.len() < 200 && text.ends_with("...\""), "{text}");
+        };
+
+        let text = evidence.to_string();
+
+        let beginning = r#"the check exited 1: "can't \"open\"\u{1b}"; last status: "\u{1b}"#;
+        assert!(text.starts_with(beginning), "{text}");
+        assert!(text.ends_with("...\""), "{text}");
+        assert!(text.len() < 200, "{text}");
     }
 }

@@ -11,7 +11,7 @@ pub const NOT_EXECUTABLE: i32 = 126;
 /// The exit code if a command is not found, as in a shell.
 pub const NOT_FOUND: i32 = 127;
 
-/// Returns the exit code that a shell has for this error of execve(2).
+/// Returns the exit code that a shell uses for this error of execve(2).
 pub fn exec_failure_code(error: &io::Error) -> i32 {
     if error.kind() == io::ErrorKind::NotFound {
         NOT_FOUND

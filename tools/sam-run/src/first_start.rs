@@ -21,7 +21,7 @@ pub struct FirstStart {
     flags: Vec<(Slot, OFlag)>,
     /// The offset of standard input, if that is a regular file.
     input_offset: Option<i64>,
-    /// The working directory by its name, which may lead elsewhere after an upgrade.
+    /// The path of the working directory, which may name a new directory after an upgrade.
     working_dir: Option<PathBuf>,
 }
 
@@ -34,14 +34,8 @@ impl FirstStart {
         } else {
             OFlag::empty()
         };
-        let mut flags = Vec::new();
-        for (slots, added) in [(standard, OFlag::empty()), (sockets, socket_flags)] {
-            for &slot in slots {
-                if let Ok(bits) = fcntl(slot, FcntlArg::F_GETFL) {
-                    flags.push((slot, OFlag::from_bits_retain(bits) | added));
-                }
-            }
-        }
+        let mut flags = current_flags(standard, OFlag::empty());
+        flags.extend(current_flags(sockets, socket_flags));
 
         FirstStart {
             flags,
@@ -64,31 +58,53 @@ impl FirstStart {
     }
 }
 
-/// Returns the standard descriptors. Those that are closed are filled, so that no other descriptor
-/// of sam-run gets their number. The program finds them closed, because they are close-on-exec.
+/// Returns the file status flags of each slot, combined with `added`.
+fn current_flags(slots: &[Slot], added: OFlag) -> Vec<(Slot, OFlag)> {
+    let mut flags = Vec::new();
+    for &slot in slots {
+        if let Ok(bits) = fcntl(slot, FcntlArg::F_GETFL) {
+            flags.push((slot, OFlag::from_bits_retain(bits) | added));
+        }
+    }
+    flags
+}
+
+/// Returns the standard descriptors. A closed one is opened on /dev/null, so that no other
+/// descriptor of sam-run gets its number. It is close-on-exec, so the program finds it closed.
 pub fn occupy_standard_descriptors() -> nix::Result<Vec<Slot>> {
-    let occupy = |number| match Slot::inherited(number) {
-        Some(slot) => Ok(slot),
-        None => Slot::reserve(number, open_dev_null()?),
-    };
-    (0..=libc::STDERR_FILENO).map(occupy).collect()
+    let mut slots = Vec::new();
+    for number in libc::STDIN_FILENO..=libc::STDERR_FILENO {
+        let slot = match Slot::inherited(number) {
+            Some(slot) => slot,
+            None => Slot::reserve(number, open_dev_null()?)?,
+        };
+        slots.push(slot);
+    }
+    Ok(slots)
 }
 
 /// Returns the offset of standard input, if that is a regular file that is not also an output.
 fn input_offset() -> Option<i64> {
     let input = fstat(io::stdin()).ok()?;
-    let is_input = |file: &FileStat| (file.st_dev, file.st_ino) == (input.st_dev, input.st_ino);
-    let is_output = [fstat(io::stdout()), fstat(io::stderr())]
+    let outputs = [fstat(io::stdout()), fstat(io::stderr())];
+
+    let is_regular_file = input.st_mode & libc::S_IFMT == libc::S_IFREG;
+    let is_output = outputs
         .iter()
         .flatten()
-        .any(is_input);
-    if input.st_mode & libc::S_IFMT != libc::S_IFREG || is_output {
+        .any(|output| is_same_file(output, &input));
+    if !is_regular_file || is_output {
         return None;
     }
     lseek64(io::stdin(), 0, Whence::SeekCur).ok()
 }
 
-/// Returns the name of the working directory: PWD, which may contain links, if that is up to date.
+fn is_same_file(a: &FileStat, b: &FileStat) -> bool {
+    a.st_dev == b.st_dev && a.st_ino == b.st_ino
+}
+
+/// Returns the path of the working directory. Prefers PWD if that is up to date, because it
+/// preserves symbolic links.
 fn working_dir() -> Option<PathBuf> {
     match env::var_os("PWD").map(PathBuf::from) {
         Some(pwd) if pwd.is_absolute() && is_working_dir(&pwd) => Some(pwd),

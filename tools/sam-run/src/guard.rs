@@ -1,7 +1,7 @@
 //! The guard, which is the instance as far as libsam is concerned.
 //!
-//! It starts the agent, and exits as the agent does. In between, it passes the supervisor's signals
-//! on to the agent, and the agent's requests on to libsam.
+//! It starts the agent, and exits with the agent's status. In between, it passes the supervisor's
+//! signals on to the agent, and the agent's requests on to libsam.
 //!
 //! The guard kills the program if the supervisor is killed, and the agent does if the guard is. The
 //! parent-death signal could not do that, because the kernel clears it when the program changes its
@@ -25,7 +25,7 @@ use sam_run::protocol::{Notice, Request};
 use sam_run::state::{Rules, State};
 
 use crate::channel::{self, GuardEnd};
-use crate::program::{self, StartError};
+use crate::program::StartError;
 use crate::setup::Setup;
 use crate::{agent, process, sys};
 
@@ -41,7 +41,7 @@ struct Guard {
     channel: GuardEnd,
     agent: Pid,
     /// The time at which the program is killed, once the supervisor is gone.
-    deadline: Option<Instant>,
+    kill_deadline: Option<Instant>,
     report: ExitReport,
 }
 
@@ -60,7 +60,8 @@ pub fn run(setup: &'static Setup, session: &'static Session, instance: u32) -> !
     match Guard::start(setup, session, &rules) {
         Ok(mut guard) => guard.watch(),
         Err(error) => {
-            if program::report_failure(&error, &rules, &mut setup.log()) {
+            error.report(&rules, &mut setup.log());
+            if error.is_final(&rules) {
                 let _ = session.stop();
             }
             exit_now(error.code)
@@ -70,7 +71,8 @@ pub fn run(setup: &'static Setup, session: &'static Session, instance: u32) -> !
 
 /// Begins supervision unless it has to wait for READY=1.
 ///
-/// This comes first, because the exit of an instance that is not supervised yet is final.
+/// This precedes every other step that can fail, because the supervisor does not restart an
+/// instance that exits before supervision has begun.
 fn begin_supervision(session: &Session, rules: &Rules) -> Result<(), StartError> {
     // While the guard waits for quorum, a termination signal has to terminate it.
     let mut blocked = SigSet::all();
@@ -89,11 +91,12 @@ fn begin_supervision(session: &Session, rules: &Rules) -> Result<(), StartError>
     Ok(())
 }
 
-/// Makes the calling process fit to be a parent, and returns the descriptor for its signals.
+/// Prepares the calling process for having children. Blocks all signals, and returns a signalfd
+/// for them.
 fn prepare_for_children() -> nix::Result<SignalFd> {
     SigSet::all().thread_set_mask()?;
     // A signal to the supervisor's group must reach the program only once, through the supervisor.
-    process::start_group()?;
+    process::create_group()?;
     prctl::set_child_subreaper(true)?;
     // While SIGCHLD is ignored, the kernel discards the exit status of children.
     sys::set_ignored(SIGCHLD, false)?;
@@ -114,6 +117,7 @@ impl Guard {
             .map_err(|error| StartError::cannot("prepare the start", error))?;
         let (channel, agent_end) =
             channel::pair().map_err(|error| StartError::cannot("open a socket pair", error))?;
+
         let notify = match setup.notify.prepare_for_start() {
             Ok(None) => &setup.notify,
             Ok(Some(replacement)) => Box::leak(Box::new(replacement)),
@@ -128,7 +132,7 @@ impl Guard {
             ForkResult::Parent { child } => child,
             ForkResult::Child => {
                 drop(channel);
-                // A signalfd yields the signals of whichever process reads it.
+                // The agent can use the same signalfd, which yields the signals of its reader.
                 let link = agent::Link {
                     guard,
                     channel: agent_end,
@@ -149,7 +153,7 @@ impl Guard {
             signals,
             channel,
             agent,
-            deadline: None,
+            kill_deadline: None,
             report: ExitReport::NONE,
         })
     }
@@ -163,10 +167,7 @@ impl Guard {
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
             }
-            if self
-                .deadline
-                .is_some_and(|deadline| Instant::now() >= deadline)
-            {
+            if self.is_kill_due() {
                 self.finish(ExitStatus::Killed {
                     signal: Signal::KILL,
                     core: false,
@@ -175,13 +176,17 @@ impl Guard {
         }
     }
 
+    fn is_kill_due(&self) -> bool {
+        self.kill_deadline
+            .is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    /// Waits for a signal, a request, the death of the supervisor, or the deadline after that.
     fn wait(&mut self) {
         let mut fds = vec![self.signals.as_fd(), self.channel.as_fd()];
-        if let Some(deadline) = self.deadline {
-            process::wait_for_input(
-                fds,
-                Some(deadline.saturating_duration_since(Instant::now())),
-            );
+        if let Some(deadline) = self.kill_deadline {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            process::wait_for_input(fds, Some(timeout));
             return;
         }
 
@@ -190,16 +195,21 @@ impl Guard {
         process::wait_for_input(fds, None);
 
         if supervisor.is_some_and(process::has_exited) {
-            self.deadline = Some(Instant::now() + ORPHAN_GRACE);
-            self.setup
-                .log()
-                .warn("supervisor was killed, so the program is told to end");
-            self.channel.try_send(Notice::Signal(Signal::TERM));
+            self.supervisor_died();
         }
     }
 
-    /// Tells the agent of the supervisor's signals. An agent that does not read them has hung, and
-    /// the supervisor will kill it for its silence.
+    /// Asks the program to stop, and sets the deadline for killing it.
+    fn supervisor_died(&mut self) {
+        self.kill_deadline = Some(Instant::now() + ORPHAN_GRACE);
+        self.setup
+            .log()
+            .warn("supervisor was killed, so the program is told to end");
+        self.channel.try_send(Notice::Signal(Signal::TERM));
+    }
+
+    /// Passes the supervisor's signals on to the agent. They are dropped if the channel is full,
+    /// because the agent has hung in that case, and the supervisor will kill it for its silence.
     fn forward_signals(&self) {
         while let Ok(Some(info)) = self.signals.read_signal() {
             let Some(signal) = Signal::from_number(info.ssi_signo as i32) else {
@@ -236,7 +246,9 @@ impl Guard {
         }
     }
 
-    /// Calls that fail are harmless: either supervision has not begun, or the supervisor is gone,
+    /// Carries out a request of the agent.
+    ///
+    /// A failed call is harmless: either supervision has not begun, or the supervisor is gone,
     /// which the guard notices anyway.
     fn serve(&mut self, request: Request) {
         match request {
@@ -268,7 +280,7 @@ impl Guard {
 
     /// Interrupts the supervisor's poll with a harmless SIGCHLD.
     fn wake_supervisor(&self) {
-        // Otherwise the supervisor is dead, or its pid means another process in this namespace.
+        // If the supervisor is dead or in another PID namespace, its pid may name another process.
         if getppid() == self.setup.supervisor {
             let _ = kill(self.setup.supervisor, SIGCHLD);
         }
@@ -282,7 +294,8 @@ impl Guard {
         if !survivors.is_empty() {
             let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
             self.setup.log().warn(format_args!(
-                "could not end pid {}: it belongs to another user or is in uninterruptible sleep",
+                "could not end pid {}: it belongs to another user or is in uninterruptible \
+                 sleep",
                 pids.join(", ")
             ));
         }
@@ -290,7 +303,7 @@ impl Guard {
         self.report.has_cleaned_up = true;
         self.page.report_exit(self.report);
 
-        self.setup.terminal.give_back();
+        self.setup.terminal.return_foreground();
         self.setup.remove_files_if_orphaned();
         process::exit_as(status)
     }

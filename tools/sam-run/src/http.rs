@@ -7,6 +7,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 /// The most bytes that are read before the status line of the final response.
 const MAX_HEAD_BYTES: u64 = 64 * 1024;
 
+const DEFAULT_PORT: u16 = 80;
+
+/// The only status from 100 to 199 that no further response follows.
+const SWITCHING_PROTOCOLS: u16 = 101;
+
 /// The URL of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Url {
@@ -23,26 +28,13 @@ impl Url {
     /// Parses `http://HOST[:PORT][/PATH]`. The scheme may be left out, and so may the host if there
     /// is a port.
     pub fn parse(text: &str) -> Result<Url, String> {
-        let text = text.trim();
-        let rest = match text
-            .split_once("://")
-            .filter(|(scheme, _)| !scheme.contains('/'))
-        {
-            None => text,
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => rest,
-            Some((scheme, _)) if scheme.eq_ignore_ascii_case("https") => {
-                return Err("https is not supported: use --check with a client, such as --check 'curl -fs URL'".into());
-            }
-            Some(_) => return Err("expected a URL that begins with http://".into()),
-        };
+        let rest = strip_scheme(text.trim())?;
         if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("spaces and characters outside ASCII must be percent-encoded".into());
         }
 
-        let rest = rest
-            .split_once('#')
-            .map_or(rest, |(before_fragment, _)| before_fragment);
-        let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (rest, _fragment) = split_before(rest, &['#']);
+        let (authority, target) = split_before(rest, &['/', '?']);
         if authority.contains('@') {
             return Err(
                 "a user name is not supported: use --check with a client such as curl".into(),
@@ -71,17 +63,20 @@ impl Url {
         } else {
             vec![self.host.parse().ok()?]
         };
-        Some(
-            addresses
-                .into_iter()
-                .map(|address| SocketAddr::new(address, self.port))
-                .collect(),
-        )
+
+        let with_port = |address| SocketAddr::new(address, self.port);
+        Some(addresses.into_iter().map(with_port).collect())
     }
 
+    /// Returns the text of a GET request for this URL.
     pub fn request(&self) -> String {
         format!(
-            "GET {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: sam-run/{}\r\nAccept: */*\r\nConnection: close\r\n\r\n",
+            "GET {} HTTP/1.1\r\n\
+             Host: {}\r\n\
+             User-Agent: sam-run/{}\r\n\
+             Accept: */*\r\n\
+             Connection: close\r\n\
+             \r\n",
             self.target,
             self.authority,
             env!("CARGO_PKG_VERSION")
@@ -95,15 +90,39 @@ impl fmt::Display for Url {
     }
 }
 
+/// Removes `http://` from the start of `url`, and rejects any other scheme.
+fn strip_scheme(url: &str) -> Result<&str, &'static str> {
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return Ok(url);
+    };
+
+    if scheme.contains('/') {
+        // There is no scheme: the "://" is part of the path or the query.
+        Ok(url)
+    } else if scheme.eq_ignore_ascii_case("http") {
+        Ok(rest)
+    } else if scheme.eq_ignore_ascii_case("https") {
+        Err("https is not supported: use --check with a client, such as --check 'curl -fs URL'")
+    } else {
+        Err("expected a URL that begins with http://")
+    }
+}
+
+/// Splits `text` before the first of `separators`. The second part is empty if there is none.
+fn split_before<'a>(text: &'a str, separators: &[char]) -> (&'a str, &'a str) {
+    text.split_at(text.find(separators).unwrap_or(text.len()))
+}
+
+/// Returns the host and the port in `HOST[:PORT]`, where an IPv6 address is in brackets.
 fn split_authority(authority: &str) -> Option<(&str, u16)> {
     let (host, rest) = match authority.strip_prefix('[') {
         Some(bracketed) => bracketed
             .split_once(']')
             .filter(|(host, _)| host.parse::<Ipv6Addr>().is_ok())?,
-        None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
+        None => split_before(authority, &[':']),
     };
     let port = if rest.is_empty() {
-        80
+        DEFAULT_PORT
     } else {
         rest.strip_prefix(':')?.parse().ok()?
     };
@@ -128,10 +147,12 @@ pub fn read_status(response: impl BufRead) -> io::Result<u16> {
         };
         let status = parse_status_line(&line?)
             .ok_or_else(|| io::Error::other("the response is not HTTP"))?;
-        if !(100..200).contains(&status) || status == 101 {
+        let is_interim = (100..200).contains(&status) && status != SWITCHING_PROTOCOLS;
+        if !is_interim {
             return Ok(status);
         }
 
+        // Skip the headers of the interim response.
         for header in lines.by_ref() {
             if header?.trim_ascii().is_empty() {
                 break;
@@ -140,18 +161,16 @@ pub fn read_status(response: impl BufRead) -> io::Result<u16> {
     }
 }
 
+/// Returns the status code in a line such as `HTTP/1.1 200 OK`.
 fn parse_status_line(line: &[u8]) -> Option<u16> {
     let line = String::from_utf8_lossy(line);
-    let code = line
-        .strip_prefix("HTTP/")?
-        .split_ascii_whitespace()
-        .nth(1)?;
-    code.parse()
-        .ok()
-        .filter(|status| (100..1000).contains(status))
+    let mut words = line.strip_prefix("HTTP/")?.split_ascii_whitespace();
+
+    let status = words.nth(1)?.parse().ok()?;
+    (100..1000).contains(&status).then_some(status)
 }
 
-/// Returns `true` if a check passes with this status. Kubernetes draws the same lines.
+/// Returns `true` if a check passes with this status. Kubernetes accepts the same range.
 pub fn is_success(status: u16) -> bool {
     (200..400).contains(&status)
 }
@@ -185,16 +204,20 @@ mod tests {
             ("http://[::1]:8080/", "::1", 8080, "http://[::1]:8080/"),
         ] {
             let url = Url::parse(text).unwrap();
-            assert_eq!(
-                (url.host.as_str(), url.port, url.to_string().as_str()),
-                (host, port, shown)
-            );
+
+            assert_eq!(url.host, host);
+            assert_eq!(url.port, port, "{text}");
+            assert_eq!(url.to_string(), shown);
         }
     }
 
     #[test]
-    fn url_that_cannot_be_checked_is_refused() {
+    fn error_for_https_suggests_a_check_command() {
         assert!(Url::parse("https://x/").unwrap_err().contains("--check "));
+    }
+
+    #[test]
+    fn url_that_cannot_be_checked_is_refused() {
         for text in [
             "",
             "8080",
@@ -213,14 +236,21 @@ mod tests {
         }
     }
 
+    fn status(response: &str) -> Option<u16> {
+        read_status(response.as_bytes()).ok()
+    }
+
     #[test]
     fn status_is_that_of_the_final_response() {
-        let status = |response: &str| read_status(response.as_bytes()).ok();
         assert_eq!(status("HTTP/1.0 204\r\n"), Some(204));
         assert_eq!(
             status("HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 503 Busy\r\n"),
             Some(503)
         );
+    }
+
+    #[test]
+    fn malformed_or_incomplete_response_has_no_status() {
         for response in [
             "",
             "SSH-2.0-x 200\r\n",
@@ -229,10 +259,14 @@ mod tests {
         ] {
             assert_eq!(status(response), None, "{response:?}");
         }
-        assert_eq!(
-            [199, 200, 399, 400].map(is_success),
-            [false, true, true, false]
-        );
+    }
+
+    #[test]
+    fn status_from_200_to_399_is_a_success() {
+        assert!(!is_success(199));
+        assert!(is_success(200));
+        assert!(is_success(399));
+        assert!(!is_success(400));
     }
 
     #[test]

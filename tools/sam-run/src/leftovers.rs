@@ -21,7 +21,8 @@ use crate::process;
 /// The most processes that a log line names.
 const MAX_NAMED: usize = 5;
 
-const DAEMON_HINT: &str = ". A program that continues in another process has to name it by MAINPID=, or to stay in the foreground";
+const DAEMON_HINT: &str = ". A program that continues in another process has to name it by \
+                           MAINPID=, or to stay in the foreground";
 
 /// The termination of the leftovers, from the first SIGTERM until SIGKILL.
 #[derive(Debug)]
@@ -54,50 +55,57 @@ impl Leftovers {
         if procfs::shows_our_pids() {
             let mut others = descendants(check);
             others.retain(|&pid| !is_filter(pid));
-            leftovers.send_sigterm(others, if may_be_daemon { DAEMON_HINT } else { "" }, log);
+            let hint = if may_be_daemon { DAEMON_HINT } else { "" };
+            leftovers.send_sigterm(others, hint, log);
         } else {
-            // Only the program's process group can be found. The agent is in it, with both blocked.
+            // Without /proc, only the program's process group can be reached. The agent is a member
+            // of that group, but has blocked both signals.
             let _ = killpg(getpgrp(), SIGTERM);
             let _ = killpg(getpgrp(), SIGCONT);
         }
         leftovers
     }
 
-    /// Returns the time at which to call [`run_due`](Self::run_due).
+    /// Returns the time of the next step: terminating the filters, or killing everything.
     pub fn due(&self) -> Time {
         self.filter_deadline.unwrap_or(self.kill_deadline)
     }
 
-    /// Takes the step that is due. Returns `true` once it is time for [`kill`].
-    pub fn run_due(&mut self, now: Time, log: &mut Log) -> bool {
-        if now >= self.kill_deadline {
-            let survivors = descendants(self.check);
-            if !survivors.is_empty() {
-                log.warn(format_args!(
-                    "killing what the program left behind, which has not exited in time: {}",
-                    Named(&survivors)
-                ));
-            }
-            return true;
-        }
+    /// Returns `true` once it is time for [`kill`].
+    pub fn is_kill_due(&self, now: Time) -> bool {
+        now >= self.kill_deadline
+    }
 
-        if self.filter_deadline.is_some_and(|deadline| now >= deadline) {
-            self.filter_deadline = None;
-            let mut filters = descendants(self.check);
-            filters.retain(|&pid| is_filter(pid) && !self.terminated.contains(&pid));
-            self.send_sigterm(filters, "", log);
+    /// Logs the processes that [`kill`] is about to kill.
+    pub fn log_survivors(&self, log: &mut Log) {
+        let survivors = descendants(self.check);
+        if !survivors.is_empty() {
+            log.warn(format_args!(
+                "killing what the program left behind, which has not exited in time: {}",
+                ProcessList(&survivors)
+            ));
         }
-        false
+    }
+
+    pub fn terminate_filters_if_due(&mut self, now: Time, log: &mut Log) {
+        if self.filter_deadline.is_none_or(|deadline| now < deadline) {
+            return;
+        }
+        self.filter_deadline = None;
+
+        let mut filters = descendants(self.check);
+        filters.retain(|&pid| is_filter(pid) && !self.terminated.contains(&pid));
+        self.send_sigterm(filters, "", log);
     }
 
     fn send_sigterm(&mut self, pids: Vec<Pid>, hint: &str, log: &mut Log) {
         if pids.is_empty() {
             return;
         }
-        let names = Named(&pids).to_string();
+        let names = ProcessList(&pids).to_string();
 
         for &pid in &pids {
-            // Its parent may have reaped it since the scan, so the pid alone proves nothing.
+            // The process may have been reaped since the scan, and its pid reused.
             if let Ok(process) = process::open_descendant(pid) {
                 let _ = process.send(Signal::TERM);
                 let _ = process.send(Signal::CONT);
@@ -112,15 +120,21 @@ impl Leftovers {
 
 /// Kills all descendants of the agent, whose parent is `guard`.
 pub fn kill(guard: Pid) {
-    // Without /proc, only the program's process group can be found. The agent has to leave it first.
+    // Without /proc, only the program's process group can be reached. The agent has to leave that
+    // group first, or it would kill itself.
     let group = getpgrp();
-    if group != guard && process::join_group(guard).is_ok() {
-        let _ = killpg(group, SIGKILL);
+    if group != guard {
+        let has_left_group = process::join_group(guard).is_ok();
+        if has_left_group {
+            let _ = killpg(group, SIGKILL);
+        }
     }
+
     orphans::kill_all_children(&mut Vec::new());
 }
 
-/// Returns the living descendants of this process, parents first, without `except` and its own.
+/// Returns the living descendants of this process, parents first. Leaves out `except` and its
+/// descendants.
 fn descendants(except: Option<Pid>) -> Vec<Pid> {
     let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
     for pid in all_processes() {
@@ -150,14 +164,15 @@ fn all_processes() -> impl Iterator<Item = Pid> {
         .map(Pid::from_raw)
 }
 
-/// The state in /proc is that of the first thread, which may have exited before the others.
+/// Returns `true` if the whole process has exited. The state in /proc is only that of the main
+/// thread, which may have exited before the others.
 fn is_zombie(pid: Pid) -> bool {
     let status = procfs::read(pid, "status");
     procfs::values_of(&status, "State").any(|state| state.starts_with('Z'))
         && procfs::values_of(&status, "Threads").any(|count| count == "1")
 }
 
-/// Returns `true` if the standard input of the process is a pipe, other than that of sam-run.
+/// Returns `true` if the standard input of the process is a pipe other than sam-run's own.
 fn is_filter(pid: Pid) -> bool {
     let Ok(input) = fs::metadata(format!("/proc/{pid}/fd/0")) else {
         return false;
@@ -168,9 +183,9 @@ fn is_filter(pid: Pid) -> bool {
 }
 
 /// A list of processes for the log, such as `node (pid 12), sleep (pid 14)`.
-struct Named<'a>(&'a [Pid]);
+struct ProcessList<'a>(&'a [Pid]);
 
-impl fmt::Display for Named<'_> {
+impl fmt::Display for ProcessList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, &pid) in self.0.iter().take(MAX_NAMED).enumerate() {
             let separator = if index == 0 { "" } else { ", " };

@@ -1,7 +1,7 @@
 //! The log lines of sam-run itself.
 //!
-//! They go where the supervisor's go, under its pid. A line that cannot be written at once is lost,
-//! because the agent must not be late with a heartbeat.
+//! They go to the supervisor's log, under the supervisor's pid. A line that cannot be written at
+//! once is dropped, because the agent must not be late with a heartbeat.
 
 use std::fmt::Display;
 

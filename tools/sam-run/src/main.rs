@@ -59,6 +59,7 @@ fn start(arguments: &[OsString]) -> i32 {
         }
     };
 
+    // `supervise` returns only if it fails.
     let Err(error) = validate(&options, arguments).and_then(|()| supervise(options));
     eprintln!("sam-run: {error}");
     FAILED
@@ -74,7 +75,7 @@ fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
     if cfg!(target_feature = "crt-static") && (options.quorum || options.cmap) {
         return Err(
             "--quorum and --cmap need the sam-run that is not static: this one cannot load \
-                    corosync's client libraries"
+             corosync's client libraries"
                 .to_owned(),
         );
     }

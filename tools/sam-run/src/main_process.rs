@@ -37,7 +37,8 @@ impl MainProcess {
         self.handle.pid
     }
 
-    /// Returns a descriptor that becomes readable when the process exits, unless it has.
+    /// Returns a descriptor that becomes readable when the process exits. Returns `None` once the
+    /// agent has handled the exit.
     pub fn pidfd(&self) -> Option<BorrowedFd<'_>> {
         if self.status.is_some() {
             return None;
@@ -46,7 +47,7 @@ impl MainProcess {
     }
 
     /// Returns `true` if the process has exited and the agent has not handled that yet.
-    pub fn has_just_exited(&self) -> bool {
+    pub fn has_unhandled_exit(&self) -> bool {
         self.pidfd()
             .is_some_and(|pidfd| process::wait_for_input([pidfd], Some(Duration::ZERO)))
     }
@@ -64,31 +65,32 @@ impl MainProcess {
             return None;
         }
 
-        let found = procfs::inspect(self.pid());
-        if settings.debug_hold && found.traced {
+        let inspection = procfs::inspect(self.pid());
+        if settings.debug_hold && inspection.traced {
             return Some(Hold::Debugger);
         }
 
-        found.dying?;
+        // Otherwise only a dying process is held, and only for a limited time.
+        inspection.dying?;
         let dying_since = self.dying_since.get_or_insert_with(Instant::now);
         if dying_since.elapsed() >= settings.core_grace() {
             None
-        } else if found.is_dumping {
+        } else if inspection.is_dumping {
             Some(Hold::CoreDump)
         } else {
             Some(Hold::Exiting)
         }
     }
 
-    /// Decides whether the notifications of `sender` count. `is_secret` is `true` if only the
-    /// program knows the name of the socket.
+    /// Checks that `sender` may send notifications. `is_secret` is `true` if only the program knows
+    /// the name of the socket.
     ///
-    /// A worker that has dropped its privileges must not speak for a main process that has them. A
-    /// sender that has already exited, as systemd-notify(1) does at once, is known only by its user.
+    /// A worker that has dropped its privileges must not speak for a privileged main process. If
+    /// the sender has already exited, as systemd-notify(1) does at once, only its uid is checked.
     ///
     /// # Errors
-    /// The reason why they do not count.
-    pub fn admit(
+    /// The reason for ignoring the notification.
+    pub fn check_sender(
         &self,
         sender: Sender,
         access: NotifyAccess,
@@ -108,13 +110,14 @@ impl MainProcess {
             return Ok(());
         }
         Err(
-            "its sender runs as another user than the main process. --notify-access all accepts such messages",
+            "its sender runs as another user than the main process. --notify-access all \
+             accepts such messages",
         )
     }
 }
 
 /// Returns the living children of the agent that have this name.
-pub fn namesakes(name: &str) -> Vec<Pid> {
+pub fn children_named(name: &str) -> Vec<Pid> {
     let mut children = procfs::children();
     children.retain(|&pid| is_alive(pid) && process::name_of(pid).as_deref() == Some(name));
     children

@@ -5,9 +5,9 @@ use std::time::Duration;
 /// The longest message that is read. systemd has the same limit.
 pub const MAX_BYTES: usize = 4096;
 
-/// A statement of the program about itself.
+/// One assignment in a message that sam-run acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Statement {
+pub enum Notification {
     /// READY=1: the start is complete.
     Ready,
     /// STOPPING=1: the program has begun to shut down.
@@ -27,16 +27,21 @@ pub enum Statement {
 /// The content of a message, as far as sam-run understands it.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Message {
-    /// The statements, in their order. MAINPID comes first, because the others are about that process.
-    pub statements: Vec<Statement>,
-    /// The lines that the service manager of sam-run can use: READY, STATUS, RELOADING and what belongs to these.
+    /// The notifications in their original order, except that MAINPID comes first, because the
+    /// others refer to that process.
+    pub notifications: Vec<Notification>,
+    /// The lines to forward to the service manager of sam-run, see [`RELAYED`].
     pub relayed: Vec<u8>,
     /// The value of `STATUS=`.
     pub status: Option<String>,
 }
 
-/// The variables that are relayed. MAINPID is not, because the main process of the service is the supervisor. Nor are the
-/// heartbeats, because the supervisor sends its own.
+/// The shortest WATCHDOG_USEC that is accepted.
+const MIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The variables that are forwarded to the service manager. MAINPID is not among them, because the
+/// main process of the service is the supervisor. Nor is WATCHDOG, because the supervisor sends its
+/// own heartbeats.
 const RELAYED: [&[u8]; 8] = [
     b"READY",
     b"STATUS",
@@ -49,86 +54,115 @@ const RELAYED: [&[u8]; 8] = [
 ];
 
 impl Message {
-    /// Reads a message line by line. A line that is unknown or malformed is ignored, and the others count, as with systemd.
-    /// Returns `None` if the message is too long, or has a NUL byte before its end.
+    /// Parses a message. Like systemd, it skips lines that are unknown or malformed.
+    ///
+    /// Returns `None` if the message is too long, or has a NUL byte anywhere but at its end.
     pub fn parse(bytes: &[u8]) -> Option<Message> {
         let text = bytes.strip_suffix(b"\0").unwrap_or(bytes);
         if text.len() > MAX_BYTES || text.contains(&0) {
             return None;
         }
+
         let mut message = Message::default();
         for line in text.split(|&byte| byte == b'\n') {
-            let Some(end) = line.iter().position(|&byte| byte == b'=') else {
-                continue;
-            };
-            let (name, value) = (&line[..end], &line[end + 1..]);
-            match Statement::parse(name, value) {
-                Some(main @ Statement::MainPid(_)) => message.statements.insert(0, main),
-                statement => message.statements.extend(statement),
-            }
-            if name == b"STATUS" {
-                message.status = Some(String::from_utf8_lossy(value).into_owned());
-            }
-            if RELAYED.contains(&name) {
-                message.relayed.extend(line);
-                message.relayed.push(b'\n');
-            }
+            message.add_line(line);
         }
         Some(message)
     }
+
+    fn add_line(&mut self, line: &[u8]) {
+        let Some(equals_sign) = line.iter().position(|&byte| byte == b'=') else {
+            return;
+        };
+        let name = &line[..equals_sign];
+        let value = &line[equals_sign + 1..];
+
+        match Notification::parse(name, value) {
+            Some(main_pid @ Notification::MainPid(_)) => self.notifications.insert(0, main_pid),
+            Some(notification) => self.notifications.push(notification),
+            None => {}
+        }
+
+        if name == b"STATUS" {
+            self.status = Some(String::from_utf8_lossy(value).into_owned());
+        }
+        if RELAYED.contains(&name) {
+            self.relayed.extend(line);
+            self.relayed.push(b'\n');
+        }
+    }
 }
 
-impl Statement {
-    fn parse(name: &[u8], value: &[u8]) -> Option<Statement> {
-        let number = || std::str::from_utf8(value).ok()?.parse::<u64>().ok();
-        let time = || number().map(Duration::from_micros);
+impl Notification {
+    fn parse(name: &[u8], value: &[u8]) -> Option<Notification> {
         match (name, value) {
-            (b"READY", b"1") => Some(Statement::Ready),
-            (b"STOPPING", b"1") => Some(Statement::Stopping),
-            (b"WATCHDOG", b"1") => Some(Statement::Watchdog),
-            (b"WATCHDOG", b"trigger") => Some(Statement::Trigger),
-            (b"WATCHDOG_USEC", _) => time()
-                .filter(|time| *time >= Duration::from_millis(1))
-                .map(Statement::Interval),
-            (b"EXTEND_TIMEOUT_USEC", _) => time().map(Statement::Extend),
+            (b"READY", b"1") => Some(Notification::Ready),
+            (b"STOPPING", b"1") => Some(Notification::Stopping),
+            (b"WATCHDOG", b"1") => Some(Notification::Watchdog),
+            (b"WATCHDOG", b"trigger") => Some(Notification::Trigger),
+            (b"WATCHDOG_USEC", _) => {
+                let interval = Duration::from_micros(parse_number(value)?);
+                (interval >= MIN_INTERVAL).then_some(Notification::Interval(interval))
+            }
+            (b"EXTEND_TIMEOUT_USEC", _) => {
+                let extra_time = Duration::from_micros(parse_number(value)?);
+                Some(Notification::Extend(extra_time))
+            }
             (b"MAINPID", _) => {
-                let pid = number().and_then(|pid| i32::try_from(pid).ok());
-                pid.filter(|&pid| pid > 1).map(Statement::MainPid)
+                let pid = i32::try_from(parse_number(value)?).ok()?;
+                (pid > 1).then_some(Notification::MainPid(pid))
             }
             _ => None,
         }
     }
 }
 
+fn parse_number(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn statements(text: &[u8]) -> Vec<Statement> {
-        Message::parse(text).unwrap().statements
+    fn notifications(text: &[u8]) -> Vec<Notification> {
+        Message::parse(text).unwrap().notifications
     }
 
     #[test]
     fn message_has_one_assignment_per_line() {
         let message =
             Message::parse(b"READY=1\nSTATUS=a=b\nMAINPID=4711\nWATCHDOG=1\nX_OWN=1").unwrap();
+
         assert_eq!(
-            message.statements,
+            message.notifications,
             [
-                Statement::MainPid(4711),
-                Statement::Ready,
-                Statement::Watchdog
+                Notification::MainPid(4711),
+                Notification::Ready,
+                Notification::Watchdog
             ]
         );
         assert_eq!(message.relayed, b"READY=1\nSTATUS=a=b\n");
+    }
+
+    #[test]
+    fn stopping_and_watchdog_trigger_are_recognised() {
         assert_eq!(
-            statements(b"STOPPING=1\nWATCHDOG=trigger\n"),
-            [Statement::Stopping, Statement::Trigger]
+            notifications(b"STOPPING=1\nWATCHDOG=trigger\n"),
+            [Notification::Stopping, Notification::Trigger]
         );
+    }
+
+    #[test]
+    fn times_are_in_microseconds() {
         let ms = Duration::from_millis;
+
         assert_eq!(
-            statements(b"EXTEND_TIMEOUT_USEC=5000\nWATCHDOG_USEC=2000000"),
-            [Statement::Extend(ms(5)), Statement::Interval(ms(2000))]
+            notifications(b"EXTEND_TIMEOUT_USEC=5000\nWATCHDOG_USEC=2000000"),
+            [
+                Notification::Extend(ms(5)),
+                Notification::Interval(ms(2000))
+            ]
         );
     }
 
@@ -153,8 +187,8 @@ mod tests {
         for other in others {
             let text = [other, b"READY=1"].join(&b'\n');
             assert_eq!(
-                statements(&text),
-                [Statement::Ready],
+                notifications(&text),
+                [Notification::Ready],
                 "{}",
                 other.escape_ascii()
             );
@@ -162,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn one_nul_byte_may_end_a_message_and_further_ones_spoil_it() {
-        assert_eq!(statements(b"READY=1\0"), [Statement::Ready]);
+    fn nul_byte_is_accepted_only_at_the_end_of_a_message() {
+        assert_eq!(notifications(b"READY=1\0"), [Notification::Ready]);
         assert_eq!(Message::parse(b"READY=1\0\0"), None);
         assert_eq!(Message::parse(b"READY=1\0STATUS=x"), None);
     }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use libsam::engine::settings::values::{switch, time};
 
-/// Options that users of other supervisors try, by the option that they mean.
+/// Options of sam-run, each with the names that users of other supervisors may try for it.
 const GUESSES: [(&str, &[&str]); 7] = [
     (
         "--restart-limit",
@@ -49,20 +49,20 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
 
     // clap suggests passing the option as the name of the program.
     error.remove(ContextKind::Suggested);
-    let given = error
-        .get(ContextKind::InvalidArg)
-        .map(ToString::to_string)
-        .unwrap_or_default();
-    if let Some((meant, _)) = GUESSES
-        .iter()
-        .find(|(_, guesses)| guesses.contains(&&*given))
-    {
-        error.insert(
-            ContextKind::SuggestedArg,
-            ContextValue::String(meant.to_string()),
-        );
+
+    let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    if let Some(option) = unknown.as_deref().and_then(intended_option) {
+        let suggestion = ContextValue::String(option.to_owned());
+        error.insert(ContextKind::SuggestedArg, suggestion);
     }
     error
+}
+
+fn intended_option(unknown: &str) -> Option<&'static str> {
+    GUESSES
+        .iter()
+        .find(|(_, guesses)| guesses.contains(&unknown))
+        .map(|&(option, _)| option)
 }
 
 /// A word before `--` that has been taken for the program, but was probably meant for an option.
@@ -74,12 +74,15 @@ pub enum StrayWord {
     Warning(String),
 }
 
-/// Looks for a stray word. `command` is the end of `arguments`.
+/// Looks for a stray word. `arguments` is the whole command line, and `command` is its tail, which
+/// clap has taken for the program and its arguments.
 pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<StrayWord> {
     let options = &arguments[..arguments.len().checked_sub(command.len())?];
     let [.., before_last, last] = options else {
         return None;
     };
+
+    // A word is suspect only if the `--` that should precede the program comes after it.
     if last == "--" || !command.iter().any(|word| word == "--") {
         return None;
     }
@@ -87,14 +90,15 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
     let program = command[0].to_string_lossy();
     let last = last.to_string_lossy();
     let looks_like_value = switch(&program).is_ok() || time(&program).is_ok();
-    if SWITCHES.contains(&&*last) && looks_like_value {
+    if SWITCHES.contains(&last.as_ref()) && looks_like_value {
         return Some(StrayWord::Error(format!(
             "{last} takes no value: remove {program:?}"
         )));
     }
     if before_last == "--check" || last.starts_with("--check=") {
         return Some(StrayWord::Warning(format!(
-            "running {program:?} as the program. If it is part of the --check command, put that command in quotes"
+            "running {program:?} as the program. If it is part of the --check command, put \
+             that command in quotes"
         )));
     }
     None
@@ -118,11 +122,11 @@ mod tests {
             ("-w", "--watchdog"),
         ] {
             let error = Options::try_parse_from(["sam-run", given, "x"]).unwrap_err();
+
             let text = with_tip(error).to_string();
-            assert!(
-                text.contains(&format!("'{meant}'")) && text.matches("tip:").count() == 1,
-                "{text}"
-            );
+
+            assert!(text.contains(&format!("'{meant}'")), "{text}");
+            assert_eq!(text.matches("tip:").count(), 1, "{text}");
         }
     }
 
@@ -173,11 +177,14 @@ mod tests {
 
     #[test]
     fn list_of_switches_is_complete() {
-        for option in Options::command()
+        let command = Options::command();
+        let switches = command
             .get_arguments()
-            .filter(|option| !option.get_action().takes_values())
-        {
-            assert!(SWITCHES.contains(&&*format!("--{}", option.get_long().unwrap())));
+            .filter(|option| !option.get_action().takes_values());
+
+        for switch in switches {
+            let name = format!("--{}", switch.get_long().unwrap());
+            assert!(SWITCHES.contains(&name.as_str()), "{name}");
         }
     }
 }

@@ -122,7 +122,8 @@ impl Wrapper {
         let operands = match self.operand {
             Operand::None => 0,
             Operand::Word => 1,
-            Operand::Number => usize::from(rest.first()?.as_bytes().iter().all(u8::is_ascii_digit)),
+            Operand::Number if is_number(rest.first()?) => 1,
+            Operand::Number => 0,
             Operand::Assignments => rest.iter().position(|word| !is_assignment(word))?,
         };
         let command = rest.get(operands..)?;
@@ -144,11 +145,11 @@ impl Wrapper {
             if !is_option(word) && !is_setting {
                 break;
             }
-            count += if self.takes_next_word(&word.to_string_lossy()) {
-                2
-            } else {
-                1
-            };
+
+            count += 1;
+            if self.takes_next_word(&word.to_string_lossy()) {
+                count += 1;
+            }
         }
         count
     }
@@ -178,22 +179,30 @@ impl Wrapper {
         }
     }
 
-    /// Returns whether `options` contains a certain option that requires a value.
+    /// Returns whether `options` contains the option with the letter `short`, or with a long name
+    /// that begins with `long_prefix`. The option must be one that requires a value.
     fn has_option(&self, options: &[OsString], short: char, long_prefix: &str) -> bool {
         options.iter().filter(|word| is_option(word)).any(|word| {
             let word = word.to_string_lossy();
             if word.starts_with("--") {
                 return word.starts_with(long_prefix);
             }
-            word.chars()
-                .find(|&letter| self.short_with_value.contains(letter))
-                == Some(short)
+
+            // Any further letters belong to the value.
+            let first_with_value = word
+                .chars()
+                .find(|&letter| self.short_with_value.contains(letter));
+            first_with_value == Some(short)
         })
     }
 }
 
 fn is_option(word: &OsString) -> bool {
     word.as_bytes().starts_with(b"-")
+}
+
+fn is_number(word: &OsString) -> bool {
+    word.as_bytes().iter().all(u8::is_ascii_digit)
 }
 
 fn is_assignment(word: &OsString) -> bool {
@@ -205,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrapper_gives_its_program_the_name() {
+    fn name_is_that_of_the_wrapped_program() {
         for (command, name) in [
             ("/usr/sbin/nginx -g x", "nginx"),
             ("python3 /srv/feed.py", "feed.py"),

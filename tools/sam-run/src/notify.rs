@@ -5,24 +5,24 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::mem::ManuallyDrop;
 use std::os::fd::OwnedFd;
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
-use std::{env, io, iter};
+use std::{env, io};
 
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::socket::{MsgFlags, UnixAddr, setsockopt, sockopt};
 use nix::unistd::geteuid;
 use sam_run::message::MAX_BYTES;
 
-use crate::socket_file::SocketFile;
+use crate::socket_file::{self, SocketFile};
 use crate::sys::{self, message::Received};
 
 /// The most messages that are discarded before a start. The queue of a socket holds 10 or 512,
 /// depending on the distribution (net.unix.max_dgram_qlen).
 const MAX_DISCARDED: usize = 10_000;
 
-/// The beginning of the name of a notify socket that is abstract, and otherwise of the directory that holds it.
+/// The prefix of the name of the socket's directory, or of the socket itself if it is abstract.
 const PREFIX: &str = "sam-run-";
 
 /// The notify socket, which all instances of a supervisor share.
@@ -62,25 +62,27 @@ impl NotifySocket {
     /// Discards what the previous instance has sent. Returns a replacement if the socket file has
     /// vanished, for example because somebody has cleaned up /tmp.
     pub fn prepare_for_start(&self) -> io::Result<Option<NotifySocket>> {
-        match &self.file {
-            Some(file) if !file.exists() => {
-                let replacement = NotifySocket::open_at(file.path());
-                replacement
-                    .or_else(|_| NotifySocket::open_abstract())
-                    .map(Some)
-            }
-            _ => {
-                // The limit keeps a process that never stops sending from delaying the start.
-                for message in iter::from_fn(|| self.receive()).take(MAX_DISCARDED) {
-                    drop(message);
-                }
-                Ok(None)
+        let Some(vanished) = self.file.as_ref().filter(|file| !file.exists()) else {
+            self.discard_messages();
+            return Ok(None);
+        };
+
+        let replacement =
+            NotifySocket::open_at(vanished.path()).or_else(|_| NotifySocket::open_abstract())?;
+        Ok(Some(replacement))
+    }
+
+    fn discard_messages(&self) {
+        // The limit keeps a process that never stops sending from delaying the start.
+        for _ in 0..MAX_DISCARDED {
+            if self.receive().is_none() {
+                return;
             }
         }
     }
 
-    /// Returns `true` if other users cannot learn the name. They find an abstract one in
-    /// /proc/net/unix.
+    /// Returns `true` if other users cannot learn the name of the socket. An abstract name is
+    /// listed in /proc/net/unix.
     pub fn is_secret(&self) -> bool {
         self.file.is_some()
     }
@@ -89,23 +91,26 @@ impl NotifySocket {
     pub fn remove_files(&self) {
         let Some(file) = &self.file else { return };
         let directory = directory_of(file.path());
-        if is_own_directory(directory) {
-            // Nobody else knows the name, so a socket there is ours even if it is a replacement.
-            let metadata = fs::symlink_metadata(file.path());
-            if metadata.is_ok_and(|metadata| metadata.file_type().is_socket()) {
-                let _ = fs::remove_file(file.path());
-            }
-            let _ = fs::remove_dir(directory);
+        if !is_own_directory(directory) {
+            return;
         }
+
+        // Nobody else knows the name, so a socket there is ours even if it is a replacement.
+        if socket_file::is_socket(file.path()) {
+            let _ = fs::remove_file(file.path());
+        }
+        let _ = fs::remove_dir(directory);
     }
 
     /// Opens a socket at `path`, and creates its directory if necessary.
     fn open_at(path: &Path) -> io::Result<NotifySocket> {
         let directory = directory_of(path);
-        match DirBuilder::new().mode(0o700).create(directory) {
-            // The directory of an earlier socket. In /tmp, another user may have taken its name.
-            Err(_) if is_own_directory(directory) => {}
-            created => created?,
+        if let Err(error) = DirBuilder::new().mode(0o700).create(directory) {
+            // The directory of an earlier socket can be reused. In /tmp, however, another user may
+            // have taken its name.
+            if !is_own_directory(directory) {
+                return Err(error);
+            }
         }
 
         let opened = NotifySocket::open_in_own_directory(path);
@@ -115,6 +120,8 @@ impl NotifySocket {
         opened
     }
 
+    /// Opens a socket at `path`, whose directory belongs to this user.
+    ///
     /// The program may run as any user, so every user may write to the socket, and its name is
     /// the secret. Other users cannot list the directory, and /proc/net/unix shows only the name
     /// to which the socket was bound before it was renamed.
@@ -125,7 +132,9 @@ impl NotifySocket {
 
         let socket = OwnedFd::from(UnixDatagram::unbound()?);
         setsockopt(&socket, sockopt::PassCred, &true)?;
-        let mut file = SocketFile::bind(&socket, &path.with_file_name(random_name()?), 0o666)?;
+
+        let temporary_path = path.with_file_name(random_name()?);
+        let mut file = SocketFile::bind(&socket, &temporary_path, 0o666)?;
         if let Err(error) = file.rename(path) {
             file.remove();
             return Err(error);
@@ -162,9 +171,9 @@ impl NotifySocket {
 fn base_directories() -> Vec<PathBuf> {
     let mut directories = vec![PathBuf::from("/run")];
     if !geteuid().is_root() {
-        // The program may change its working directory.
-        let of_user = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-        directories.extend(of_user.filter(|directory| directory.is_absolute()));
+        // A relative path would break when the program changes its working directory.
+        let runtime_dir = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+        directories.extend(runtime_dir.filter(|directory| directory.is_absolute()));
     }
     directories.push(PathBuf::from("/tmp"));
     directories

@@ -78,7 +78,11 @@ pub struct Options {
     pub watchdog: bool,
 
     /// Run this shell command regularly, and count exit status 0 as a heartbeat
-    #[arg(long, value_name = "COMMAND", value_parser = OsStringValueParser::new().try_map(values::check))]
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        value_parser = OsStringValueParser::new().try_map(values::check)
+    )]
     pub check: Option<OsString>,
 
     /// Request this http:// URL regularly, and count a status from 200 to 399 as a heartbeat
@@ -94,7 +98,13 @@ pub struct Options {
     pub check_timeout: Option<Duration>,
 
     /// Time that a starting program has to pass its first check
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check", default_value = "30s")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = time,
+        requires = "any_check",
+        default_value = "30s"
+    )]
     pub check_start: Duration,
 
     /// Which processes may send notifications
@@ -115,7 +125,11 @@ pub struct Options {
 
     /// Open a socket and pass it to every instance: PORT, ADDR:PORT or unix:PATH, optionally
     /// preceded by NAME=; repeatable
-    #[arg(long, value_name = "ADDRESS", value_parser = OsStringValueParser::new().try_map(values::listen))]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        value_parser = OsStringValueParser::new().try_map(values::listen)
+    )]
     pub listen: Vec<Listen>,
 
     /// Permissions of the Unix sockets of --listen [default: 0666, minus the umask if that denies
@@ -207,6 +221,7 @@ impl Options {
             .unwrap_or_else(|| name_of(&self.command).into())
     }
 
+    /// Returns the first name that is not empty, from `--name` or SAM_NAME.
     fn chosen_name(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Option<OsString> {
         let from_option = self.name.clone().map(OsString::into_vec);
         let mut given = from_option.into_iter().chain(variable("SAM_NAME"));
@@ -224,7 +239,10 @@ impl Options {
         }
 
         let command = Path::new(&self.command[0]).file_name()?.to_string_lossy();
-        (command != name_of(&self.command)).then(|| command.replace(char::is_control, "?"))
+        if command == name_of(&self.command) {
+            return None;
+        }
+        Some(command.replace(char::is_control, "?"))
     }
 
     /// Returns the settings of supervision. An option overrides a variable, which overrides the
@@ -244,6 +262,7 @@ impl Options {
         Settings::read(value).map_err(|malformed| malformed.to_string())
     }
 
+    /// Returns the value that overrides the environment variable with this name, if any.
     fn forced_setting(&self, variable: &str) -> Option<&str> {
         match variable {
             "SAM_RESTART_LIMIT" => self.restart_limit.as_deref(),
@@ -256,6 +275,7 @@ impl Options {
         }
     }
 
+    /// Returns sam-run's default for this variable, if it differs from the library's.
     fn default_setting(&self, variable: &str, has_service_manager: bool) -> Option<&'static str> {
         match variable {
             // A program that fails at once must not be started a thousand times per second.
@@ -280,19 +300,24 @@ impl Options {
             end_signals.push(Signal::QUIT);
         }
 
+        let warn_signal = match settings.warn_signal {
+            // The number is 0 for "none", which is not a signal.
+            Some(number) => Signal::from_number(number),
+            None => Some(Signal::TERM),
+        };
+        let has_default_delay =
+            self.restart_delay.is_none() && variable("SAM_RESTART_DELAY").is_none();
+
         Wrapper {
-            warn_signal: settings
-                .warn_signal
-                .map_or(Some(Signal::TERM), Signal::from_number),
+            warn_signal,
             stop_signal: self.stop_signal.unwrap_or(Signal::TERM),
             end_signals,
-            has_default_delay: self.restart_delay.is_none()
-                && variable("SAM_RESTART_DELAY").is_none(),
+            has_default_delay,
             alias: self.alias(variable),
         }
     }
 
-    /// Checks what depends on more than one option.
+    /// Checks the constraints that involve more than one option.
     ///
     /// # Errors
     /// A sentence that says which options do not fit together.
@@ -310,6 +335,8 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
+
     use super::*;
 
     fn options(arguments: &str) -> Options {
@@ -317,104 +344,118 @@ mod tests {
         Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"))
     }
 
+    /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
+    fn settings(arguments: &str, variables: &[&str]) -> Result<Settings, String> {
+        let environment: HashMap<&str, &str> = variables
+            .iter()
+            .map(|assignment| assignment.split_once('=').unwrap())
+            .collect();
+
+        options(arguments).settings(|name| environment.get(name).map(|&value| value.into()))
+    }
+
+    /// Returns the first and the last restart delay.
+    fn delay_ms(arguments: &str, variables: &[&str]) -> [u128; 2] {
+        let delay = settings(arguments, variables).unwrap().restart_delay;
+        [delay.first.as_millis(), delay.last.as_millis()]
+    }
+
     #[test]
-    fn program_keeps_its_own_options() {
+    fn options_after_the_separator_belong_to_the_program() {
         let options = options("-i 5s --watchdog -- ls -l --watchdog");
+
         assert_eq!(options.command, ["ls", "-l", "--watchdog"]);
         assert_eq!(options.interval(), Some(Duration::from_secs(5)));
-        let options = self::options("-i5s --watchdog ls -l --watchdog -- -x");
+    }
+
+    #[test]
+    fn options_after_the_program_name_belong_to_the_program() {
+        let options = options("-i5s --watchdog ls -l --watchdog -- -x");
+
         assert_eq!(options.command, ["ls", "-l", "--watchdog", "--", "-x"]);
         assert_eq!(options.interval(), Some(Duration::from_secs(5)));
     }
 
-    /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
-    fn settings(arguments: &str, variables: &[&str]) -> Result<Settings, String> {
-        let value = |name: &str| {
-            variables
-                .iter()
-                .find_map(|text| text.strip_prefix(name)?.strip_prefix('='))
-        };
-        options(arguments).settings(|name| Some(value(name)?.into()))
+    #[test]
+    fn default_restart_delay_applies_unless_the_variable_is_set() {
+        assert_eq!(delay_ms("x", &[]), [1, 10_000]);
+        assert_eq!(delay_ms("--restart-limit 5/60 x", &[]), [1, 10_000]);
+        assert_eq!(delay_ms("x", &["SAM_RESTART_DELAY=0"]), [0, 0]);
     }
 
     #[test]
     fn option_has_precedence_over_the_variable_and_both_take_the_same_forms() {
-        let delay = |arguments: &str, variables: &[&str]| {
-            let delay = settings(arguments, variables).unwrap().restart_delay;
-            [delay.first, delay.last].map(|time| time.as_millis())
-        };
-        assert_eq!(delay("x", &[]), [1, 10_000]);
-        assert_eq!(delay("--restart-limit 5/60 x", &[]), [1, 10_000]);
-        assert_eq!(delay("x", &["SAM_RESTART_DELAY=0"]), [0, 0]);
         for text in ["100..5000", "100ms..5s"] {
-            assert_eq!(
-                delay(
-                    &format!("--restart-delay {text} x"),
-                    &["SAM_RESTART_DELAY=1"]
-                ),
-                [100, 5000]
-            );
-            assert_eq!(
-                delay("x", &[&format!("SAM_RESTART_DELAY={text}")]),
-                [100, 5000]
-            );
+            let arguments = format!("--restart-delay {text} x");
+            assert_eq!(delay_ms(&arguments, &["SAM_RESTART_DELAY=1"]), [100, 5000]);
+
+            let variable = format!("SAM_RESTART_DELAY={text}");
+            assert_eq!(delay_ms("x", &[&variable]), [100, 5000]);
         }
-        assert_eq!(
-            settings("x", &["SAM_RESTART_LIMIT=5/60x"])
-                .unwrap_err()
-                .split(',')
-                .next(),
-            Some("SAM_RESTART_LIMIT is \"5/60x\"")
+    }
+
+    #[test]
+    fn error_for_a_malformed_variable_quotes_its_value() {
+        let error = settings("x", &["SAM_RESTART_LIMIT=5/60x"]).unwrap_err();
+
+        assert!(
+            error.starts_with("SAM_RESTART_LIMIT is \"5/60x\","),
+            "{error}"
         );
+    }
+
+    #[test]
+    fn kill_group_cannot_be_switched_off() {
         assert!(settings("x", &["SAM_KILL_GROUP=0"]).unwrap().kill_group);
     }
 
     #[test]
     fn signals_for_a_silent_program_come_from_the_options_or_the_variables() {
-        let signals = |arguments, variables: &[&str]| {
-            let Settings {
-                warn_signal,
-                hang_signal,
-                ..
-            } = settings(arguments, variables).unwrap();
-            (
-                warn_signal,
-                hang_signal.map(|hang| (hang.signal.number(), hang.timeout.as_secs())),
-            )
-        };
         let variables = [
             "SAM_WARN_SIGNAL=usr1",
             "SAM_HANG_SIGNAL=RTMIN+3",
             "SAM_HANG_GRACE=3s",
         ];
-        assert_eq!(signals("x", &[]), (None, None));
-        assert_eq!(signals("x", &variables), (Some(10), Some((37, 3))));
-        assert_eq!(
-            signals("--warn-signal none --hang-signal ABRT x", &variables),
-            (Some(0), Some((6, 3)))
-        );
+
+        let defaults = settings("x", &[]).unwrap();
+        assert_eq!(defaults.warn_signal, None);
+        assert!(defaults.hang_signal.is_none());
+
+        let from_variables = settings("x", &variables).unwrap();
+        let hang = from_variables.hang_signal.unwrap();
+        assert_eq!(from_variables.warn_signal, Some(libc::SIGUSR1));
+        assert_eq!(hang.signal.number(), 37); // RTMIN is 34
+        assert_eq!(hang.timeout, Duration::from_secs(3));
+
+        let from_options = settings("--warn-signal none --hang-signal ABRT x", &variables).unwrap();
+        let hang = from_options.hang_signal.unwrap();
+        assert_eq!(from_options.warn_signal, Some(0));
+        assert_eq!(hang.signal, Signal::ABRT);
+        assert_eq!(hang.timeout, Duration::from_secs(3));
     }
 
     #[test]
     fn service_manager_is_notified_unless_a_variable_says_otherwise() {
         let notify = |arguments, variables: &[&str]| settings(arguments, variables).unwrap().notify;
-        let [off, state, ready] =
-            ["0", "1", "ready"].map(|value| notify("x", &[&format!("SAM_NOTIFY={value}")]));
+        let off = notify("x", &["SAM_NOTIFY=0"]);
+        let without_ready = notify("x", &["SAM_NOTIFY=1"]);
+        let with_ready = notify("x", &["SAM_NOTIFY=ready"]);
         let socket = "NOTIFY_SOCKET=/run/x";
-        assert_eq!(
-            [notify("x", &[]), notify("x", &[socket, "SAM_NOTIFY=0"])],
-            [off, off]
-        );
-        assert_eq!(
-            [notify("x", &[socket]), notify("--ready x", &[socket])],
-            [ready, state]
-        );
+
+        assert_eq!(notify("x", &[]), off);
+        assert_eq!(notify("x", &[socket, "SAM_NOTIFY=0"]), off);
+        assert_eq!(notify("x", &[socket]), with_ready);
+        assert_eq!(notify("--ready x", &[socket]), without_ready);
     }
 
     #[test]
     fn interval_without_heartbeats_is_refused() {
         assert!(options("-i 5s x").validate().is_err());
         assert!(options("-i 5s --check true x").validate().is_ok());
+    }
+
+    #[test]
+    fn default_interval_applies_only_if_there_are_heartbeats() {
         assert_eq!(
             options("--check true x").interval(),
             Some(Duration::from_secs(30))
@@ -437,6 +478,10 @@ mod tests {
             options("--no-restart-on 2,78 --no-restart-on=0 x").no_restart_on,
             [2, 78, 0]
         );
+    }
+
+    #[test]
+    fn invalid_exit_code_is_refused() {
         for codes in ["256", "-1", "", "1,,2", "TERM"] {
             assert!(
                 Options::try_parse_from(["sam-run", "--no-restart-on", codes, "x"]).is_err(),
@@ -447,7 +492,8 @@ mod tests {
 
     #[test]
     fn alias_is_the_command_that_starts_the_program_unless_a_name_was_chosen() {
-        let alias = |arguments, name: &str| options(arguments).alias(|_| Some(name.into()));
+        let alias = |arguments, sam_name: &str| options(arguments).alias(|_| Some(sam_name.into()));
+
         assert_eq!(alias("/usr/bin/env A=b server", "").as_deref(), Some("env"));
         assert_eq!(alias("env A=b server", "web"), None);
         for arguments in ["server", "python3 feed.py", "--name web env server"] {

@@ -1,4 +1,4 @@
-//! Waiting for processes, and finding out about them.
+//! Waiting for processes, and inspecting them.
 
 use std::iter;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -15,13 +15,14 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Pid, getpid, getsid, setpgid};
 
-/// The longest line of descent that is followed.
+/// The number of ancestors after which [`descends_from`] gives up.
 const MAX_DEPTH: usize = 64;
 
 /// The longest wait for processes that were killed. One that takes longer is in uninterruptible
 /// sleep, for example on a disk that does not answer.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Returns `true` if the process that `pidfd` refers to has exited.
 pub fn has_exited(pidfd: &OwnedFd) -> bool {
     wait_for_input([pidfd.as_fd()], Some(Duration::ZERO))
 }
@@ -35,32 +36,35 @@ pub fn wait_for_input<'a>(
         .into_iter()
         .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
         .collect();
-    ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).is_ok_and(|count| count > 0)
+
+    let ready = ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None);
+    ready.is_ok_and(|count| count > 0)
 }
 
-/// Returns a descriptor from which these signals, which the caller has blocked, can be read.
+/// Opens a non-blocking signalfd for `signals`, which the caller must have blocked.
 pub fn open_signalfd(signals: &SigSet) -> nix::Result<SignalFd> {
     SignalFd::with_flags(signals, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
 }
 
 /// Moves the calling process into a new process group.
-pub fn start_group() -> nix::Result<()> {
+pub fn create_group() -> nix::Result<()> {
     join_group(getpid())
 }
 
+/// Moves the calling process into the process group `group`.
 pub fn join_group(group: Pid) -> nix::Result<()> {
     setpgid(getpid(), group)
 }
 
-/// Opens a descendant of this process.
+/// Opens a pidfd for `pid`, provided that it is a descendant of this process.
 ///
 /// # Errors
 /// The reason why the process cannot be watched.
 pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
     let pidfd = pidfd(pid).map_err(|error| format!("it cannot be watched: {error}"))?;
 
-    // If the process behind the pidfd is still alive afterwards, /proc has described that one, and
-    // not a later process with the same pid.
+    // Check the pidfd last. If the process is still alive then, its pid cannot have been reused
+    // while /proc was being read.
     if !descends_from(pid, getpid()) || has_exited(&pidfd) {
         return Err("it is not part of the program, or /proc cannot be read".to_owned());
     }
@@ -77,7 +81,7 @@ pub fn descends_from(process: Pid, ancestor: Pid) -> bool {
     ancestors.take(MAX_DEPTH).any(|pid| pid == ancestor)
 }
 
-/// Returns `true` if there was such a process, and it has exited and been reaped.
+/// Returns `true` if the process has exited and been reaped.
 pub fn is_gone(pid: Pid) -> bool {
     // 0 stands for a process outside this PID namespace.
     pid.as_raw() > 0 && kill(pid, None) == Err(Errno::ESRCH)
@@ -90,13 +94,13 @@ pub fn real_uid(pid: Pid) -> Option<u32> {
     uids.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the name of a process, also of a zombie.
+/// Returns the name of a process, which may be a zombie.
 pub fn name_of(pid: Pid) -> Option<String> {
     let name = procfs::read(pid, "comm");
     name.strip_suffix('\n').map(str::to_owned)
 }
 
-/// Returns `true` if the process has left the session of this one, as daemon(3) makes it do.
+/// Returns `true` if the process is in a different session from the caller, as after daemon(3).
 pub fn has_left_session(pid: Pid) -> bool {
     getsid(Some(pid)).is_ok_and(|session| Ok(session) != getsid(None))
 }
@@ -105,38 +109,47 @@ pub fn has_left_session(pid: Pid) -> bool {
 /// second at most. Returns those that survive.
 pub fn kill_descendants() -> Vec<Pid> {
     let mut survivors = Vec::new();
-    if reap_all() {
+    reap_all();
+    if !has_children() {
         return survivors;
     }
 
     orphans::kill_all_children(&mut survivors);
     if survivors.is_empty() {
-        // Without /proc none was found, but the caller has killed their process group.
-        time::poll_until(KILL_TIMEOUT, reap_all);
+        // Without /proc no child can be found, but the caller has killed their process group.
+        time::poll_until(KILL_TIMEOUT, || {
+            reap_all();
+            !has_children()
+        });
     }
     survivors
 }
 
-/// Reaps the children that have exited. Returns `true` if no child is left.
-fn reap_all() -> bool {
+/// Reaps all children that have exited.
+fn reap_all() {
     while next_change().is_some() {}
-    !has_children()
 }
 
-/// Reaps children that have exited. Returns the exit status of `child` if it is among them.
+/// Reaps children that have exited until it finds `child`, and returns its exit status. Returns
+/// `None` if `child` has not exited.
 pub fn reap(child: Pid) -> Option<ExitStatus> {
-    iter::from_fn(next_change).find_map(|(pid, _, change)| match change {
-        ChildChange::Ended(status) if pid == child => Some(status),
-        _ => None,
-    })
+    while let Some((pid, _, change)) = next_change() {
+        match change {
+            ChildChange::Ended(status) if pid == child => return Some(status),
+            _ => {}
+        }
+    }
+    None
 }
 
-/// Exits as another process has, without running exit handlers.
+/// Terminates this process with the same exit code or signal as `status`, without running exit
+/// handlers.
 pub fn exit_as(status: ExitStatus) -> ! {
     match status {
         ExitStatus::Exited(code) => exit_now(code),
         ExitStatus::Killed { signal, .. } => {
             die_of(signal);
+            // The signal was not fatal, so report it as a shell would.
             exit_now(128 + signal.number())
         }
         ExitStatus::Unknown => exit_now(1),

@@ -1,4 +1,4 @@
-//! Starting the program, with what sam-run itself was started with.
+//! Starting the program, in the same process state that sam-run itself was started in.
 
 use std::ffi::OsStr;
 use std::io;
@@ -16,7 +16,7 @@ use crate::log::Log;
 use crate::setup::Setup;
 use crate::{process, sys};
 
-/// The variables by which a service manager speaks to the process that it starts.
+/// The variables that a service manager sets for the process that it starts.
 const SERVICE_MANAGER_VARIABLES: [&str; 7] = [
     "NOTIFY_SOCKET",
     "WATCHDOG_PID",
@@ -35,7 +35,7 @@ pub struct StartError {
 }
 
 impl StartError {
-    /// Returns the error for a step of sam-run's own that has failed.
+    /// Returns the error for a failure of sam-run itself, as opposed to one of execve(2).
     pub fn cannot(action: &str, error: impl std::fmt::Display) -> StartError {
         StartError {
             code: FAILED,
@@ -43,7 +43,7 @@ impl StartError {
         }
     }
 
-    fn of_exec(program: &OsStr, error: &io::Error) -> StartError {
+    fn exec_failed(program: &OsStr, error: &io::Error) -> StartError {
         let program = program.to_string_lossy();
         let mut message = format!("cannot execute {program}: {error}");
         if error.kind() == io::ErrorKind::NotFound && program.contains(' ') {
@@ -54,6 +54,21 @@ impl StartError {
             code: exec_failure_code(error),
             message,
         }
+    }
+
+    /// Prints the error for the first instance, and logs it for any later one.
+    pub fn report(&self, rules: &Rules, log: &mut Log) {
+        if rules.is_first {
+            eprintln!("sam-run: {}", self.message);
+        } else {
+            log.warn(&self.message);
+        }
+    }
+
+    /// Returns `true` if sam-run has to give up. After the first start, the supervisor normally
+    /// tries again, because an upgrade may be replacing the program's file.
+    pub fn is_final(&self, rules: &Rules) -> bool {
+        rules.is_first || rules.is_final_code(self.code)
     }
 }
 
@@ -72,47 +87,44 @@ pub fn start(setup: &'static Setup, notify_socket: &'static OsStr) -> Result<Pid
 
     let agent = getpid();
     setup.signals.pass_on(&mut command, move || {
-        // A signal that the program sends to its own group, as with `kill 0`, is not for the
-        // supervisor.
-        process::start_group()?;
-        setup.terminal.begin();
-
-        // The last resort, in case all processes of sam-run are killed at once.
-        prctl::set_pdeathsig(Signal::SIGKILL)?;
-        if getppid() != agent {
-            return Err(io::ErrorKind::BrokenPipe.into());
-        }
-
-        // sam-run stays above a real-time program, so that it can kill one that spins.
-        priority::restore();
-
-        setup.sockets.pass_on()?;
-        set_notify_variables(setup, notify_socket)
+        prepare_child(setup, agent, notify_socket)
     });
 
     match command.spawn() {
         Ok(child) => Ok(Pid::from_raw(child.id() as i32)),
-        Err(error) => Err(StartError::of_exec(&words[0], &error)),
+        Err(error) => Err(StartError::exec_failed(&words[0], &error)),
     }
+}
+
+/// Runs in the program's process, between fork(2) and execve(2).
+fn prepare_child(setup: &Setup, agent: Pid, notify_socket: &OsStr) -> io::Result<()> {
+    // A signal that the program sends to its own group, as with `kill 0`, must not reach the
+    // supervisor.
+    process::create_group()?;
+    setup.terminal.prepare_for_start();
+
+    // The parent-death signal is the last resort if all processes of sam-run are killed at once.
+    prctl::set_pdeathsig(Signal::SIGKILL)?;
+    if getppid() != agent {
+        return Err(io::ErrorKind::BrokenPipe.into());
+    }
+
+    // sam-run keeps a higher priority than a real-time program, so that it can kill one that spins.
+    priority::restore();
+
+    setup.sockets.pass_on()?;
+    set_notify_variables(setup, notify_socket)
 }
 
 fn set_notify_variables(setup: &Setup, notify_socket: &OsStr) -> io::Result<()> {
     sys::set_variable("NOTIFY_SOCKET", notify_socket)?;
-    if let (true, Some(interval)) = (setup.options.watchdog, setup.options.interval()) {
+    if !setup.options.watchdog {
+        return Ok(());
+    }
+
+    if let Some(interval) = setup.options.interval() {
         sys::set_variable("WATCHDOG_USEC", interval.as_micros().to_string())?;
         sys::set_variable("WATCHDOG_PID", getpid().to_string())?;
     }
     Ok(())
-}
-
-/// Reports that the program could not be started. Returns `true` if sam-run has to give up.
-///
-/// After the first start, the supervisor tries again: an upgrade may be replacing the file.
-pub fn report_failure(error: &StartError, rules: &Rules, log: &mut Log) -> bool {
-    if rules.is_first {
-        eprintln!("sam-run: {}", error.message);
-    } else {
-        log.warn(&error.message);
-    }
-    rules.is_first || rules.is_final_code(error.code)
 }

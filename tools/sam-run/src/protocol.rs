@@ -16,15 +16,15 @@ pub trait Encode: Sized {
 
 /// A call of libsam that the agent asks the guard to make.
 ///
-/// The agent cannot make it itself: libsam would take a call from a forked child as a sign that the
-/// instance had daemonized.
+/// The agent cannot call libsam itself, because libsam would take a call from a forked child as a
+/// sign that the instance had daemonized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
     Start,
     Stop,
     Heartbeat,
     Postpone,
-    /// This is the pid of the program's main process.
+    /// Publish the pid of the program's main process.
     SetProgram(i32),
     Show(Condition),
     Report(ExitReport),
@@ -65,9 +65,10 @@ impl Encode for Request {
                 .into_iter()
                 .find(|&condition| condition as i32 == value)
                 .map(Request::Show),
-            [7, bits] => Some(Request::Report(ExitReport::from_bits(
-                bits.try_into().ok()?,
-            ))),
+            [7, bits] => {
+                let bits = u8::try_from(bits).ok()?;
+                Some(Request::Report(ExitReport::from_bits(bits)))
+            }
             _ => None,
         }
     }
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_message_survives_its_encoding() {
+    fn every_request_survives_its_encoding() {
         let mut requests = vec![
             Request::Start,
             Request::Stop,
@@ -107,10 +108,14 @@ mod tests {
         ];
         requests.extend(Condition::ALL.map(Request::Show));
         requests.extend((0..32).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+
         for request in requests {
             assert_eq!(Request::decode(request.encode()), Some(request));
         }
+    }
 
+    #[test]
+    fn every_notice_survives_its_encoding() {
         for notice in [
             Notice::Warning,
             Notice::Signal(Signal::HUP),

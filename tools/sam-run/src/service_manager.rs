@@ -40,7 +40,7 @@ impl ServiceManager {
         self.send_unsent();
     }
 
-    /// Sends the messages that wait, as far as the service manager takes them.
+    /// Sends the waiting messages until the service manager's queue is full.
     pub fn send_unsent(&mut self) {
         while let Some(text) = self.unsent.front() {
             let sent = self.socket.send_to_addr(text, &self.address);
@@ -56,6 +56,7 @@ impl ServiceManager {
     }
 }
 
+/// Returns `true` if the message consists of a single `STATUS=` line.
 fn is_only_status(text: &[u8]) -> bool {
     text.starts_with(b"STATUS=") && text.iter().filter(|&&byte| byte == b'\n').count() == 1
 }

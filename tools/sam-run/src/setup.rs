@@ -45,7 +45,8 @@ impl Setup {
             .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
         let signals = InheritedSignals::current()
             .map_err(|error| format!("cannot read the signal mask: {error}"))?;
-        let check = Target::of(&options)?;
+
+        let check = Target::from_options(&options)?;
         let settings = options.settings(variable)?;
         let wrapper = options.wrapper(&settings, variable, &signals.ignored);
         sys::set_variable("SAM_NAME", options.name(variable))
@@ -82,8 +83,8 @@ impl Setup {
 
     /// Removes the files that sam-run has created.
     ///
-    /// These are exact paths, and a directory goes only if it is empty. A matching name proves
-    /// nothing, so sam-run does not look for what other runs have left behind.
+    /// Only these exact paths are removed, and a directory only if it is empty. sam-run does not
+    /// look for files that other runs have left behind, because a matching name proves nothing.
     pub fn remove_files(&self) {
         self.sockets.remove_files();
         self.notify.remove_files();
@@ -91,11 +92,8 @@ impl Setup {
 
     /// Removes the files if the supervisor was killed and could not do so itself.
     pub fn remove_files_if_orphaned(&self) {
-        if self
-            .supervisor_pidfd
-            .as_ref()
-            .is_some_and(process::has_exited)
-        {
+        let supervisor = self.supervisor_pidfd.as_ref();
+        if supervisor.is_some_and(process::has_exited) {
             self.remove_files();
         }
     }

@@ -35,7 +35,7 @@ impl InheritedSignals {
         prepare: impl Fn() -> io::Result<()> + Send + Sync + 'static,
     ) {
         sys::before_exec(command, move || {
-            // The standard library has unblocked them.
+            // The standard library has unblocked all signals in the new process.
             SigSet::all().thread_set_mask()?;
             prepare()?;
 

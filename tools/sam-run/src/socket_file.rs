@@ -34,10 +34,13 @@ impl SocketFile {
         bound?;
 
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let handle = open(path, flags, Mode::empty()).inspect_err(|_| {
-            let _ = fs::remove_file(path);
-        })?;
-        let file = SocketFile::from_handle(path, handle);
+        let file = match open(path, flags, Mode::empty()) {
+            Ok(handle) => SocketFile::from_handle(path, handle),
+            Err(errno) => {
+                let _ = fs::remove_file(path);
+                return Err(errno.into());
+            }
+        };
         let metadata = file.handle.metadata()?;
 
         // A default ACL on the directory can take permissions away (acl(5)).
@@ -97,17 +100,20 @@ impl SocketFile {
     }
 }
 
+/// Returns `true` if `path` is a socket, and not a link to one.
+pub fn is_socket(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket())
+}
+
 /// Removes the file at `path` if it is a socket file that no process has bound.
 pub fn remove_if_stale(path: &Path) {
     // connect(2) fails with ECONNREFUSED for a regular file, too.
-    let is_socket =
-        fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
-    if !is_socket {
+    if !is_socket(path) {
         return;
     }
 
-    // A datagram socket gets EPROTOTYPE from a stream socket that is bound, even if that one does
-    // not listen yet, and its server sees no connection.
+    // Probe with a datagram socket. It gets EPROTOTYPE from a bound stream socket, even from one
+    // that is not listening yet, and the server sees no connection.
     let probe = UnixDatagram::unbound().and_then(|socket| socket.connect(path));
     if probe.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
         let _ = fs::remove_file(path);
@@ -118,6 +124,7 @@ pub fn remove_if_stale(path: &Path) {
 ///
 /// Every user may connect, as under systemd, unless the umask keeps files private.
 pub fn default_mode() -> u32 {
+    // The umask can only be read by setting it.
     let current = umask(Mode::empty());
     umask(current);
 

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
-use std::{env, io, iter};
+use std::{env, io};
 
 use libsam::engine::fd::open_dev_null;
 use nix::errno::Errno;
@@ -17,8 +17,8 @@ use crate::socket_file;
 use crate::sys::{self, slot::Slot};
 use crate::unix_listener::UnixListener;
 
-/// SD_LISTEN_FDS_START.
-const FIRST: RawFd = 3;
+/// The first descriptor that is passed to the program (SD_LISTEN_FDS_START).
+const FIRST_FD: RawFd = 3;
 
 /// The name of a socket that has none, see sd_listen_fds_with_names(3).
 const UNNAMED: &str = "unknown";
@@ -27,7 +27,7 @@ const UNNAMED: &str = "unknown";
 pub struct Sockets {
     /// The sockets of a service manager, followed by those of `--listen`.
     slots: Vec<Slot>,
-    /// The number of those that a service manager has opened.
+    /// The number of sockets that come from a service manager.
     inherited: usize,
     /// The value of LISTEN_FDNAMES, or `None` if no socket has a name.
     names: Option<String>,
@@ -44,23 +44,24 @@ impl Sockets {
         let inherited = slots.len();
 
         // All numbers are reserved first, so that no other descriptor gets one of them.
-        for number in (FIRST..).skip(inherited).take(addresses.len()) {
-            let slot = open_dev_null().and_then(|null| Slot::reserve(number, null));
-            slots.push(
-                slot.map_err(|error| format!("cannot reserve descriptor {number}: {error}"))?,
-            );
+        for number in (FIRST_FD..).skip(inherited).take(addresses.len()) {
+            let slot = open_dev_null()
+                .and_then(|null| Slot::reserve(number, null))
+                .map_err(|error| format!("cannot reserve descriptor {number}: {error}"))?;
+            slots.push(slot);
         }
 
         let mut sockets = Sockets {
             slots,
             inherited,
-            names: names(inherited, addresses),
+            names: fd_names(inherited, addresses),
             unix_listeners: Vec::new(),
         };
+
         let mode = mode.unwrap_or_else(socket_file::default_mode);
         for (index, Listen { address, .. }) in addresses.iter().enumerate() {
             let slot = sockets.own()[index];
-            if let Err(error) = sockets.open_one(address, addresses, mode, slot) {
+            if let Err(error) = sockets.listen_on(address, addresses, mode, slot) {
                 sockets.remove_files();
                 return Err(format!("cannot listen on {address}: {error}"));
             }
@@ -68,7 +69,8 @@ impl Sockets {
         Ok(sockets)
     }
 
-    fn open_one(
+    /// Opens a socket for `address` in `slot`. `all` lists every address of `--listen`.
+    fn listen_on(
         &mut self,
         address: &Address,
         all: &[Listen],
@@ -77,15 +79,12 @@ impl Sockets {
     ) -> io::Result<()> {
         let socket = match *address {
             Address::Unix(ref path) => {
-                self.unix_listeners
-                    .push(UnixListener::open(path, mode, slot)?);
+                let listener = UnixListener::open(path, mode, slot)?;
+                self.unix_listeners.push(listener);
                 return Ok(());
             }
             Address::Tcp(address) => open_tcp(address, all)?,
-            Address::Port(port) => match open_tcp((Ipv6Addr::UNSPECIFIED, port).into(), all) {
-                Err(Errno::EAFNOSUPPORT) => open_tcp((Ipv4Addr::UNSPECIFIED, port).into(), all)?,
-                opened => opened?,
-            },
+            Address::Port(port) => open_wildcard_tcp(port, all)?,
         };
         Ok(slot.replace(socket)?)
     }
@@ -135,7 +134,7 @@ impl Sockets {
         Ok(())
     }
 
-    /// Lets go of the sockets in the calling process, because no instance follows. Once the program
+    /// Closes the sockets in the calling process, because no instance follows. Once the program
     /// closes them too, the kernel refuses new clients, which can then go elsewhere.
     pub fn release(&self) {
         let Ok(null) = open_dev_null() else { return };
@@ -144,7 +143,7 @@ impl Sockets {
         }
     }
 
-    /// Lets go of the replacements that [`UnixListener`] keeps for later instances.
+    /// Closes the replacements that [`UnixListener`] keeps for later instances.
     pub fn release_replacements(&self) {
         for listener in &self.unix_listeners {
             listener.release_replacement();
@@ -161,50 +160,55 @@ impl Sockets {
 
 /// Returns the sockets that a service manager has passed to this process.
 fn inherited_sockets() -> Vec<Slot> {
-    if number_in("LISTEN_PID") != Some(getpid().as_raw()) {
+    if numeric_variable("LISTEN_PID") != Some(getpid().as_raw()) {
         return Vec::new();
     }
 
-    // A count that is too high ends at the first descriptor that is closed.
-    let end = FIRST.saturating_add(number_in("LISTEN_FDS").unwrap_or(0));
-    let slots: Vec<Slot> = (FIRST..end).map_while(Slot::inherited).collect();
+    // If LISTEN_FDS is too high, stop at the first closed descriptor.
+    let end = FIRST_FD.saturating_add(numeric_variable("LISTEN_FDS").unwrap_or(0));
+    let slots: Vec<Slot> = (FIRST_FD..end).map_while(Slot::inherited).collect();
     for slot in &slots {
-        // Only the program is to inherit them, and not a check.
+        // A check must not inherit the sockets. `pass_on` clears the flag for the program.
         let _ = slot.set_close_on_exec(true);
     }
     slots
 }
 
-fn number_in(variable: &str) -> Option<i32> {
-    env::var(variable).ok()?.parse().ok()
+fn numeric_variable(name: &str) -> Option<i32> {
+    env::var(name).ok()?.parse().ok()
 }
 
-/// Returns LISTEN_FDNAMES for this many inherited sockets, followed by `addresses`.
-fn names(inherited: usize, addresses: &[Listen]) -> Option<String> {
-    let given = if inherited > 0 {
+/// Returns LISTEN_FDNAMES for this many inherited sockets, followed by `addresses`. Returns `None`
+/// if no socket has a name.
+fn fd_names(inherited: usize, addresses: &[Listen]) -> Option<String> {
+    let inherited_names = if inherited > 0 {
         env::var("LISTEN_FDNAMES").ok()
     } else {
         None
     };
-    if given.is_none() && addresses.iter().all(|listen| listen.name.is_none()) {
+    if inherited_names.is_none() && addresses.iter().all(|listen| listen.name.is_none()) {
         return None;
     }
 
-    let given = given.unwrap_or_default();
-    let given = given
+    let inherited_names = inherited_names.unwrap_or_default();
+    let mut names: Vec<&str> = inherited_names
         .split(':')
         .filter(|name| !name.is_empty())
-        .chain(iter::repeat(UNNAMED));
-    let own = addresses
-        .iter()
-        .map(|listen| listen.name.as_deref().unwrap_or(UNNAMED));
-    Some(
-        given
-            .take(inherited)
-            .chain(own)
-            .collect::<Vec<_>>()
-            .join(":"),
-    )
+        .collect();
+    names.resize(inherited, UNNAMED);
+
+    for listen in addresses {
+        names.push(listen.name.as_deref().unwrap_or(UNNAMED));
+    }
+    Some(names.join(":"))
+}
+
+/// Opens a TCP socket on all addresses. Falls back to IPv4 if the kernel has no IPv6.
+fn open_wildcard_tcp(port: u16, all: &[Listen]) -> nix::Result<OwnedFd> {
+    match open_tcp((Ipv6Addr::UNSPECIFIED, port).into(), all) {
+        Err(Errno::EAFNOSUPPORT) => open_tcp((Ipv4Addr::UNSPECIFIED, port).into(), all),
+        result => result,
+    }
 }
 
 /// Opens a TCP socket. `all` lists every address of `--listen`.
@@ -228,7 +232,15 @@ fn open_tcp(address: SocketAddr, all: &[Listen]) -> nix::Result<OwnedFd> {
     Ok(socket)
 }
 
+/// Returns `true` if one of `all` is an IPv4 address with this port.
 fn has_ipv4_socket(all: &[Listen], port: u16) -> bool {
-    let has_port = |listen: &Listen| matches!(listen.address, Address::Tcp(SocketAddr::V4(other)) if other.port() == port);
-    port != 0 && all.iter().any(has_port)
+    // With port 0, the kernel picks a free port for each socket.
+    if port == 0 {
+        return false;
+    }
+
+    all.iter().any(|listen| match listen.address {
+        Address::Tcp(SocketAddr::V4(address)) => address.port() == port,
+        _ => false,
+    })
 }

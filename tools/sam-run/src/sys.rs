@@ -31,7 +31,7 @@ pub fn register(rules: Rules, cleanup: &dyn Fn()) -> libsam::Result<(&'static Se
     unsafe { session::register_wrapper(rules, cleanup) }
 }
 
-/// Has `command` call `prepare` in the new process, just before it executes the program.
+/// Makes `command` call `prepare` in the new process, just before it executes the program.
 ///
 /// `prepare` must use [`set_variable`] rather than [`std::env`], whose lock `spawn` holds.
 pub fn before_exec(

@@ -1,5 +1,7 @@
-//! The terminal of the job that the supervisor belongs to. The program has a process group of its own, so that its
-//! signals to its group do not reach the supervisor. As a shell does, the agent puts that group in the foreground.
+//! The controlling terminal of the job that the supervisor belongs to.
+//!
+//! The program has a process group of its own, so that the signals that it sends to its group do
+//! not reach the supervisor. Like a shell, the agent puts that group in the foreground.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -8,71 +10,93 @@ use nix::sys::signal::{Signal, killpg};
 use nix::sys::termios::{SetArg, tcgetattr, tcsetattr};
 use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
 
-/// A terminal, and the process group of the supervisor. All signals are blocked while it is used, because the kernel would
-/// stop a process of the background that changes the foreground.
+/// The controlling terminal, if there is one.
+///
+/// Callers that change the terminal must have blocked all signals. The kernel would otherwise stop
+/// a background process with SIGTTOU, see tcsetpgrp(3).
 #[derive(Debug)]
 pub struct Terminal {
     file: Option<File>,
+    /// The process group of the supervisor, which the shell knows as the job.
     job: Pid,
-    /// The modes at the first start, such as whether lines can be edited. `None` if the job was in the background: a shell
-    /// has modes of its own then.
-    modes: Option<libc::termios>,
+    /// The terminal attributes at the first start, such as line editing. `None` if the job was in
+    /// the background, because the attributes were the shell's own then.
+    attributes: Option<libc::termios>,
 }
 
 impl Terminal {
-    /// Opens the terminal of this process, if it has one. To be called in the supervisor.
+    /// Opens the controlling terminal. Must be called in the supervisor.
     pub fn open() -> Terminal {
-        let flags = libc::O_NOCTTY | libc::O_CLOEXEC;
         let file = OpenOptions::new()
             .read(true)
             .write(true)
-            .custom_flags(flags)
-            .open("/dev/tty");
-        let terminal = Terminal {
-            file: file.ok(),
-            job: getpgrp(),
-            modes: None,
+            .custom_flags(libc::O_NOCTTY | libc::O_CLOEXEC)
+            .open("/dev/tty")
+            .ok();
+        let job = getpgrp();
+
+        let attributes = match &file {
+            Some(file) if tcgetpgrp(file) == Ok(job) => tcgetattr(file).ok(),
+            _ => None,
         };
-        let foreground = terminal
-            .foreground()
-            .filter(|(_, front)| *front == terminal.job);
-        let modes = foreground
-            .and_then(|(file, _)| tcgetattr(file).ok())
-            .map(libc::termios::from);
-        Terminal { modes, ..terminal }
+
+        Terminal {
+            file,
+            job,
+            attributes: attributes.map(libc::termios::from),
+        }
     }
 
-    /// Puts the group of the calling process in the foreground, if the job is there. Returns `true` if it has done so.
-    pub fn take(&self) -> bool {
-        let Some((file, front)) = self.foreground() else {
+    /// Puts the caller's process group in the foreground, if the job or a group that no longer
+    /// exists is there. Returns `true` if it has done so.
+    pub fn take_foreground(&self) -> bool {
+        let Some((file, foreground)) = self.foreground() else {
             return false;
         };
-        (front == self.job || is_empty(front)) && tcsetpgrp(file, getpgrp()).is_ok()
+        if foreground != self.job && !is_empty(foreground) {
+            return false;
+        }
+
+        tcsetpgrp(file, getpgrp()).is_ok()
     }
 
-    /// Puts the group of the calling process in the foreground for the start of a program, with the modes of the first
-    /// start. An earlier instance may have left others.
-    pub fn begin(&self) {
-        if let (true, Some(file), Some(modes)) = (self.take(), &self.file, self.modes) {
-            let _ = tcsetattr(file, SetArg::TCSANOW, &modes.into());
+    /// Takes the foreground for a new instance of the program, and restores the attributes of the
+    /// first start, which an earlier instance may have changed.
+    pub fn prepare_for_start(&self) {
+        let is_in_foreground = self.take_foreground();
+        if !is_in_foreground {
+            return;
+        }
+
+        if let (Some(file), Some(attributes)) = (&self.file, self.attributes) {
+            let _ = tcsetattr(file, SetArg::TCSANOW, &attributes.into());
         }
     }
 
-    /// Puts the job in the foreground, if the group of the calling process is there, or a group that no longer exists.
-    pub fn give_back(&self) {
-        if let Some((file, front)) = self.foreground() {
-            if front == getpgrp() || is_empty(front) {
-                let _ = tcsetpgrp(file, self.job);
-            }
+    /// Puts the job back in the foreground, if the caller's process group or a group that no longer
+    /// exists is there.
+    pub fn return_foreground(&self) {
+        let Some((file, foreground)) = self.foreground() else {
+            return;
+        };
+
+        if foreground == getpgrp() || is_empty(foreground) {
+            let _ = tcsetpgrp(file, self.job);
         }
     }
 
-    /// Stops the job as the terminal has stopped the program. Returns `false` if nobody could continue it, because its
-    /// group has the leader of the session, or if there is no terminal.
+    /// Stops the job with the signal that has stopped the program. Returns `true` if it has done
+    /// so.
     pub fn stop_job(&self, signal: Signal) -> bool {
-        self.file.is_some() && getsid(None) != Ok(self.job) && killpg(self.job, signal).is_ok()
+        // No shell could continue a job that has no terminal, or that contains the session leader.
+        if self.file.is_none() || getsid(None) == Ok(self.job) {
+            return false;
+        }
+
+        killpg(self.job, signal).is_ok()
     }
 
+    /// Returns the terminal and its foreground process group.
     fn foreground(&self) -> Option<(&File, Pid)> {
         let file = self.file.as_ref()?;
         Some((file, tcgetpgrp(file).ok()?))

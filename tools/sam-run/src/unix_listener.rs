@@ -1,9 +1,10 @@
 //! A Unix socket of `--listen`, which is replaced when an instance has made it unusable.
 //!
 //! At exit, some servers unlink their socket or call shutdown(2) on it, and neither can be undone.
-//! So the guard of the next instance opens a replacement. That has to outlive the guard, or clients
-//! would be refused during the following restart. The guard cannot hand a descriptor to the
-//! supervisor, so it parks it in the queue of a socket pair that all instances inherit.
+//! So the guard of the next instance opens a replacement. The replacement has to outlive the guard,
+//! or clients would be refused during the following restart. The guard cannot hand a descriptor to
+//! the supervisor, so it *parks* the replacement in the queue of a socket pair that all instances
+//! inherit.
 
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -24,8 +25,10 @@ pub struct UnixListener {
     mode: u32,
     /// The file of the socket that the supervisor has opened.
     original: SocketFile,
-    /// The two ends of the socket pair. Its queue holds at most one replacement.
-    parking: (UnixDatagram, UnixDatagram),
+    /// The sending end of the socket pair.
+    parking_sender: UnixDatagram,
+    /// The receiving end of the socket pair. Its queue holds at most one replacement.
+    parking_receiver: UnixDatagram,
 }
 
 struct Replacement {
@@ -37,13 +40,14 @@ struct Replacement {
 impl UnixListener {
     /// Listens at `path`, with the descriptor `slot`.
     pub fn open(path: &Path, mode: u32, slot: Slot) -> io::Result<UnixListener> {
-        let parking = UnixDatagram::pair()?;
+        let (parking_sender, parking_receiver) = UnixDatagram::pair()?;
         let (_, original) = listen_at(path, mode, slot)?;
         Ok(UnixListener {
             slot,
             mode,
             original,
-            parking,
+            parking_sender,
+            parking_receiver,
         })
     }
 
@@ -54,17 +58,14 @@ impl UnixListener {
     /// Puts a usable socket into the slot of the calling process.
     pub fn prepare_for_start(&self) -> io::Result<()> {
         let replacement = self.unpark(MsgFlags::MSG_PEEK);
-        if let Some(Replacement {
-            socket: Some(socket),
-            ..
-        }) = &replacement
-        {
-            self.slot.replace(socket)?;
+        let mut file = &self.original;
+        if let Some(replacement) = &replacement {
+            file = &replacement.file;
+            if let Some(socket) = &replacement.socket {
+                self.slot.replace(socket)?;
+            }
         }
 
-        let file = replacement
-            .as_ref()
-            .map_or(&self.original, |replacement| &replacement.file);
         if !file.is_deleted() && !is_shut_down(self.slot) {
             return Ok(());
         }
@@ -100,8 +101,10 @@ impl UnixListener {
         let mut fds = vec![replacement.file.handle().as_raw_fd()];
         fds.extend(replacement.socket.as_ref().map(AsRawFd::as_raw_fd));
         let rights = [ControlMessage::ScmRights(&fds)];
+
+        // Descriptors are sent along with one byte of data, whose value does not matter.
         sendmsg::<()>(
-            self.parking.0.as_raw_fd(),
+            self.parking_sender.as_raw_fd(),
             &[IoSlice::new(&[0])],
             &rights,
             MsgFlags::MSG_DONTWAIT,
@@ -112,9 +115,9 @@ impl UnixListener {
 
     /// Returns the parked replacement. With `MSG_PEEK`, it also stays parked.
     fn unpark(&self, flags: MsgFlags) -> Option<Replacement> {
-        let mut fds = sys::message::receive(&self.parking.1, 1, flags)?
-            .fds
-            .into_iter();
+        let message = sys::message::receive(&self.parking_receiver, 1, flags)?;
+
+        let mut fds = message.fds.into_iter();
         let file = SocketFile::from_handle(self.path(), fds.next()?);
         Some(Replacement {
             file,
@@ -142,12 +145,11 @@ fn listen_at(path: &Path, mode: u32, slot: Slot) -> io::Result<(OwnedFd, SocketF
     Ok((socket, file))
 }
 
+/// Returns `true` if shutdown(2) was called on the socket.
 fn is_shut_down(socket: Slot) -> bool {
     let hung_up = PollFlags::from_bits_retain(libc::POLLRDHUP);
-    poll(
-        &mut [PollFd::new(socket.as_fd(), hung_up)],
-        PollTimeout::ZERO,
-    ) == Ok(1)
+    let mut fds = [PollFd::new(socket.as_fd(), hung_up)];
+    poll(&mut fds, PollTimeout::ZERO) == Ok(1)
 }
 
 /// Closes the connections in the queue of a socket that is abandoned. The supervisor may keep the

@@ -1,4 +1,4 @@
-//! The values of options that the library does not know: addresses, modes and commands.
+//! Parsers for the option values that the engine has no parser for: addresses, modes and commands.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -10,16 +10,22 @@ use std::time::Duration;
 
 use libsam::engine::settings::values::Parsed;
 
-/// Formats a time as an option takes it.
-pub fn show_time(time: Duration) -> String {
+/// The longest name of a socket that systemd allows in LISTEN_FDNAMES.
+const MAX_NAME_BYTES: usize = 255;
+
+/// The characters that only a shell can interpret.
+const SHELL_SYNTAX: &[u8] = b"|&;<>()$`\n";
+
+/// Formats a time in the syntax of the options, such as `10s` or `1500ms`.
+pub fn format_time(time: Duration) -> String {
     match time.as_millis() {
         ms if ms % 1000 == 0 => format!("{}s", ms / 1000),
         ms => format!("{ms}ms"),
     }
 }
 
-/// Returns a parser that validates a value and keeps its text, which then replaces a variable of the
-/// library.
+/// Returns a parser that validates a value with `parse`, but yields the original text. That text
+/// then overrides one of the `SAM_` variables.
 pub fn checked_by<T>(parse: fn(&str) -> Parsed<T>) -> impl Fn(&str) -> Parsed<String> + Clone {
     move |text| parse(text).map(|_| text.to_owned())
 }
@@ -122,7 +128,8 @@ pub fn listen(text: OsString) -> Result<Listen, String> {
     };
 
     let name = &bytes[..end];
-    if !(1..=255).contains(&name.len()) || !name.iter().all(u8::is_ascii_graphic) {
+    let has_valid_length = (1..=MAX_NAME_BYTES).contains(&name.len());
+    if !has_valid_length || !name.iter().all(u8::is_ascii_graphic) {
         return Err(
             "expected a name of 1 to 255 ASCII characters without spaces and colons".to_owned(),
         );
@@ -135,10 +142,10 @@ pub fn listen(text: OsString) -> Result<Listen, String> {
 
 /// Parses the mode of a file in octal digits, such as `0660`.
 pub fn mode(text: &str) -> Result<u32, String> {
-    let mode = u32::from_str_radix(text, 8)
-        .ok()
-        .filter(|&mode| mode <= 0o777 && !text.starts_with('+'));
-    mode.ok_or_else(|| "expected octal digits, such as 0660".to_owned())
+    match u32::from_str_radix(text, 8) {
+        Ok(mode) if mode <= 0o777 && !text.starts_with('+') => Ok(mode),
+        _ => Err("expected octal digits, such as 0660".to_owned()),
+    }
 }
 
 /// The shell that runs checks.
@@ -164,33 +171,30 @@ pub fn check(text: OsString) -> Result<OsString, String> {
 /// There is no shell, and the command needs one.
 pub fn check_words(command: &OsStr, has_shell: bool) -> Result<Vec<OsString>, String> {
     if has_shell {
-        return Ok([SHELL.as_ref(), "-c".as_ref(), command]
-            .map(OsStr::to_owned)
-            .into());
+        return Ok(vec![SHELL.into(), "-c".into(), command.to_owned()]);
     }
-    let needs_shell = command
-        .as_bytes()
-        .iter()
-        .any(|byte| b"|&;<>()$`\n".contains(byte));
-    let words =
-        shlex::bytes::split(command.as_bytes()).filter(|words| !needs_shell && !words.is_empty());
-    let words = words.map(|words| words.into_iter().map(OsString::from_vec).collect());
-    words.ok_or_else(|| {
-        format!("--check needs {SHELL} for anything but a program and its arguments")
-    })
+
+    let command = command.as_bytes();
+    let needs_shell = command.iter().any(|byte| SHELL_SYNTAX.contains(byte));
+    let words = shlex::bytes::split(command).unwrap_or_default();
+    if needs_shell || words.is_empty() {
+        return Err(format!(
+            "--check needs {SHELL} for anything but a program and its arguments"
+        ));
+    }
+    Ok(words.into_iter().map(OsString::from_vec).collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use libsam::engine::settings::values::time;
+
     use super::*;
 
     #[test]
-    fn time_is_shown_as_it_is_read() {
+    fn time_is_formatted_as_it_is_parsed() {
         for text in ["1ms", "1500ms", "10s"] {
-            assert_eq!(
-                show_time(libsam::engine::settings::values::time(text).unwrap()),
-                text
-            );
+            assert_eq!(format_time(time(text).unwrap()), text);
         }
     }
 
@@ -206,6 +210,10 @@ mod tests {
             Ok(Address::Tcp("[::]:80".parse().unwrap()))
         );
         assert_eq!(address("unix:/run/x"), Ok(Address::Unix("/run/x".into())));
+    }
+
+    #[test]
+    fn malformed_address_is_refused() {
         for text in [
             "",
             "+80",
@@ -216,7 +224,7 @@ mod tests {
             "::1:80:",
             "127.0.0.1:65536",
         ] {
-            assert!(address(text).is_err(), "{text:?}");
+            assert!(address(text.as_ref()).is_err(), "{text:?}");
         }
     }
 
@@ -246,73 +254,83 @@ mod tests {
             })
         };
         let listen = |text: &str| listen(text.into());
+
         assert_eq!(listen("http=0.0.0.0:80"), named(Some("http"), "0.0.0.0:80"));
         assert_eq!(listen("a=unix:/run/a=b"), named(Some("a"), "unix:/run/a=b"));
         assert_eq!(listen("unix:/run/a=b"), named(None, "unix:/run/a=b"));
-        for text in ["=0.0.0.0:80", "a b=0.0.0.0:80", "http=", "http"] {
-            assert!(listen(text).is_err(), "{text:?}");
-        }
     }
 
     #[test]
-    fn file_name_need_not_be_utf_8() {
-        let bytes = |bytes: &[u8]| OsString::from_vec(bytes.to_vec());
-        let unix = |path: &[u8]| Address::Unix(bytes(path).into());
-        assert_eq!(
-            listen(bytes(b"a=unix:/caf\xe9")),
-            Ok(Listen {
-                name: Some("a".to_owned()),
-                address: unix(b"/caf\xe9")
-            })
-        );
-        assert_eq!(
-            listen(bytes(b"unix:/\xe9=x")).unwrap().address,
-            unix(b"/\xe9=x")
-        );
-        assert!(listen(bytes(b"\xe9=unix:/x")).is_err() && listen(bytes(b"\xe9:80")).is_err());
-        assert_eq!(
-            check_words(&bytes(b"test -d '\xe9 x'"), false).unwrap()[2],
-            bytes(b"\xe9 x")
-        );
+    fn socket_with_an_invalid_name_or_without_an_address_is_refused() {
+        for text in ["=0.0.0.0:80", "a b=0.0.0.0:80", "http=", "http"] {
+            assert!(listen(text.into()).is_err(), "{text:?}");
+        }
+    }
+
+    fn os_string(bytes: &[u8]) -> OsString {
+        OsString::from_vec(bytes.to_vec())
+    }
+
+    #[test]
+    fn socket_path_need_not_be_utf_8() {
+        let named = listen(os_string(b"a=unix:/caf\xe9")).unwrap();
+        assert_eq!(named.name.as_deref(), Some("a"));
+        assert_eq!(named.address, Address::Unix(os_string(b"/caf\xe9").into()));
+
+        let unnamed = listen(os_string(b"unix:/\xe9=x")).unwrap();
+        assert_eq!(unnamed.address, Address::Unix(os_string(b"/\xe9=x").into()));
+    }
+
+    #[test]
+    fn socket_name_and_host_must_be_utf_8() {
+        assert!(listen(os_string(b"\xe9=unix:/x")).is_err());
+        assert!(listen(os_string(b"\xe9:80")).is_err());
+    }
+
+    #[test]
+    fn check_need_not_be_utf_8() {
+        let words = check_words(&os_string(b"test -d '\xe9 x'"), false).unwrap();
+
+        assert_eq!(words[2], os_string(b"\xe9 x"));
     }
 
     #[test]
     fn mode_is_octal() {
-        assert_eq!(
-            ["0660", "600", "0"].map(mode),
-            [Ok(0o660), Ok(0o600), Ok(0)]
-        );
-        assert!(
-            ["", "888", "1777", "-1", "+7", "rw"]
-                .iter()
-                .all(|text| mode(text).is_err())
-        );
+        assert_eq!(mode("0660"), Ok(0o660));
+        assert_eq!(mode("600"), Ok(0o600));
+        assert_eq!(mode("0"), Ok(0));
+
+        for text in ["", "888", "1777", "-1", "+7", "rw"] {
+            assert!(mode(text).is_err(), "{text:?}");
+        }
     }
 
     #[test]
     fn blank_check_is_refused() {
-        assert!(
-            ["", " ", "\t\n"]
-                .iter()
-                .all(|text| check(text.into()).is_err())
-        );
+        for text in ["", " ", "\t\n"] {
+            assert!(check(text.into()).is_err(), "{text:?}");
+        }
         assert_eq!(check("true".into()), Ok("true".into()));
     }
 
     #[test]
-    fn check_without_a_shell_has_the_words_that_a_shell_would_find() {
-        let words = |command: &str| check_words(command.as_ref(), false);
-        assert_eq!(
-            words("probe --name 'a b' \"c\""),
-            Ok(["probe", "--name", "a b", "c"].map(OsString::from).into())
-        );
+    fn check_without_a_shell_is_split_as_a_shell_would_split_it() {
+        let words = check_words("probe --name 'a b' \"c\"".as_ref(), false).unwrap();
+
+        assert_eq!(words, ["probe", "--name", "a b", "c"]);
+    }
+
+    #[test]
+    fn check_that_needs_a_missing_shell_is_refused() {
         for command in ["", "a | b", "a; b", "a && b", "a $HOME", "a >b", "a 'b"] {
-            assert!(words(command).is_err(), "{command}");
+            assert!(check_words(command.as_ref(), false).is_err(), "{command}");
         }
-        let words = check_words("a | b".as_ref(), true);
-        assert_eq!(
-            words,
-            Ok(["/bin/sh", "-c", "a | b"].map(OsString::from).into())
-        );
+    }
+
+    #[test]
+    fn check_is_passed_to_the_shell_if_there_is_one() {
+        let words = check_words("a | b".as_ref(), true).unwrap();
+
+        assert_eq!(words, ["/bin/sh", "-c", "a | b"]);
     }
 }

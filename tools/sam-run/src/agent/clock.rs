@@ -9,19 +9,19 @@ use crate::process;
 
 /// The longest sleep while a timer is set. If a sleep overruns by more than this, the agent was
 /// suspended: by a signal, by the freezer of its control group, or with the whole machine.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 pub struct Clock {
     started: Instant,
-    /// The time that does not count.
-    lost: Duration,
+    /// The total time in which the program could not run.
+    paused: Duration,
 }
 
-/// A sleep that is over.
+/// A completed sleep.
 #[derive(Debug, Clone, Copy)]
 pub struct Sleep {
     duration: Duration,
-    /// The time by which it has exceeded its timeout.
+    /// The time by which the sleep exceeded its timeout.
     overrun: Duration,
 }
 
@@ -29,17 +29,17 @@ impl Clock {
     pub fn start() -> Clock {
         Clock {
             started: Instant::now(),
-            lost: Duration::ZERO,
+            paused: Duration::ZERO,
         }
     }
 
     pub fn now(&self) -> Time {
-        self.started.elapsed().saturating_sub(self.lost)
+        self.started.elapsed().saturating_sub(self.paused)
     }
 
     /// Sleeps until one of the descriptors is readable, or at most until `timer`.
     pub fn sleep(&self, fds: Vec<BorrowedFd<'_>>, timer: Option<Time>) -> Sleep {
-        let timeout = timer.map(|timer| timer.saturating_sub(self.now()).min(LONGEST_SLEEP));
+        let timeout = timer.map(|timer| timer.saturating_sub(self.now()).min(MAX_SLEEP));
         let began = Instant::now();
         process::wait_for_input(fds, timeout);
 
@@ -50,13 +50,15 @@ impl Clock {
         }
     }
 
-    /// Takes the part of `sleep` off the clock in which the program `was_held` or was suspended
-    /// together with the agent.
-    pub fn account(&mut self, sleep: Sleep, was_held: bool) {
-        if was_held {
-            self.lost += sleep.duration;
-        } else if sleep.overrun > LONGEST_SLEEP {
-            self.lost += sleep.overrun;
+    /// Subtracts all of `sleep` from the clock, because the program was held.
+    pub fn discount_hold(&mut self, sleep: Sleep) {
+        self.paused += sleep.duration;
+    }
+
+    /// Subtracts the part of `sleep` in which the agent, and so the program, was suspended.
+    pub fn discount_suspension(&mut self, sleep: Sleep) {
+        if sleep.overrun > MAX_SLEEP {
+            self.paused += sleep.overrun;
         }
     }
 }

@@ -1,4 +1,5 @@
-//! From the exit of the main process to the exit of the agent.
+//! What happens between the exit of the main process and the exit of the agent: looking for a
+//! daemon to supervise instead, and terminating leftover processes.
 
 use std::os::fd::AsFd;
 use std::time::Duration;
@@ -14,11 +15,11 @@ use crate::leftovers::{self, Leftovers};
 use crate::main_process::{self, MainProcess};
 use crate::{exit_code, process};
 
-/// The time in which a process that the program leaves behind may turn out to be a daemon. daemon(3)
-/// needs about 100 µs from the exit of the parent to the new session.
+/// The longest wait for a leftover process to turn into a daemon. daemon(3) needs about 100 µs
+/// from the exit of the parent to setsid(2).
 const DAEMONIZE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause between two looks for that daemon.
+/// How often the agent looks for that daemon.
 const DAEMONIZE_POLL: Duration = Duration::from_millis(5);
 
 /// The time in which a server finds out that its address is in use. Some retry for seconds.
@@ -27,6 +28,11 @@ const BIND_FAILURE_TIME: Duration = Duration::from_secs(10);
 /// The longest wait for the exit of a supervisor that may have been killed.
 const SUPERVISOR_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
+const LISTEN_HINT: &str = "program failed at its start. If its address is in use: --listen has \
+                           opened the port, and the program must take the socket from descriptor \
+                           3, see LISTEN_FDS in sam-run(1)";
+
+/// The agent's progress towards its own exit.
 #[derive(Debug)]
 pub enum Stage {
     Running,
@@ -35,6 +41,7 @@ pub enum Stage {
         name: String,
         until: Time,
     },
+    /// The program has exited, and the processes that it left behind are being terminated.
     CleaningUp(Leftovers),
 }
 
@@ -52,13 +59,13 @@ impl Stage {
 impl Agent {
     /// Reaps the children that have exited, and notices the exit of the main process.
     pub(super) fn reap(&mut self) {
-        // Its last message may have arrived since the agent looked, and may name a successor.
-        if self.main.has_just_exited() {
+        // The main process may have sent MAINPID= just before it exited.
+        if self.main.has_unhandled_exit() {
             self.read_notifications();
         }
 
         // The kernel forgets the name of a process when it is reaped.
-        let has_exited = self.main.has_just_exited();
+        let has_exited = self.main.has_unhandled_exit();
         let name = if has_exited {
             process::name_of(self.main.pid())
         } else {
@@ -80,7 +87,8 @@ impl Agent {
             self.main_exited(status, name);
         } else if has_exited {
             self.log.warn(format_args!(
-                "pid {} exited, but it is not a child of sam-run and its status is unknown; assuming failure",
+                "pid {} exited, but it is not a child of sam-run and its status is unknown; \
+                 assuming failure",
                 self.main.pid()
             ));
             self.main_exited(ExitStatus::Exited(1), None);
@@ -88,11 +96,10 @@ impl Agent {
     }
 
     fn other_child_exited(&mut self, pid: Pid, status: ExitStatus) {
-        if let Some(outcome) = self
-            .check
-            .as_mut()
-            .and_then(|check| check.exited(pid, status))
-        {
+        let Some(check) = &mut self.check else {
+            return;
+        };
+        if let Some(outcome) = check.exited(pid, status) {
             self.check_finished(&outcome);
         }
     }
@@ -103,7 +110,7 @@ impl Agent {
         let may_be_daemon =
             status == ExitStatus::Exited(0) && !self.state.is_expected_to_exit() && has_children();
         match name {
-            Some(name) if may_be_daemon && !main_process::namesakes(&name).is_empty() => {
+            Some(name) if may_be_daemon && !main_process::children_named(&name).is_empty() => {
                 let until = self.clock.now() + DAEMONIZE_TIMEOUT;
                 self.stage = Stage::Daemonizing { name, until };
             }
@@ -112,16 +119,16 @@ impl Agent {
     }
 
     /// Makes `pid` the main process of the program.
-    pub(super) fn follow(&mut self, pid: Pid) {
+    pub(super) fn set_main_process(&mut self, pid: Pid) {
         if pid == self.main.pid() || matches!(self.stage, Stage::CleaningUp(_)) {
             return;
         }
         let handle = match process::open_descendant(pid) {
             Ok(handle) => handle,
             Err(reason) => {
-                return self
-                    .log
+                self.log
                     .warn(format_args!("ignored MAINPID={pid}: {reason}"));
+                return;
             }
         };
 
@@ -133,7 +140,7 @@ impl Agent {
         ));
 
         if self.state.is_stop_requested() {
-            // The signal went to the previous main process.
+            // The stop signal went to the previous main process.
             self.main.send(self.setup.wrapper.stop_signal);
         }
     }
@@ -148,22 +155,26 @@ impl Agent {
         match &mut self.stage {
             Stage::Running => {}
             Stage::Daemonizing { name, until } => {
-                let mut namesakes = main_process::namesakes(name).into_iter();
+                let mut candidates = main_process::children_named(name).into_iter();
                 if now >= *until || !has_children() {
                     self.clean_up(status);
-                } else if let Some(daemon) = namesakes.find(|&pid| process::has_left_session(pid)) {
-                    self.follow(daemon);
+                    return;
+                }
+                if let Some(daemon) = candidates.find(|&pid| process::has_left_session(pid)) {
+                    self.set_main_process(daemon);
                 }
             }
             Stage::CleaningUp(leftovers) => {
                 if !has_children() {
                     process::exit_as(status);
                 }
-                if leftovers.run_due(now, &mut self.log) {
-                    // The guard does the same, but it may be killed before it can.
+                if leftovers.is_kill_due(now) {
+                    leftovers.log_survivors(&mut self.log);
+                    // The guard would kill them too, but it may be killed itself before then.
                     leftovers::kill(self.link.guard);
                     process::exit_as(status);
                 }
+                leftovers.terminate_filters_if_due(now, &mut self.log);
             }
         }
     }
@@ -173,13 +184,8 @@ impl Agent {
         let now = self.clock.now();
         let is_unexpected = !self.state.is_expected_to_exit();
 
-        let has_failed_early =
-            matches!(status, ExitStatus::Exited(1..)) && self.is_first && now < BIND_FAILURE_TIME;
-        if is_unexpected && has_failed_early && !self.setup.sockets.own().is_empty() {
-            self.log.warn(
-                "program failed at its start. If its address is in use: --listen has opened the port, and the \
-                 program must take the socket from descriptor 3, see LISTEN_FDS in sam-run(1)",
-            );
+        if is_unexpected && self.may_have_failed_to_bind(status, now) {
+            self.log.warn(LISTEN_HINT);
         }
 
         self.handle(Event::Exited(status));
@@ -187,24 +193,33 @@ impl Agent {
             process::exit_as(status);
         }
 
-        let check = self.check.as_ref().and_then(Check::pid);
+        let check_pid = self.check.as_ref().and_then(Check::pid);
         if let Some(check) = &mut self.check {
             check.abort();
         }
+
         let deadline = self.state.cleanup_deadline().unwrap_or(now);
         let may_be_daemon = is_unexpected && status == ExitStatus::Exited(0);
-        let leftovers = Leftovers::terminate(now, deadline, check, may_be_daemon, &mut self.log);
+        let leftovers =
+            Leftovers::terminate(now, deadline, check_pid, may_be_daemon, &mut self.log);
         self.stage = Stage::CleaningUp(leftovers);
     }
 
-    /// Kills the program and exits, because the guard was killed. If the supervisor is alive, it
-    /// has done that, and will restart the program.
+    /// Returns `true` if the program may have tried to bind an address that `--listen` has taken.
+    fn may_have_failed_to_bind(&self, status: ExitStatus, now: Time) -> bool {
+        let has_failed = matches!(status, ExitStatus::Exited(1..));
+        let is_early = self.is_first_instance && now < BIND_FAILURE_TIME;
+        has_failed && is_early && !self.setup.sockets.own().is_empty()
+    }
+
+    /// Kills the program and exits, because the guard was killed. If the supervisor is alive, then
+    /// it has killed the guard, and will restart the program.
     pub(super) fn exit_without_guard(&self) -> ! {
         process::kill_descendants();
 
         if let Some(supervisor) = &self.setup.supervisor_pidfd {
-            // A supervisor that was killed together with the guard may not have exited yet. One
-            // that is alive cuts the wait short by killing the agent.
+            // A supervisor that was killed together with the guard may not have exited yet. A
+            // live supervisor cuts the wait short by killing the agent.
             process::wait_for_input([supervisor.as_fd()], Some(SUPERVISOR_EXIT_TIMEOUT));
         }
         self.setup.remove_files_if_orphaned();

@@ -16,9 +16,10 @@ pub fn continue_group() {
 impl Agent {
     /// Handles SIGCONT: a shell continues the job, perhaps in the foreground.
     pub(super) fn job_continued(&mut self) {
-        self.setup.terminal.take();
+        self.setup.terminal.take_foreground();
         continue_group();
 
+        // A main process that has left the group needs a SIGCONT of its own.
         if getpgid(Some(self.main.pid())) != Ok(getpgrp()) {
             self.handle(Event::Signal(Signal::CONT));
         }
@@ -35,17 +36,29 @@ impl Agent {
         let terminal = &self.setup.terminal;
         let wants_terminal = signal != SIGTSTP;
 
-        // The shell tells nobody when it brings a running job to the foreground.
-        if wants_terminal && terminal.take() {
-            continue_group();
-        } else if terminal.stop_job(signal) {
-            // If the guard has died, the parent is a process that is not ours to stop.
-            if getppid() == self.link.guard {
-                let _ = kill(self.link.guard, SIGSTOP);
+        // A shell sends no signal when it brings a running job to the foreground, so the job may
+        // already own the terminal that the program needs.
+        if wants_terminal {
+            let is_in_foreground = terminal.take_foreground();
+            if is_in_foreground {
+                continue_group();
+                return;
             }
+        }
+
+        let has_stopped_job = terminal.stop_job(signal);
+        if has_stopped_job {
+            self.stop_guard();
         } else if !wants_terminal {
-            // The kernel, too, ignores SIGTSTP in a group that nobody could continue.
+            // The kernel, too, ignores SIGTSTP in a process group that no shell could continue.
             continue_group();
+        }
+    }
+
+    fn stop_guard(&self) {
+        // If the guard has died, its pid may belong to an unrelated process.
+        if getppid() == self.link.guard {
+            let _ = kill(self.link.guard, SIGSTOP);
         }
     }
 }

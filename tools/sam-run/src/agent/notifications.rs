@@ -1,7 +1,7 @@
 //! The notifications of the program, see sd_notify(3).
 
 use nix::unistd::Pid;
-use sam_run::message::{Message, Statement};
+use sam_run::message::{Message, Notification};
 use sam_run::options::Restart;
 use sam_run::state::Event;
 
@@ -9,11 +9,11 @@ use super::Agent;
 use crate::sys::message::Received;
 
 /// The number of messages that are read before signals and timers get their turn.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 
 impl Agent {
     pub(super) fn read_notifications(&mut self) {
-        for _ in 0..BATCH {
+        for _ in 0..MAX_BATCH {
             let Some(received) = self.notify.receive() else {
                 return;
             };
@@ -21,42 +21,48 @@ impl Agent {
             // systemd-notify(1) waits until the descriptor that it has sent is closed (BARRIER=1),
             // so `received` keeps it open until the sender has been looked up.
             match self.accept(&received) {
-                Ok(message) => self.notified(message),
-                Err(reason) if self.refusals.contains(&reason) => {}
-                Err(reason) => {
-                    self.refusals.push(reason);
-                    let pid = received.sender.pid;
-                    self.log.warn(format_args!(
-                        "ignored a notification of pid {pid}: {reason}"
-                    ));
-                }
+                Ok(message) => self.handle_message(message),
+                Err(reason) => self.log_rejection(received.sender.pid, reason),
             }
         }
     }
 
+    /// Logs why a message was ignored, once for each reason.
+    fn log_rejection(&mut self, pid: i32, reason: &'static str) {
+        if self.logged_rejections.contains(&reason) {
+            return;
+        }
+
+        self.logged_rejections.push(reason);
+        self.log.warn(format_args!(
+            "ignored a notification of pid {pid}: {reason}"
+        ));
+    }
+
+    /// Returns the parsed message, or the reason for ignoring it.
     fn accept(&self, received: &Received) -> Result<Message, &'static str> {
         let access = self.setup.options.notify_access;
         self.main
-            .admit(received.sender, access, self.notify.is_secret())?;
+            .check_sender(received.sender, access, self.notify.is_secret())?;
         Message::parse(&received.bytes).ok_or("it is malformed")
     }
 
-    fn notified(&mut self, mut message: Message) {
+    fn handle_message(&mut self, mut message: Message) {
         if let Some(status) = message.status.take() {
             self.evidence.status = Some(status);
             self.publish_evidence();
         }
 
-        for &statement in &message.statements {
-            match statement {
-                Statement::MainPid(pid) => self.follow(Pid::from_raw(pid)),
-                _ => self.handle(Event::Said(statement)),
+        for &notification in &message.notifications {
+            match notification {
+                Notification::MainPid(pid) => self.set_main_process(Pid::from_raw(pid)),
+                _ => self.handle(Event::Notified(notification)),
             }
         }
         self.relay(message);
     }
 
-    /// Passes on to the service manager what concerns it.
+    /// Forwards the lines of `message` that concern the service manager.
     fn relay(&mut self, message: Message) {
         let Some(manager) = &mut self.service_manager else {
             return;
@@ -66,7 +72,7 @@ impl Agent {
         let is_final =
             self.state.is_stop_requested() || self.setup.options.restart == Restart::Never;
         let mut text = message.relayed;
-        if is_final && message.statements.contains(&Statement::Stopping) {
+        if is_final && message.notifications.contains(&Notification::Stopping) {
             text.extend(b"STOPPING=1\n");
         }
         if !text.is_empty() {

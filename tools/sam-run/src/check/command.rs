@@ -19,7 +19,7 @@ use crate::exit_code::exec_failure_code;
 use crate::process;
 use crate::signals::InheritedSignals;
 
-/// The number of bytes that are kept of the end of the output.
+/// Only this many bytes at the end of the output are kept.
 const TAIL_BYTES: usize = 4096;
 
 /// The size of a pipe, unless a process has changed it (pipe(7)).
@@ -32,7 +32,7 @@ pub fn run(
     main: Pid,
     signals: &'static InheritedSignals,
 ) -> (ExitStatus, Vec<u8>) {
-    // Otherwise the agent would take the orphans of the command for those of the program.
+    // Adopt the command's orphans, or the agent would mistake them for part of the program.
     let _ = prctl::set_child_subreaper(true);
 
     match try_run(words, main, signals) {
@@ -57,7 +57,7 @@ fn try_run(
         tail: Vec::new(),
     };
 
-    // `writer` stays open here, so that the pipe is never at its end and readable forever.
+    // `writer` stays open here, because a pipe at end-of-file would make the loop spin.
     let command = spawn(words, main, &writer, signals)?;
     let mut is_aborted = false;
     while is_alive(command) && !is_aborted {
@@ -68,8 +68,8 @@ fn try_run(
         }
     }
 
-    // Before the command is reaped, its pid cannot belong to another group. Without /proc, the
-    // group is all that can be found.
+    // Kill the process group before reaping the command, while its id cannot have been reused.
+    // Without /proc, this is the only way to reach the command's descendants.
     let _ = killpg(command, SIGKILL);
     let status = process::reap(command).unwrap_or(ExitStatus::Unknown);
     process::kill_descendants();
@@ -96,7 +96,9 @@ fn spawn(
         priority::restore();
         Ok(())
     });
-    Ok(Pid::from_raw(command.spawn()?.id() as i32))
+
+    let child = command.spawn()?;
+    Ok(Pid::from_raw(child.id() as i32))
 }
 
 /// The end of what a command has printed.
@@ -110,8 +112,9 @@ impl Output {
     fn read(&mut self) {
         // This fails with `WouldBlock` once the pipe is empty, and keeps what it has read.
         let _ = (&self.pipe).take(PIPE_BYTES).read_to_end(&mut self.tail);
-        self.tail
-            .drain(..self.tail.len().saturating_sub(TAIL_BYTES));
+
+        let excess = self.tail.len().saturating_sub(TAIL_BYTES);
+        self.tail.drain(..excess);
     }
 
     fn last_line(&self) -> &[u8] {

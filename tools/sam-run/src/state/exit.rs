@@ -5,21 +5,25 @@ use std::time::Duration;
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::{ExitReport, SHUTDOWN_TIME};
 
-use super::{Effect, Fault, Phase, State, Time, Warning};
+use super::health::Warning;
+use super::{Effect, Fault, Phase, State, Time};
 use crate::options::Restart;
 
 /// The time from SIGTERM to SIGKILL for the processes that the program leaves behind.
 const CLEANUP_TIME: Duration = Duration::from_secs(1);
 
-/// The same after a requested stop, when no next instance is waiting. Docker allows 10 s in all.
+/// Replaces [`CLEANUP_TIME`] after a requested stop, when no restart is being delayed. It has to
+/// fit into the 10 s that Docker allows for the whole stop.
 const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
 
 impl State {
-    pub(super) fn exited(&mut self, now: Time, status: ExitStatus) {
-        let fault = match self.phase {
-            Phase::Killed { fault, .. } => fault,
-            _ if self.is_stop_requested => None,
-            _ => self.judge_exit(now, status),
+    pub(super) fn on_exit(&mut self, now: Time, status: ExitStatus) {
+        let fault = if let Phase::Killed { fault, .. } = self.phase {
+            fault
+        } else if self.is_stop_requested {
+            None
+        } else {
+            self.on_unrequested_exit(now, status)
         };
         self.effects.push(Effect::Report(ExitReport {
             dumped_core: matches!(status, ExitStatus::Killed { core: true, .. }),
@@ -29,19 +33,19 @@ impl State {
             has_cleaned_up: false,
         }));
 
-        let time = if self.is_stop_requested {
+        let cleanup_time = if self.is_stop_requested {
             CLEANUP_TIME_AFTER_STOP
         } else {
             CLEANUP_TIME
         };
-        let cleanup_until = self.within_stop_timeout(now + time);
+        let cleanup_until = self.within_stop_timeout(now + cleanup_time);
         self.phase = Phase::Exited { cleanup_until };
         self.hold = None;
     }
 
-    /// Decides whether the exit of a program that nobody has told to stop is final. Returns the
-    /// fault that has led to it, if any.
-    fn judge_exit(&mut self, now: Time, status: ExitStatus) -> Option<Fault> {
+    /// Handles an exit without a stop request, and stops supervision if the exit is final. Returns
+    /// the fault that caused the exit, if any.
+    fn on_unrequested_exit(&mut self, now: Time, status: ExitStatus) -> Option<Fault> {
         if self.quit.is_answered_by(status, now) {
             self.request_stop(now);
             return None;
@@ -50,33 +54,43 @@ impl State {
             return Some(Fault::Silent);
         }
 
-        let ExitStatus::Exited(code) = status else {
-            return None;
-        };
-        match self.rules.restart {
-            Restart::Never => {}
-            _ if self.rules.is_final_code(code) => self.effects.push(Effect::Stop),
-            Restart::OnFailure if code == 0 => self.effects.push(Effect::Stop),
-            Restart::Always if code == 0 && self.is_supervised => {
-                self.effects.push(Effect::ExplainHowToStop)
-            }
-            Restart::OnFailure | Restart::Always => {}
+        if let ExitStatus::Exited(code) = status {
+            self.apply_restart_policy(code);
         }
         None
     }
 
+    fn apply_restart_policy(&mut self, code: i32) {
+        let restart = self.rules.restart;
+        if restart == Restart::Never {
+            // The supervisor has the recovery policy Quit, so it needs no request to stop.
+            return;
+        }
+
+        let is_success = code == 0;
+        if self.rules.is_final_code(code) || (is_success && restart == Restart::OnFailure) {
+            self.effects.push(Effect::Stop);
+        } else if is_success && self.is_supervised {
+            self.effects.push(Effect::ExplainHowToStop);
+        }
+    }
+
     /// Returns `true` if the program has exited because of a warning, not of its own accord.
-    ///
-    /// A server that shuts down on the warning signal often keeps sending heartbeats meanwhile.
     fn follows_warning(&self, now: Time, status: ExitStatus) -> bool {
+        if self.warning != Warning::None {
+            return true;
+        }
+
+        // A server that shuts down on the warning signal often keeps sending heartbeats meanwhile,
+        // which clear the warning. Its exit code must not prevent the restart.
         let ExitStatus::Exited(code) = status else {
-            return self.warning != Warning::None;
+            return false;
         };
         let looks_final = code == 0 || self.rules.is_final_code(code);
         let was_terminated = self
             .terminated_at
             .is_some_and(|at| now <= at + SHUTDOWN_TIME);
-        self.warning != Warning::None || (looks_final && was_terminated)
+        looks_final && was_terminated
     }
 
     /// Returns the time at which the processes that the program has left behind are killed.

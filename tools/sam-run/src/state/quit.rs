@@ -1,8 +1,8 @@
 //! SIGQUIT, which makes nginx finish its requests and exit, but makes Java print its threads.
 //!
-//! A draining server fails its check, and must not be killed for that. A hung server whose threads
-//! somebody has dumped fails its check too, and must be. To tell them apart, the agent runs one
-//! check before it forwards the signal.
+//! A draining server fails its check, and must not be killed for that. A hung server that was sent
+//! SIGQUIT for a thread dump fails its check too, and must be killed. To tell them apart, the agent
+//! runs one check, the *probe*, before it forwards the signal.
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME, is_answer_to_quit};
 
+use super::health::Warning;
 use super::silence::{Excuse, NEVER, Reason};
-use super::{Effect, Phase, State, Time, Warning};
+use super::{Effect, Phase, State, Time};
 
-/// The longest time for which a check delays SIGQUIT.
+/// The longest time for which the probe delays SIGQUIT.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that the program has to act on SIGQUIT. An earlier sign of health does not show that it
@@ -23,17 +24,24 @@ const REACTION_TIME: Duration = Duration::from_secs(1);
 /// What is known about the latest SIGQUIT.
 #[derive(Debug, Clone, Copy, Default, Hash)]
 pub(super) struct Quit {
-    /// The time at which it arrived or, once it has been forwarded, the time of that.
+    /// The time at which the signal was forwarded or, while the probe runs, at which it arrived.
     at: Option<Time>,
-    /// The time at which it is forwarded if the check has no result by then.
+    /// The time at which the signal is forwarded even if the probe has no result yet.
     probe_deadline: Option<Time>,
-    /// `true` until a warning or a sign of health, after which an exit is not the answer to it.
+    /// `true` while an exit may be the response to the signal. A warning or a sign of health
+    /// clears it.
     is_pending: bool,
-    /// The excuse that a SIGQUIT has earned the program, and the time at which it did.
-    granted: Option<(Excuse, Time)>,
+    granted: Option<GrantedExcuse>,
 }
 
-/// The result of the check before SIGQUIT.
+/// An excuse that the program was granted because of SIGQUIT.
+#[derive(Debug, Clone, Copy, Hash)]
+struct GrantedExcuse {
+    excuse: Excuse,
+    at: Time,
+}
+
+/// The result of the check that runs before SIGQUIT is forwarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Probe {
     Passed,
@@ -43,7 +51,7 @@ pub(super) enum Probe {
 
 impl Quit {
     pub(super) fn excuse(&self) -> Option<Excuse> {
-        self.granted.map(|(excuse, _)| excuse)
+        self.granted.map(|granted| granted.excuse)
     }
 
     pub(super) fn probe_deadline(&self) -> Option<Time> {
@@ -58,28 +66,28 @@ impl Quit {
         self.is_pending
     }
 
-    /// Returns `true` if what the program does at `now` may be its immediate answer.
+    /// Returns `true` if what the program does at `now` may be its immediate response to SIGQUIT.
     pub(super) fn is_recent(&self, now: Time) -> bool {
         self.at.is_some_and(|at| now <= at + QUIT_ANSWER_TIME)
     }
 
-    /// Returns `true` if an exit with `status` is the program's answer.
+    /// Returns `true` if an exit with `status` is the program's response to SIGQUIT.
     pub(super) fn is_answered_by(&self, status: ExitStatus, now: Time) -> bool {
-        self.is_pending
-            && self
-                .at
-                .is_some_and(|at| is_answer_to_quit(status, now.saturating_sub(at)))
+        let Some(at) = self.at else {
+            return false;
+        };
+        self.is_pending && is_answer_to_quit(status, now.saturating_sub(at))
     }
 
-    /// Notes that the program was healthy at `time`.
+    /// Records that the program was healthy at `time`. If it could have reacted to SIGQUIT by then,
+    /// it is not shutting down.
     pub(super) fn note_health(&mut self, time: Time) {
-        if self.at.is_some_and(|at| time >= at + REACTION_TIME) {
+        let could_react_to = |quit_at: Time| time >= quit_at + REACTION_TIME;
+
+        if self.at.is_some_and(could_react_to) {
             self.is_pending = false;
         }
-        if self
-            .granted
-            .is_some_and(|(_, at)| time >= at + REACTION_TIME)
-        {
+        if self.granted.is_some_and(|grant| could_react_to(grant.at)) {
             self.granted = None;
         }
     }
@@ -91,8 +99,8 @@ impl Quit {
 
 impl State {
     /// Handles a SIGQUIT that the agent has to forward.
-    pub(super) fn quit_arrived(&mut self, now: Time) {
-        // Each SIGQUIT reaches the program, so one that still waits goes first.
+    pub(super) fn on_quit(&mut self, now: Time) {
+        // Every SIGQUIT must reach the program, so forward an earlier one that is still delayed.
         self.finish_probe(now, Probe::NoAnswer);
 
         self.note_quit(now);
@@ -104,15 +112,16 @@ impl State {
         }
     }
 
-    /// Handles a SIGQUIT that the program has received already, so that it is too late for a check.
-    pub(super) fn quit_delivered(&mut self, now: Time) {
+    /// Handles a SIGQUIT that the program has already received, so it is too late for a probe.
+    pub(super) fn on_delivered_quit(&mut self, now: Time) {
         self.note_quit(now);
         self.excuse_after_quit(now, Probe::NoAnswer);
     }
 
-    /// Forwards a SIGQUIT that has been waiting for the check, if there is one.
+    /// Forwards a SIGQUIT that has been waiting for the probe, if there is one.
     pub(super) fn finish_probe(&mut self, now: Time, probe: Probe) {
-        if self.quit.probe_deadline.take().is_some() {
+        if self.quit.probe_deadline.is_some() {
+            self.quit.probe_deadline = None;
             self.forward_quit(now, probe);
         }
     }
@@ -124,29 +133,32 @@ impl State {
 
     fn forward_quit(&mut self, now: Time, probe: Probe) {
         self.note_quit(now);
-        self.effects
-            .extend([Effect::Send(Signal::QUIT), Effect::Continue]);
+        self.effects.push(Effect::Send(Signal::QUIT));
+        self.effects.push(Effect::Continue);
         self.excuse_after_quit(now, probe);
     }
 
+    /// Gives the program time to shut down, unless the probe has found it unhealthy.
     fn excuse_after_quit(&mut self, now: Time, probe: Probe) {
         let (reason, default_time) = match probe {
             Probe::Passed => (Reason::Draining, NEVER),
             Probe::NoAnswer => (Reason::Quit, SHUTDOWN_TIME),
             Probe::Failed => return,
         };
-        if self.phase != Phase::Running || !self.take_shutdown_credit() {
+        if self.phase != Phase::Running || !self.may_grant_shutdown_excuse() {
             return;
         }
+        self.can_excuse_shutdown = false;
 
+        // A repeated SIGQUIT must not shorten the excuse of an earlier one.
         let until = now.saturating_add(self.rules.stop_timeout.unwrap_or(default_time));
-        if self
-            .quit
-            .excuse()
-            .is_none_or(|excuse| excuse.until <= until)
-        {
-            self.quit.granted = Some((Excuse { reason, until }, now));
+        let earlier = self.quit.excuse();
+        if earlier.is_none_or(|earlier| earlier.until <= until) {
+            let excuse = Excuse::new(reason, until);
+            self.quit.granted = Some(GrantedExcuse { excuse, at: now });
         }
+
+        // If the program keeps running, the next check withdraws the excuse.
         if self.rules.check {
             self.effects.push(Effect::CheckAt(now + REACTION_TIME));
         }

@@ -12,7 +12,7 @@ use crate::options::{DEFAULT_START_TIMEOUT, Options, Restart};
 pub struct Rules {
     /// The program is expected to send WATCHDOG=1.
     pub watchdog: bool,
-    /// A check tells whether the program is healthy.
+    /// There is a check, either `--check` or `--check-http`.
     pub check: bool,
     /// The start is complete only with READY=1.
     pub ready: bool,
@@ -60,21 +60,23 @@ impl Rules {
 
         let interval = options.interval();
         let times = options.check_times();
-        // The supervisor's own interval leaves the first check time for the default timeout only.
-        let extra_timeout = times
-            .timeout
-            .saturating_sub(interval.unwrap_or_default() / 2);
+        let check_period = if options.has_check() {
+            times.every + times.timeout
+        } else {
+            Duration::ZERO
+        };
+
+        // The supervisor's interval has room for a first check with the default timeout, which is
+        // half the interval. A longer timeout has to extend --check-start.
+        let default_timeout = interval.unwrap_or_default() / 2;
+        let extra_timeout = times.timeout.saturating_sub(default_timeout);
 
         Rules {
             watchdog: options.watchdog,
             check: options.has_check(),
             ready: options.ready,
             interval,
-            check_period: if options.has_check() {
-                times.every + times.timeout
-            } else {
-                Duration::ZERO
-            },
+            check_period,
             check_start: options.check_start + extra_timeout,
             start_timeout: options.start_timeout,
             stop_timeout: options.stop_timeout,
@@ -94,13 +96,23 @@ impl Rules {
     }
 
     /// Returns `true` if the program has to give signs of health.
-    pub fn is_watched(&self) -> bool {
+    pub fn has_health_source(&self) -> bool {
         self.watchdog || self.check
     }
 
+    /// Returns `true` if `signal` stops the program for good.
+    pub(super) fn is_stop_request(&self, signal: Signal) -> bool {
+        self.end_signals.contains(&signal)
+    }
+
+    /// Returns `true` if `signal` is SIGQUIT, and only the program's reaction shows what it means.
+    pub(super) fn is_ambiguous_quit(&self, signal: Signal) -> bool {
+        signal == Signal::QUIT && self.quit_is_ambiguous
+    }
+
     /// Returns `true` if the program counts as starting until it has shown that it works.
-    pub fn needs_proof(&self) -> bool {
-        self.ready || self.is_watched()
+    pub fn needs_startup_confirmation(&self) -> bool {
+        self.ready || self.has_health_source()
     }
 
     /// Returns `true` if `--no-restart-on` names this exit code.

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use super::{Phase, State, Time, Warning};
+use super::health::Warning;
+use super::{Phase, State, Time};
 
 /// A reason for which the program need not send heartbeats at the moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -17,13 +18,19 @@ pub struct Excuse {
     pub until: Time,
 }
 
+impl Excuse {
+    pub(super) fn new(reason: Reason, until: Time) -> Excuse {
+        Excuse { reason, until }
+    }
+}
+
 /// The deadline of an excuse that does not expire.
 pub const NEVER: Time = Duration::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// There is neither `--watchdog` nor a check, so no heartbeat is ever expected. No deadline.
-    NotWatched,
+    NoHealthSource,
     /// The program has not sent READY=1 yet.
     NotReady,
     /// The check has not passed yet (`--check-start`).
@@ -35,7 +42,8 @@ pub enum Reason {
     /// The program got SIGQUIT, and may or may not have been healthy at the time.
     Quit,
     /// The program got SIGQUIT right after a passing check, so it may be finishing its requests as
-    /// nginx does. No deadline but `--stop-timeout`, and sam-status does not report it as healthy.
+    /// nginx does. The only deadline is `--stop-timeout`, but sam-status does not report the
+    /// program as healthy.
     Draining,
     /// The program has asked for more time with EXTEND_TIMEOUT_USEC.
     Extended,
@@ -46,21 +54,34 @@ pub enum Reason {
 impl State {
     /// Returns the excuse for silence at `now` that lasts longest, if there is any.
     pub fn excuse(&self, now: Time) -> Option<Excuse> {
-        let excuse = |reason, until| Some(Excuse { reason, until });
         let longest = match self.phase {
-            Phase::Starting { deadline } => excuse(Reason::NotReady, deadline),
-            Phase::Exited { cleanup_until } => excuse(Reason::Cleanup, cleanup_until),
-            Phase::Killed { .. } => None,
-            Phase::Running if !self.rules.is_watched() => excuse(Reason::NotWatched, NEVER),
-            // Whatever else a warned program says, the kill stays due.
-            Phase::Running if self.warning == Warning::Unanswered => self.extension,
-            Phase::Running => {
-                let always = [self.first_check_excuse(), self.long_interval_excuse()];
-                let all = always.into_iter().flatten().chain(self.shutdown_excuses());
-                all.max_by_key(|excuse| excuse.until)
-            }
+            Phase::Starting { deadline } => Excuse::new(Reason::NotReady, deadline),
+            Phase::Running => self.longest_excuse_while_running()?,
+            Phase::Killed { .. } => return None,
+            Phase::Exited { cleanup_until } => Excuse::new(Reason::Cleanup, cleanup_until),
         };
-        longest.filter(|excuse| now < excuse.until)
+        (now < longest.until).then_some(longest)
+    }
+
+    fn longest_excuse_while_running(&self) -> Option<Excuse> {
+        if !self.rules.has_health_source() {
+            return Some(Excuse::new(Reason::NoHealthSource, NEVER));
+        }
+        // After a warning, only EXTEND_TIMEOUT_USEC postpones the kill.
+        if self.warning == Warning::Unanswered {
+            return self.extension;
+        }
+
+        [self.first_check_excuse(), self.long_interval_excuse()]
+            .into_iter()
+            .flatten()
+            .chain(self.shutdown_excuses())
+            .max_by_key(|excuse| excuse.until)
+    }
+
+    /// Returns `true` if STOPPING=1 or SIGQUIT would excuse the program's silence now.
+    pub(super) fn may_grant_shutdown_excuse(&self) -> bool {
+        self.warning == Warning::None && self.can_excuse_shutdown
     }
 
     /// Returns the excuses that were granted for a possible shutdown, even if they have expired.
@@ -75,10 +96,9 @@ impl State {
         if !self.rules.check || self.health.has_sent_heartbeat {
             return None;
         }
-        Some(Excuse {
-            reason: Reason::FirstCheck,
-            until: self.health.last + self.rules.check_start,
-        })
+
+        let until = self.health.last_heartbeat + self.rules.check_start;
+        Some(Excuse::new(Reason::FirstCheck, until))
     }
 
     fn long_interval_excuse(&self) -> Option<Excuse> {
@@ -90,30 +110,29 @@ impl State {
 
         // The supervisor adds its interval to the agent's last heartbeat, which comes up to a
         // quarter of the interval before the excuse expires.
-        let until = self.health.last.saturating_add(allowed - interval * 3 / 4);
-        Some(Excuse {
-            reason: Reason::LongInterval,
-            until,
-        })
+        let excused = allowed - interval * 3 / 4;
+        let until = self.health.last_heartbeat.saturating_add(excused);
+        Some(Excuse::new(Reason::LongInterval, until))
     }
 
     /// Returns the longest time between two signs of health.
     fn allowed_silence(&self) -> Duration {
-        let mut allowed = self
-            .rules
-            .interval
-            .max(self.own_interval)
-            .unwrap_or_default();
+        let interval = self.rules.interval.max(self.watchdog_interval);
+        let interval = interval.unwrap_or_default();
+
         if self.health.has_sent_heartbeat {
-            allowed = allowed.max(self.rules.check_period);
+            interval.max(self.rules.check_period)
+        } else {
+            interval
         }
-        allowed
     }
 
     /// Returns the time from which the program does not count as healthy, even if it is excused.
     pub(super) fn overdue_at(&self) -> Time {
-        if self.rules.is_watched() {
-            self.health.last.saturating_add(self.allowed_silence())
+        if self.rules.has_health_source() {
+            self.health
+                .last_heartbeat
+                .saturating_add(self.allowed_silence())
         } else {
             NEVER
         }
@@ -127,19 +146,17 @@ impl State {
     /// Returns the time by which the program must send WATCHDOG=1, if it has asked for a shorter
     /// interval than the supervisor's. The agent has to enforce that one itself.
     pub(super) fn watchdog_deadline(&self) -> Option<Time> {
-        let own_interval = self.own_interval?;
-        if !self.rules.watchdog
-            || self.phase != Phase::Running
-            || own_interval >= self.rules.interval?
-        {
-            return None;
-        }
-        if self.is_stop_requested {
+        let watchdog_interval = self.watchdog_interval?;
+        let is_shorter = watchdog_interval < self.rules.interval?;
+        let expects_watchdog =
+            self.rules.watchdog && self.phase == Phase::Running && !self.is_stop_requested;
+        if !is_shorter || !expects_watchdog {
             return None;
         }
 
-        let excused = self.shutdown_excuses().map(|excuse| excuse.until);
-        let silent_since = excused.fold(self.health.last_message, Time::max);
-        silent_since.checked_add(own_interval)
+        // The interval does not run while a shutdown is excused.
+        let excused_until = self.shutdown_excuses().map(|excuse| excuse.until);
+        let silent_since = excused_until.fold(self.health.last_watchdog, Time::max);
+        silent_since.checked_add(watchdog_interval)
     }
 }

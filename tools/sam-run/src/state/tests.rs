@@ -17,11 +17,10 @@ const fn ms(ms: u64) -> Duration {
 
 /// Returns the state of the instance `id` under `sam-run ARGUMENTS`.
 fn new_state(id: u32, arguments: &str, ignored: &[Signal]) -> State {
-    let words = ["sam-run"]
-        .into_iter()
-        .chain(arguments.split_whitespace())
-        .chain(["x"]);
-    let options = Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"));
+    let command_line = format!("sam-run {arguments} program");
+    let options = Options::try_parse_from(command_line.split_whitespace())
+        .unwrap_or_else(|error| panic!("{error}"));
+
     let settings = options.settings(|_| None).unwrap();
     let wrapper = options.wrapper(&settings, |_| None, ignored);
     State::new(Rules::new(&options, &settings, &wrapper, id, ignored))

@@ -31,7 +31,7 @@ pub struct Received {
 /// which happens when this process is short of descriptors.
 pub fn receive(socket: impl AsFd, max_bytes: usize, flags: MsgFlags) -> Option<Received> {
     let mut bytes = vec![0_u8; max_bytes];
-    // Made of words, because control messages are aligned.
+    // An array of u64 has the alignment that control messages need.
     let mut control = [0_u64; CONTROL_BYTES.div_ceil(8)];
     let mut buffer = libc::iovec {
         iov_base: bytes.as_mut_ptr().cast(),
@@ -59,11 +59,13 @@ pub fn receive(socket: impl AsFd, max_bytes: usize, flags: MsgFlags) -> Option<R
         },
         fds: Vec::new(),
     };
-    // SAFETY: recvmsg has just filled in the header, and `control` is still there.
+    // SAFETY: recvmsg has just filled in the header, and the `control` buffer is still alive.
     unsafe { read_control_messages(&header, &mut received) };
     Some(received)
 }
 
+/// Stores the credentials and the descriptors of a message in `received`.
+///
 /// # Safety
 /// `header` is the result of a successful recvmsg(2), and nobody owns its descriptors yet.
 unsafe fn read_control_messages(header: &libc::msghdr, received: &mut Received) {

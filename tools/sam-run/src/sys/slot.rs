@@ -36,7 +36,7 @@ impl Slot {
 
     /// Makes this descriptor a close-on-exec copy of `file`.
     pub fn replace(self, file: impl AsFd) -> nix::Result<()> {
-        // SAFETY: no object owns the slot, and it is never closed in between.
+        // SAFETY: no Rust object owns the slot, and dup3 replaces it atomically, so it stays open.
         Errno::result(unsafe { libc::dup3(file.as_fd().as_raw_fd(), self.0, libc::O_CLOEXEC) })?;
         Ok(())
     }

@@ -1,5 +1,8 @@
-//! Every sequence of acts up to a length, with a model of the supervisor. From each state that is
-//! reached, the program falls silent, stays healthy, or shuts down, and these promises must hold.
+//! An exhaustive search of every sequence of actions up to a given length, with a model of the
+//! supervisor.
+//!
+//! From each state that the search reaches, the program falls silent, stays healthy, or shuts down.
+//! The promises that must hold in every case are the messages at the top of this file.
 
 use std::collections::HashSet;
 use std::env;
@@ -11,50 +14,51 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
 use super::{ms, new_state};
-use crate::message::Statement;
+use crate::message::Notification;
 use crate::state::{Effect, Event, Hold, State, Time};
 
-const KILLED: &str = "a program that falls silent is killed within a bounded time";
-const SPARED: &str = "a program that stays healthy is never killed";
-const REPORTED: &str = "a silent program is not reported as healthy past its deadline";
-const WARNED: &str = "after a warning, only a sign of health cancels the kill";
-const SHUTDOWN: &str = "a healthy program that begins to shut down has 90 s";
+const SILENT_IS_KILLED: &str = "a program that falls silent is killed within a bounded time";
+const HEALTHY_IS_SPARED: &str = "a program that stays healthy is never killed";
+const STATUS_IS_TRUE: &str = "a silent program is not reported as healthy past its deadline";
+const WARNING_PERSISTS: &str = "after a warning, only a sign of health cancels the kill";
+const SHUTDOWN_HAS_TIME: &str = "a healthy program that begins to shut down has 90 s";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
 /// The longest of the excuses: `--start-timeout`, STOPPING=1 and SIGQUIT.
 const GRACE: Duration = ms(90_000);
 
+/// One step of a sequence: something that the program or its environment does.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Act {
+enum Action {
     Wait(Duration),
-    Say(Statement),
+    Notify(Notification),
     PassCheck,
     FailCheck,
     Signal(Signal),
     /// The terminal sends the signal to the program.
-    Type(Signal),
+    TerminalSignal(Signal),
     /// A debugger holds the program for a while.
-    Debug,
+    AttachDebugger,
 }
 
-const ACTS: &[Act] = &[
-    Act::Wait(ms(1500)),
+const ACTIONS: &[Action] = &[
+    Action::Wait(ms(1500)),
     // Past the warning, and past every excuse.
-    Act::Wait(ms(45_000)),
-    Act::Wait(ms(95_000)),
-    Act::Say(Statement::Ready),
-    Act::Say(Statement::Stopping),
-    Act::Say(Statement::Watchdog),
-    Act::Say(Statement::Extend(ms(60_000))),
-    Act::Say(Statement::Interval(ms(20_000))),
-    Act::Say(Statement::Interval(ms(80_000))),
-    Act::PassCheck,
-    Act::FailCheck,
-    Act::Signal(Signal::QUIT),
-    Act::Type(Signal::QUIT),
-    Act::Signal(Signal::TERM),
-    Act::Debug,
+    Action::Wait(ms(45_000)),
+    Action::Wait(ms(95_000)),
+    Action::Notify(Notification::Ready),
+    Action::Notify(Notification::Stopping),
+    Action::Notify(Notification::Watchdog),
+    Action::Notify(Notification::Extend(ms(60_000))),
+    Action::Notify(Notification::Interval(ms(20_000))),
+    Action::Notify(Notification::Interval(ms(80_000))),
+    Action::PassCheck,
+    Action::FailCheck,
+    Action::Signal(Signal::QUIT),
+    Action::TerminalSignal(Signal::QUIT),
+    Action::Signal(Signal::TERM),
+    Action::AttachDebugger,
 ];
 
 /// The agent's state machine, the supervisor, and what an observer knows about the program.
@@ -65,15 +69,15 @@ struct World {
     is_killed: bool,
     condition: Condition,
 
-    /// The supervisor's last heartbeat, while it expects them.
-    heartbeat: Option<Time>,
-    /// The time of its warning, or of the last postponement.
-    warning: Option<Time>,
+    /// The time of the last heartbeat. `None` while the supervisor expects no heartbeats.
+    last_heartbeat: Option<Time>,
+    /// The time of the supervisor's warning, or of the last postponement.
+    warned_at: Option<Time>,
 
     /// The time of the program's last message or passing check, or of the end of a hold.
-    last_sign: Time,
+    last_activity: Time,
     /// The longest silence that the program has asked for.
-    allowed: Duration,
+    allowed_silence: Duration,
     is_stop_requested: bool,
     last_quit: Option<Time>,
     /// The time of a SIGQUIT that followed a passing check, until a later check passes.
@@ -86,10 +90,10 @@ impl World {
             now: Time::ZERO,
             is_killed: false,
             condition: State::initial_condition(&state.rules),
-            heartbeat: state.rules.is_supervised_from_start.then_some(Time::ZERO),
-            warning: None,
-            last_sign: Time::ZERO,
-            allowed: INTERVAL.max(state.rules.check_period),
+            last_heartbeat: state.rules.is_supervised_from_start.then_some(Time::ZERO),
+            warned_at: None,
+            last_activity: Time::ZERO,
+            allowed_silence: INTERVAL.max(state.rules.check_period),
             is_stop_requested: false,
             last_quit: None,
             draining_since: None,
@@ -97,47 +101,41 @@ impl World {
         }
     }
 
-    fn apply(&mut self, act: Act) {
-        let was_warned = self.warning.is_some();
-        match act {
-            Act::Wait(time) => return self.wait_until(self.now + time),
-            Act::Say(statement) => self.say(statement),
-            Act::PassCheck => self.pass_check(),
-            Act::FailCheck if self.state.wants_checks() => _ = self.handle(Event::CheckFailed),
-            Act::FailCheck => {}
-            Act::Signal(signal) => self.signal(signal, Event::Signal(signal)),
-            Act::Type(signal) => self.signal(signal, Event::Delivered(signal)),
-            Act::Debug => {
-                self.handle(Event::Held(Some(Hold::Debugger)));
-                assert!(!self.is_reported_healthy(), "{REPORTED}: held");
-                self.handle(Event::Held(None));
-                self.last_sign = self.now;
-            }
+    fn apply(&mut self, action: Action) {
+        let was_warned = self.warned_at.is_some();
+        match action {
+            Action::Wait(time) => return self.wait_until(self.now + time),
+            Action::Notify(notification) => self.notify(notification),
+            Action::PassCheck => self.pass_check(),
+            Action::FailCheck => self.fail_check(),
+            Action::Signal(signal) => self.signal(signal, Event::Signal(signal)),
+            Action::TerminalSignal(signal) => self.signal(signal, Event::Delivered(signal)),
+            Action::AttachDebugger => self.attach_and_detach_debugger(),
         }
         self.handle(Event::Tick);
 
         let is_sign_of_health = matches!(
-            act,
-            Act::PassCheck | Act::Say(Statement::Watchdog | Statement::Interval(_))
+            action,
+            Action::PassCheck | Action::Notify(Notification::Watchdog | Notification::Interval(_))
         );
         if was_warned && !is_sign_of_health && !self.is_stop_requested {
-            assert!(self.warning.is_some(), "{WARNED}");
+            assert!(self.warned_at.is_some(), "{WARNING_PERSISTS}");
         }
     }
 
-    fn say(&mut self, statement: Statement) {
-        self.last_sign = self.now;
-        if let Statement::Interval(interval) = statement {
-            self.allowed = self.allowed.max(interval);
+    fn notify(&mut self, notification: Notification) {
+        self.last_activity = self.now;
+        if let Notification::Interval(interval) = notification {
+            self.allowed_silence = self.allowed_silence.max(interval);
         }
 
         let follows_quit = self
             .last_quit
             .is_some_and(|at| self.now <= at + 10 * SECOND);
-        if statement == Statement::Stopping && follows_quit && self.warning.is_none() {
+        if notification == Notification::Stopping && follows_quit && self.warned_at.is_none() {
             self.is_stop_requested = true;
         }
-        self.handle(Event::Said(statement));
+        self.handle(Event::Notified(notification));
     }
 
     fn pass_check(&mut self) {
@@ -145,13 +143,33 @@ impl World {
             return;
         }
 
-        self.last_sign = self.now;
-        self.draining_since
-            .take_if(|since| self.now >= *since + SECOND);
+        self.last_activity = self.now;
+        // A check that passes a second after SIGQUIT shows that the program is not draining.
+        if self
+            .draining_since
+            .is_some_and(|since| self.now >= since + SECOND)
+        {
+            self.draining_since = None;
+        }
+
         let effects = self.handle(Event::CheckPassed { started: self.now });
         if effects.contains(&Effect::Send(Signal::QUIT)) {
             self.draining_since = Some(self.now);
         }
+    }
+
+    fn fail_check(&mut self) {
+        if self.state.wants_checks() {
+            self.handle(Event::CheckFailed);
+        }
+    }
+
+    fn attach_and_detach_debugger(&mut self) {
+        self.handle(Event::Held(Some(Hold::Debugger)));
+        assert!(!self.is_reported_healthy(), "{STATUS_IS_TRUE}: held");
+
+        self.handle(Event::Held(None));
+        self.last_activity = self.now;
     }
 
     fn signal(&mut self, signal: Signal, event: Event) {
@@ -168,17 +186,20 @@ impl World {
         let effects = self.state.handle(self.now, event);
         for &effect in &effects {
             match effect {
-                Effect::Start => self.heartbeat = Some(self.now),
+                Effect::Start => self.last_heartbeat = Some(self.now),
                 Effect::Stop => {
-                    assert!(self.is_stop_requested, "{KILLED}: supervision has stopped");
-                    self.heartbeat = None;
-                    self.warning = None;
+                    assert!(
+                        self.is_stop_requested,
+                        "{SILENT_IS_KILLED}: supervision has stopped"
+                    );
+                    self.last_heartbeat = None;
+                    self.warned_at = None;
                 }
-                Effect::Heartbeat if self.heartbeat.is_some() => {
-                    self.heartbeat = Some(self.now);
-                    self.warning = None;
+                Effect::Heartbeat if self.last_heartbeat.is_some() => {
+                    self.last_heartbeat = Some(self.now);
+                    self.warned_at = None;
                 }
-                Effect::Postpone if self.warning.is_some() => self.warning = Some(self.now),
+                Effect::Postpone if self.warned_at.is_some() => self.warned_at = Some(self.now),
                 Effect::Show(condition) => self.condition = condition,
                 Effect::Send(Signal::KILL) => self.is_killed = true,
                 Effect::Send(Signal::QUIT) => self.last_quit = Some(self.now),
@@ -191,100 +212,117 @@ impl World {
     /// Lets time pass in which the program does nothing.
     fn wait_until(&mut self, end: Time) {
         while !self.is_killed {
-            let of_supervisor = self
-                .warning
-                .or(self.heartbeat)
-                .map(|since| since + INTERVAL);
-            let of_agent = self.state.next_tick(self.now);
-            let next = [of_supervisor, of_agent].into_iter().flatten().min();
+            let supervisor_timer = self.supervisor_deadline();
+            let agent_timer = self.state.next_tick(self.now);
+            let next = [supervisor_timer, agent_timer].into_iter().flatten().min();
 
-            // Nothing changes between two events, so this is the last moment of the old report.
+            // The status changes only with an event, so it is most outdated just before the next.
             self.now = next.unwrap_or(end).clamp(self.now, end);
             self.check_report();
             if next.is_none_or(|next| next > end) {
                 return;
             }
 
-            if next == of_agent {
-                self.handle(Event::Tick);
-                assert!(
-                    self.state
-                        .next_tick(self.now)
-                        .is_none_or(|at| at > self.now),
-                    "the agent spins"
-                );
-            } else if self.warning.is_some() {
-                self.is_killed = true;
+            if next == agent_timer {
+                self.run_agent_timer();
             } else {
-                self.warning = Some(self.now);
-                self.handle(Event::Warned);
+                self.warn_or_kill();
             }
         }
     }
 
+    /// Returns the time at which the supervisor warns or kills the program.
+    fn supervisor_deadline(&self) -> Option<Time> {
+        let since = self.warned_at.or(self.last_heartbeat)?;
+        Some(since + INTERVAL)
+    }
+
+    fn run_agent_timer(&mut self) {
+        self.handle(Event::Tick);
+
+        let next_tick = self.state.next_tick(self.now);
+        assert!(next_tick.is_none_or(|at| at > self.now), "the agent spins");
+    }
+
+    fn warn_or_kill(&mut self) {
+        if self.warned_at.is_some() {
+            self.is_killed = true;
+        } else {
+            self.warned_at = Some(self.now);
+            self.handle(Event::Warned);
+        }
+    }
+
     fn is_reported_healthy(&self) -> bool {
-        self.condition == Condition::Running && self.warning.is_none()
+        self.condition == Condition::Running && self.warned_at.is_none()
     }
 
     fn check_report(&self) {
         // The agent's heartbeats for a long interval are a quarter of the interval apart.
-        let deadline = self.last_sign + self.allowed + INTERVAL / 4;
+        let deadline = self.last_activity + self.allowed_silence + INTERVAL / 4;
         assert!(
             self.now <= deadline || !self.is_reported_healthy(),
-            "{REPORTED}"
+            "{STATUS_IS_TRUE}"
         );
     }
 
+    /// Asserts that the program is killed if it does nothing from now on.
     fn fall_silent(mut self) {
-        // SIGQUIT may wait for its check for a second.
-        let longest = GRACE
-            .max(self.allowed)
-            .max(self.state.rules.stop_timeout.unwrap_or_default());
-        self.wait_until(self.now + SECOND + longest + 2 * INTERVAL);
+        let stop_timeout = self.state.rules.stop_timeout.unwrap_or_default();
+        let longest_excuse = GRACE.max(self.allowed_silence).max(stop_timeout);
+
+        // SIGQUIT may wait a second for its probe. The warning and the kill take an interval each.
+        self.wait_until(self.now + SECOND + longest_excuse + 2 * INTERVAL);
 
         let has_no_limit = self.is_stop_requested || self.draining_since.is_some();
         let is_exempt = has_no_limit && self.state.rules.stop_timeout.is_none();
-        assert!(self.is_killed || is_exempt, "{KILLED}");
+        assert!(self.is_killed || is_exempt, "{SILENT_IS_KILLED}");
     }
 
     fn show_health(&mut self) {
-        self.apply(Act::Say(Statement::Watchdog));
-        self.apply(Act::PassCheck);
+        self.apply(Action::Notify(Notification::Watchdog));
+        self.apply(Action::PassCheck);
     }
 
+    /// Asserts that the program is left alone if it is healthy from now on.
     fn stay_healthy(mut self) {
         // A limit that the user has set applies to a healthy program too.
         if self.state.stop_deadline.is_some() {
             return;
         }
         if !self.state.health.has_sent_ready {
-            self.apply(Act::Say(Statement::Ready));
+            self.apply(Action::Notify(Notification::Ready));
         }
 
+        // Outlast the excuses, in steps just below the shortest WATCHDOG_USEC in `ACTIONS`.
         for _ in 0..7 {
             self.show_health();
-            self.apply(Act::Wait(ms(19_000)));
-            assert!(!self.is_killed && self.warning.is_none(), "{SPARED}");
+            self.apply(Action::Wait(ms(19_000)));
+            assert!(
+                !self.is_killed && self.warned_at.is_none(),
+                "{HEALTHY_IS_SPARED}"
+            );
         }
 
         if !self.is_stop_requested {
             self.show_health();
             assert!(
                 self.is_reported_healthy(),
-                "{SPARED}: it is not reported as healthy"
+                "{HEALTHY_IS_SPARED}: it is not reported as healthy"
             );
-            self.shut_down(Act::Say(Statement::Stopping));
-            self.shut_down(Act::Signal(Signal::QUIT));
+            self.shut_down(Action::Notify(Notification::Stopping));
+            self.shut_down(Action::Signal(Signal::QUIT));
         }
     }
 
-    fn shut_down(&self, beginning: Act) {
+    /// Asserts that the program may be silent for [`GRACE`] after the action `beginning`.
+    fn shut_down(&self, beginning: Action) {
         let mut world = self.clone();
         world.apply(beginning);
-        world.apply(Act::Wait(GRACE));
+        world.apply(Action::Wait(GRACE));
         assert!(
-            !world.is_killed && world.warning.is_none(),
-            "{SHUTDOWN}: {beginning:?}"
+            !world.is_killed && world.warned_at.is_none(),
+            "{SHUTDOWN_HAS_TIME}: {beginning:?}"
         );
     }
 
@@ -295,10 +333,11 @@ impl World {
     }
 }
 
-/// Applies `act`, and checks the promises in the new state unless it is known or final.
-fn step(world: &World, act: Act, seen: &mut HashSet<u64>) -> Option<World> {
+/// Applies `action`, and checks the promises in the resulting state. Returns that state, or `None`
+/// if it has been seen before or the program was killed.
+fn step(world: &World, action: Action, seen: &mut HashSet<u64>) -> Option<World> {
     let mut next = world.clone();
-    next.apply(act);
+    next.apply(action);
     if next.is_killed || !seen.insert(next.fingerprint()) {
         return None;
     }
@@ -308,7 +347,8 @@ fn step(world: &World, act: Act, seen: &mut HashSet<u64>) -> Option<World> {
     Some(next)
 }
 
-/// Returns the number of states. A broken promise is reported with a shortest sequence of acts.
+/// Searches breadth first, and returns the number of states. Panics with a shortest sequence of
+/// actions that breaks a promise.
 fn explore(id: u32, arguments: &str, depth: usize) -> usize {
     let state = new_state(id, &format!("--interval 40s {arguments}"), &[]);
     let mut seen = HashSet::new();
@@ -317,10 +357,11 @@ fn explore(id: u32, arguments: &str, depth: usize) -> usize {
     for _ in 0..depth {
         let mut next_frontier = Vec::new();
         for (world, path) in &frontier {
-            for &act in ACTS {
-                let path = [path.as_slice(), &[act]].concat();
-                match catch_unwind(AssertUnwindSafe(|| step(world, act, &mut seen))) {
-                    Ok(next) => next_frontier.extend(next.map(|next| (next, path))),
+            for &action in ACTIONS {
+                let path = [path.as_slice(), &[action]].concat();
+                match catch_unwind(AssertUnwindSafe(|| step(world, action, &mut seen))) {
+                    Ok(Some(next)) => next_frontier.push((next, path)),
+                    Ok(None) => {}
                     Err(_) => panic!("instance {id} of sam-run {arguments}: {path:?}"),
                 }
             }

@@ -1,0 +1,182 @@
+//! Heartbeats, and the supervisor's warning when they stop.
+//!
+//! The agent sends a heartbeat when the program has shown that it is healthy. While the program's
+//! silence is excused, the agent sends *substitute* heartbeats on its behalf.
+
+use std::time::Duration;
+
+use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
+use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::Condition;
+
+use super::quit::Probe;
+use super::{Effect, Hold, Phase, State, Time};
+
+pub(super) const NO_WATCHDOG: &str = "program has never sent WATCHDOG=1, which --watchdog expects. \
+                                      If it cannot, use --check instead";
+
+/// The program's signs of health. With both `--watchdog` and a check, a heartbeat needs both.
+#[derive(Debug, Clone, Copy, Default, Hash)]
+pub(super) struct Health {
+    /// The time of the last heartbeat or, before the first one, the time when startup completed.
+    pub last_heartbeat: Time,
+    /// The time of the last WATCHDOG=1, or the time since which one has been expected.
+    pub last_watchdog: Time,
+    has_watchdog_since_heartbeat: bool,
+    has_check_since_heartbeat: bool,
+    pub has_sent_heartbeat: bool,
+    has_sent_watchdog: bool,
+    pub has_sent_ready: bool,
+    has_passed_check: bool,
+}
+
+/// The supervisor's latest warning. The program's next heartbeat clears it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Warning {
+    None,
+    /// Silence was excused at the time, so quorum was lost or the agent itself was delayed.
+    WhileExcused,
+    /// The program was silent, and the supervisor is going to kill it.
+    Unanswered,
+}
+
+impl State {
+    /// Handles WATCHDOG=1.
+    pub(super) fn on_watchdog(&mut self, now: Time) {
+        if self.phase != Phase::Running || !self.rules.watchdog {
+            return;
+        }
+
+        self.health.last_watchdog = now;
+        self.health.has_sent_watchdog = true;
+        self.health.has_watchdog_since_heartbeat = true;
+
+        // A draining server may keep sending WATCHDOG=1. If there is a check, only the check can
+        // show that the program has ignored SIGQUIT.
+        if !self.rules.check {
+            self.quit.note_health(now);
+        }
+        self.send_heartbeat_if_healthy(now);
+    }
+
+    pub(super) fn on_check_passed(&mut self, now: Time, started: Time) {
+        self.health.has_passed_check = true;
+        self.health.has_check_since_heartbeat = true;
+        self.quit.note_health(started);
+
+        self.send_heartbeat_if_healthy(now);
+        self.finish_probe(now, Probe::Passed);
+    }
+
+    /// Sends a heartbeat if every source has reported health since the previous heartbeat.
+    fn send_heartbeat_if_healthy(&mut self, now: Time) {
+        let lacks_watchdog = self.rules.watchdog && !self.health.has_watchdog_since_heartbeat;
+        let lacks_check = self.rules.check && !self.health.has_check_since_heartbeat;
+        if lacks_watchdog || lacks_check {
+            return;
+        }
+
+        self.health.last_heartbeat = now;
+        self.health.has_sent_heartbeat = true;
+        self.health.has_watchdog_since_heartbeat = false;
+        self.health.has_check_since_heartbeat = false;
+        self.warning = Warning::None;
+        self.can_excuse_shutdown = true;
+
+        if self.has_outlived_announced_shutdown(now) {
+            self.stopping = None;
+        }
+        if self.stopping.is_none() {
+            self.extension = None;
+        }
+
+        self.effects.push(Effect::Heartbeat);
+        self.next_substitute = now + self.substitute_period();
+    }
+
+    /// Returns `true` if the shutdown that STOPPING=1 announced should be over by now, and no
+    /// timeout is going to enforce it.
+    fn has_outlived_announced_shutdown(&self, now: Time) -> bool {
+        let is_overdue = self.stopping.is_some_and(|stopping| now >= stopping.until);
+        let is_extended = self.extension.is_some_and(|excuse| now < excuse.until);
+        is_overdue && !is_extended && self.stop_deadline.is_none()
+    }
+
+    /// Returns `true` if sam-status may show the program as running rather than starting.
+    pub(super) fn has_confirmed_startup(&self, now: Time) -> bool {
+        if self.health.has_sent_heartbeat || !self.rules.needs_startup_confirmation() {
+            return true;
+        }
+
+        // Many servers send READY=1 unasked, so it does not outweigh a check that has never passed.
+        // It does stand in for the first WATCHDOG=1, until that is overdue.
+        let lacks_check = self.rules.check && !self.health.has_passed_check;
+        self.health.has_sent_ready && !lacks_check && now < self.overdue_at()
+    }
+
+    /// Records the supervisor's warning, and sends the warning signal to the program.
+    pub(super) fn on_warning(&mut self, now: Time) {
+        let is_excused = self.excuse(now).is_some();
+        if !is_excused {
+            self.warning = Warning::Unanswered;
+        } else if self.warning == Warning::None {
+            self.warning = Warning::WhileExcused;
+        }
+
+        self.finish_probe(now, Probe::Failed);
+        self.quit.note_warning();
+
+        if !is_excused && self.rules.watchdog && !self.health.has_sent_watchdog {
+            self.effects.push(Effect::Log(NO_WATCHDOG));
+        }
+        self.send_warning_signal(now);
+    }
+
+    fn send_warning_signal(&mut self, now: Time) {
+        let is_stopping = self.shown == Condition::Stopping;
+        let Some(signal) = self.rules.wrapper.warn_signal_for(is_stopping) else {
+            return;
+        };
+
+        if signal == Signal::TERM || signal == self.rules.wrapper.stop_signal {
+            self.terminated_at = Some(now);
+        }
+        self.effects.push(Effect::Send(signal));
+    }
+
+    pub(super) fn on_hold(&mut self, hold: Option<Hold>) {
+        self.hold = hold.filter(|&hold| self.pauses_clock(hold));
+        if self.hold.is_some() && self.expects_heartbeats() {
+            self.send_substitute();
+        }
+    }
+
+    /// Returns `true` while the supervisor would warn the program for silence.
+    fn expects_heartbeats(&self) -> bool {
+        self.is_supervised && !self.is_stop_requested && self.rules.interval.is_some()
+    }
+
+    pub(super) fn needs_substitutes(&self, now: Time) -> bool {
+        self.expects_heartbeats() && self.excuse(now).is_some()
+    }
+
+    pub(super) fn send_substitute_if_due(&mut self, now: Time) {
+        if self.needs_substitutes(now) && now >= self.next_substitute {
+            self.send_substitute();
+            self.next_substitute = now + self.substitute_period();
+        }
+    }
+
+    fn substitute_period(&self) -> Duration {
+        self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL
+    }
+
+    /// Keeps the supervisor from acting for one more interval, without cancelling a warning.
+    fn send_substitute(&mut self) {
+        if self.warning == Warning::Unanswered {
+            self.effects.push(Effect::Postpone);
+        } else {
+            self.effects.push(Effect::Heartbeat);
+        }
+    }
+}

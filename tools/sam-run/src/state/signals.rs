@@ -1,0 +1,85 @@
+//! Forwarding signals to the program, and recognising those that ask it to stop.
+
+use libsam::engine::signal::Signal;
+
+use super::quit::Probe;
+use super::{Effect, Phase, State, Time};
+
+impl State {
+    /// Handles a signal that the agent has to forward to the program.
+    pub(super) fn on_signal(&mut self, now: Time, signal: Signal) {
+        if self.has_exited() {
+            self.on_signal_after_exit(now, signal);
+            return;
+        }
+
+        let forwarded = if signal == Signal::TERM {
+            self.rules.wrapper.stop_signal
+        } else {
+            signal
+        };
+
+        if self.rules.is_stop_request(signal) {
+            self.finish_probe(now, Probe::NoAnswer);
+            self.request_stop(now);
+            self.effects.push(Effect::Send(forwarded));
+            self.effects.push(Effect::Continue);
+        } else if self.rules.is_ambiguous_quit(signal) {
+            self.on_quit(now);
+        } else if self.must_defer(signal) {
+            self.deferred_signals.push(forwarded);
+        } else {
+            self.effects.push(Effect::Send(forwarded));
+        }
+    }
+
+    /// Handles a signal that the program has already received, for example from its terminal.
+    pub(super) fn on_delivered_signal(&mut self, now: Time, signal: Signal) {
+        if self.has_exited() {
+            self.on_signal_after_exit(now, signal);
+        } else if self.rules.is_stop_request(signal) {
+            self.finish_probe(now, Probe::NoAnswer);
+            self.request_stop(now);
+            self.effects.push(Effect::Continue);
+        } else if self.rules.is_ambiguous_quit(signal) {
+            self.on_delivered_quit(now);
+        }
+    }
+
+    fn on_signal_after_exit(&mut self, now: Time, signal: Signal) {
+        // SIGQUIT is a request to stop here, as it is during a restart delay, because there is no
+        // program that could survive it.
+        if self.rules.is_stop_request(signal) || self.rules.is_ambiguous_quit(signal) {
+            self.request_stop(now);
+        }
+    }
+
+    /// Returns `true` if `signal` could kill a program that has not installed its handlers yet.
+    fn must_defer(&self, signal: Signal) -> bool {
+        let is_job_control = signal == Signal::CONT || Signal::JOB_CONTROL.contains(&signal);
+        let is_starting = self.settled_at.is_some() || matches!(self.phase, Phase::Starting { .. });
+        let is_stopping = self.is_stop_requested || self.stopping.is_some();
+        is_starting && !is_stopping && !is_job_control
+    }
+
+    pub(super) fn send_deferred_signals(&mut self) {
+        for signal in self.deferred_signals.drain(..) {
+            self.effects.push(Effect::Send(signal));
+        }
+    }
+
+    /// Makes the next exit final. Without `--stop-timeout`, the stop has no deadline: it is up to
+    /// the sender of the request to follow it with SIGKILL.
+    pub(super) fn request_stop(&mut self, now: Time) {
+        if self.is_stop_requested {
+            return;
+        }
+        self.is_stop_requested = true;
+
+        // STOPPING=1 may have set a deadline already. Keep it if it comes from --stop-timeout, and
+        // drop it if it comes from --start-timeout.
+        let timeout = self.rules.stop_timeout;
+        self.stop_deadline = timeout.map(|timeout| self.stop_deadline.unwrap_or(now + timeout));
+        self.effects.push(Effect::Stop);
+    }
+}
