@@ -28,7 +28,7 @@ const VALID_PAUSES: RangeInclusive<Duration> =
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum OutputFormat {
     /// A table with the columns that fit the terminal.
     Table,
     /// A table with all columns, however wide.
@@ -40,13 +40,20 @@ pub enum Form {
 /// The programs that the command line asks for.
 #[derive(Debug, PartialEq)]
 pub struct Wanted {
-    /// The value of `--user`. Without it, names refer to the caller's programs and pids to anyone's.
+    /// The value of `--user`. Without it, names refer to the caller's programs, and pids to the
+    /// programs of any user.
     pub user: Option<Uid>,
     /// Program names and supervisor pids. An empty list selects all programs.
     pub programs: Vec<String>,
 }
 
 impl Wanted {
+    #[cfg(test)]
+    pub fn new(user: Option<Uid>, programs: &[&str]) -> Wanted {
+        let programs = programs.iter().map(|&word| word.to_owned()).collect();
+        Wanted { user, programs }
+    }
+
     /// Returns the words that could be pids.
     pub fn pids(&self) -> Vec<u32> {
         self.programs
@@ -61,11 +68,22 @@ impl Wanted {
     }
 }
 
+/// What the command line asks sam-status to do.
 #[derive(Debug, PartialEq)]
 pub enum Request {
-    List { form: Form, timeout: Duration },
-    Watch { form: Form, pause: Duration },
+    /// Print the list once, after waiting up to `timeout` for the programs to be healthy.
+    List {
+        format: OutputFormat,
+        timeout: Duration,
+    },
+    /// Print the list repeatedly.
+    Watch {
+        format: OutputFormat,
+        pause: Duration,
+    },
+    /// Print the pid of a program.
     Pid,
+    /// Print the pid of a program's supervisor.
     Supervisor,
 }
 
@@ -107,17 +125,17 @@ struct Options {
 }
 
 impl Options {
-    fn form(&self) -> Form {
+    fn format(&self) -> OutputFormat {
         if self.json {
-            Form::Json
+            OutputFormat::Json
         } else if self.metrics {
-            Form::Metrics(metrics::Format::Prometheus)
+            OutputFormat::Metrics(metrics::Format::Prometheus)
         } else if self.openmetrics {
-            Form::Metrics(metrics::Format::OpenMetrics)
+            OutputFormat::Metrics(metrics::Format::OpenMetrics)
         } else if self.wide {
-            Form::Wide
+            OutputFormat::Wide
         } else {
-            Form::Table
+            OutputFormat::Table
         }
     }
 }
@@ -135,7 +153,7 @@ fn lossy_string() -> impl TypedValueParser<Value = String> {
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, Wanted), Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let options = Options::try_parse_from(&arguments).map_err(suggest_long_options)?;
-    let form = options.form();
+    let format = options.format();
     let mut programs = options.programs;
 
     let request = if let Some(value) = options.watch {
@@ -145,7 +163,7 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, 
             Some(program) => programs.push(program),
             None => {}
         }
-        Request::Watch { form, pause }
+        Request::Watch { format, pause }
     } else if let Some(program) = options.pid {
         programs.push(program);
         Request::Pid
@@ -154,14 +172,15 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, 
         Request::Supervisor
     } else {
         let timeout = options.wait.unwrap_or_default();
-        Request::List { form, timeout }
+        Request::List { format, timeout }
     };
 
     let user = options.user;
     Ok((request, Wanted { user, programs }))
 }
 
-/// Tells `--watch 5` and `--watch=x` from `--watch counter`, which names a program.
+/// Returns `true` for the value in `--watch 5` or `--watch=x`, and `false` for the one in
+/// `--watch counter`, which names a program.
 fn is_meant_as_pause(text: &str, arguments: &[OsString]) -> bool {
     let looks_numeric = text.starts_with(|c: char| c.is_ascii_digit() || c == '.' || c == '-');
     let is_attached = arguments.contains(&format!("--watch={text}").into());
@@ -187,7 +206,8 @@ fn parse_pause(text: &str) -> Result<Duration, Error> {
     }
 }
 
-/// Extends the error about an unknown short option with the long options that have its letter.
+/// Extends the error about an unknown short option with the long options that begin with its
+/// letter.
 fn suggest_long_options(mut error: Error) -> Error {
     let Some(given) = error.get(ContextKind::InvalidArg).map(ToString::to_string) else {
         return error;
@@ -214,170 +234,176 @@ mod tests {
     use std::collections::BTreeSet;
     use std::fs;
 
+    use super::OutputFormat::{Json, Metrics, Table, Wide};
     use super::*;
+    use crate::metrics::Format::{OpenMetrics, Prometheus};
 
-    fn parsed(words: &[&str]) -> Result<(Request, Wanted), ErrorKind> {
-        parse(["sam-status"].iter().chain(words).map(OsString::from)).map_err(|error| error.kind())
+    type ParseResult = Result<(Request, Wanted), ErrorKind>;
+
+    fn parsed(words: &[&str]) -> ParseResult {
+        let arguments = ["sam-status"].iter().chain(words).map(OsString::from);
+        parse(arguments).map_err(|error| error.kind())
     }
 
-    fn wanted(user: Option<u32>, programs: &[&str]) -> Wanted {
-        let programs = programs.iter().map(|&word| word.to_owned()).collect();
-        Wanted {
-            user: user.map(Uid::from_raw),
-            programs,
-        }
+    /// Returns the expected result for a command line that prints the list once.
+    fn list(format: OutputFormat) -> ParseResult {
+        let timeout = Duration::ZERO;
+        Ok((Request::List { format, timeout }, Wanted::new(None, &[])))
     }
 
-    fn list(
-        form: Form,
-        watch: Option<f64>,
-        programs: &[&str],
-    ) -> Result<(Request, Wanted), ErrorKind> {
-        let watch = watch.map(|seconds| Request::Watch {
-            form,
-            pause: Duration::from_secs_f64(seconds),
-        });
+    /// Returns the expected result for a command line with `--watch`.
+    fn watch(format: OutputFormat, pause_ms: u64, programs: &[&str]) -> ParseResult {
+        let pause = Duration::from_millis(pause_ms);
         Ok((
-            watch.unwrap_or(Request::List {
-                form,
-                timeout: Duration::ZERO,
-            }),
-            wanted(None, programs),
+            Request::Watch { format, pause },
+            Wanted::new(None, programs),
         ))
     }
 
     #[test]
-    fn options_and_names_are_parsed() {
-        assert_eq!(parsed(&[]), list(Form::Table, None, &[]));
-        assert_eq!(
-            parsed(&["daemon", "--json", "--watch=0.5", "123"]),
-            list(Form::Json, Some(0.5), &["daemon", "123"])
-        );
-        assert_eq!(parsed(&["--wide"]), list(Form::Wide, None, &[]));
-        for (option, format) in [
-            ("--metrics", metrics::Format::Prometheus),
-            ("--openmetrics", metrics::Format::OpenMetrics),
-        ] {
-            assert_eq!(parsed(&[option]), list(Form::Metrics(format), None, &[]));
-        }
+    fn options_select_the_output_format() {
+        assert_eq!(parsed(&[]), list(Table));
+        assert_eq!(parsed(&["--wide"]), list(Wide));
+        assert_eq!(parsed(&["--metrics"]), list(Metrics(Prometheus)));
+        assert_eq!(parsed(&["--openmetrics"]), list(Metrics(OpenMetrics)));
     }
 
     #[test]
-    fn watch_takes_a_number_but_no_name() {
-        assert_eq!(parsed(&["--watch"]), list(Form::Table, Some(2.0), &[]));
-        assert_eq!(parsed(&["--watch", "3"]), list(Form::Table, Some(3.0), &[]));
+    fn options_and_names_may_be_mixed() {
+        assert_eq!(
+            parsed(&["daemon", "--json", "--watch=0.5", "123"]),
+            watch(Json, 500, &["daemon", "123"])
+        );
+    }
+
+    #[test]
+    fn word_after_watch_is_the_pause_only_if_it_is_a_number() {
+        assert_eq!(parsed(&["--watch"]), watch(Table, 2000, &[]));
+        assert_eq!(parsed(&["--watch", "3"]), watch(Table, 3000, &[]));
         assert_eq!(
             parsed(&["--watch", "3", "daemon"]),
-            list(Form::Table, Some(3.0), &["daemon"])
+            watch(Table, 3000, &["daemon"])
         );
         assert_eq!(
             parsed(&["--watch", "daemon"]),
-            list(Form::Table, Some(2.0), &["daemon"])
+            watch(Table, 2000, &["daemon"])
         );
-        assert_eq!(
-            parsed(&["--watch", "--json"]),
-            list(Form::Json, Some(2.0), &[])
-        );
-        for (time, seconds) in [("3s", 3.0), ("500ms", 0.5), ("1min", 60.0), ("0.1", 0.1)] {
-            assert_eq!(
-                parsed(&["--watch", time]),
-                list(Form::Table, Some(seconds), &[])
-            );
-        }
-        for wrong in [
-            "--watch=0",
-            "--watch=99ms",
-            "--watch=nan",
-            "--watch=1e9",
-            "--watch=-1",
-            "--watch=x",
-        ] {
-            assert_eq!(parsed(&[wrong]), Err(ErrorKind::ValueValidation), "{wrong}");
+        assert_eq!(parsed(&["--watch", "--json"]), watch(Json, 2000, &[]));
+    }
+
+    #[test]
+    fn pause_may_have_a_unit_or_a_fraction() {
+        for (time, pause_ms) in [("3s", 3000), ("500ms", 500), ("1min", 60_000), ("0.1", 100)] {
+            assert_eq!(parsed(&["--watch", time]), watch(Table, pause_ms, &[]));
         }
     }
 
     #[test]
-    fn number_is_printed_about_one_program() {
-        let print = |request| Ok((request, wanted(None, &["daemon"])));
-        assert_eq!(parsed(&["--pid", "daemon"]), print(Request::Pid));
-        assert_eq!(parsed(&["--supervisor=daemon"]), print(Request::Supervisor));
-        for wrong in [
-            &["--pid"][..],
-            &["--pid", "a", "b"],
-            &["--pid", "a", "--supervisor", "a"],
-        ] {
-            assert!(parsed(wrong).is_err(), "{wrong:?}");
+    fn invalid_pause_is_refused() {
+        for pause in ["0", "99ms", "nan", "1e9", "-1", "x"] {
+            let result = parsed(&[&format!("--watch={pause}")]);
+
+            assert_eq!(result, Err(ErrorKind::ValueValidation), "{pause}");
         }
+    }
+
+    #[test]
+    fn pid_and_supervisor_take_exactly_one_program() {
+        let for_daemon = |request| Ok((request, Wanted::new(None, &["daemon"])));
+        assert_eq!(parsed(&["--pid", "daemon"]), for_daemon(Request::Pid));
+        assert_eq!(
+            parsed(&["--supervisor=daemon"]),
+            for_daemon(Request::Supervisor)
+        );
+
+        assert!(parsed(&["--pid"]).is_err());
+        assert!(parsed(&["--pid", "a", "b"]).is_err());
+        assert!(parsed(&["--pid", "a", "--supervisor", "a"]).is_err());
     }
 
     #[test]
     fn user_is_given_by_name_or_number() {
         for (user, uid) in [("root", 0), ("0", 0), ("4000000001", 4_000_000_001)] {
-            let expected = (Request::Pid, wanted(Some(uid), &["daemon"]));
-            assert_eq!(
-                parsed(&["--user", user, "--pid", "daemon"]),
-                Ok(expected),
-                "{user}"
-            );
-        }
-        for wrong in ["nobody-has-this-name", "-1", "4294967296", ""] {
-            assert_eq!(
-                parsed(&[&format!("--user={wrong}")]),
-                Err(ErrorKind::ValueValidation),
-                "{wrong}"
-            );
+            let result = parsed(&["--user", user, "--pid", "daemon"]);
+
+            let wanted = Wanted::new(Some(Uid::from_raw(uid)), &["daemon"]);
+            assert_eq!(result, Ok((Request::Pid, wanted)), "{user}");
         }
     }
 
     #[test]
-    fn help_and_version_have_short_options_and_wrong_options_are_refused() {
+    fn invalid_user_is_refused() {
+        for user in ["nobody-has-this-name", "-1", "4294967296", ""] {
+            let result = parsed(&[&format!("--user={user}")]);
+
+            assert_eq!(result, Err(ErrorKind::ValueValidation), "{user}");
+        }
+    }
+
+    #[test]
+    fn help_and_version_have_short_options() {
         assert_eq!(parsed(&["-h"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["--help"]), Err(ErrorKind::DisplayHelp));
         assert_eq!(parsed(&["-V"]), Err(ErrorKind::DisplayVersion));
-        assert!(
-            parse(["sam-status".into(), "-w".into()])
-                .unwrap_err()
-                .to_string()
-                .contains("'--watch'")
-        );
-        for wrong in [
-            &["--jsonn"][..],
-            &["-j"],
-            &["--json=yes"],
-            &["--json", "--metrics"],
-        ] {
-            assert!(parsed(wrong).is_err(), "{wrong:?}");
-        }
     }
 
-    /// bash takes the options from `--help`.
+    #[test]
+    fn error_for_an_unknown_short_option_suggests_a_long_one() {
+        let error = parse(["sam-status".into(), "-w".into()]).unwrap_err();
+
+        assert!(error.to_string().contains("'--watch'"), "{error}");
+    }
+
+    #[test]
+    fn unknown_or_conflicting_options_are_refused() {
+        assert!(parsed(&["--jsonn"]).is_err());
+        assert!(parsed(&["-j"]).is_err());
+        assert!(parsed(&["--json=yes"]).is_err());
+        assert!(parsed(&["--json", "--metrics"]).is_err());
+    }
+
+    /// Returns the long options that `--help` shows.
+    fn visible_options(command: &mut clap::Command) -> BTreeSet<String> {
+        // This adds --help and --version.
+        command.build();
+
+        command
+            .get_arguments()
+            .filter(|option| !option.is_hide_set())
+            .filter_map(Arg::get_long)
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// Returns the options in a completion script of `tool`, where each one follows `marker`.
+    fn completed_options(tool: &str, file: &str, marker: &str) -> BTreeSet<String> {
+        let path = format!(
+            "{}/../{tool}/completions/{file}",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let script = fs::read_to_string(path).unwrap();
+
+        script
+            .split(marker)
+            .skip(1)
+            .filter_map(|rest| rest.split([' ', '=', '[', '}']).next())
+            .filter(|option| !option.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The scripts for bash need no test, because they take the options from `--help`.
     #[test]
     fn completions_of_sam_status_and_sam_run_have_the_visible_options() {
         for mut command in [Options::command(), sam_run::options::Options::command()] {
-            command.build();
-            let name = command.get_name();
-            let visible = command
-                .get_arguments()
-                .filter(|option| !option.is_hide_set());
-            let visible: BTreeSet<&str> = visible.filter_map(Arg::get_long).collect();
-            for (file, before) in [(format!("_{name}"), "--"), (format!("{name}.fish"), " -l ")] {
-                let path = format!(
-                    "{}/../{name}/completions/{file}",
-                    env!("CARGO_MANIFEST_DIR")
-                );
-                let script = fs::read_to_string(path).unwrap();
-                let options = script
-                    .split(before)
-                    .skip(1)
-                    .filter_map(|rest| rest.split([' ', '=', '[', '}']).next());
-                assert_eq!(
-                    options
-                        .filter(|option| !option.is_empty())
-                        .collect::<BTreeSet<_>>(),
-                    visible,
-                    "{file}"
-                );
-            }
+            let visible = visible_options(&mut command);
+            let tool = command.get_name();
+
+            let zsh = completed_options(tool, &format!("_{tool}"), "--");
+            assert_eq!(zsh, visible, "{tool} in zsh");
+
+            let fish = completed_options(tool, &format!("{tool}.fish"), " -l ");
+            assert_eq!(fish, visible, "{tool} in fish");
         }
     }
 }

@@ -10,7 +10,7 @@ pub struct ClockOffsets {
     /// The offset of CLOCK_MONOTONIC.
     pub monotonic: i64,
     /// The offset of CLOCK_BOOTTIME.
-    pub since_boot: i64,
+    pub boottime: i64,
 }
 
 /// A reading of the clocks, in nanoseconds.
@@ -19,9 +19,9 @@ pub struct Now {
     /// CLOCK_MONOTONIC
     pub monotonic: u64,
     /// CLOCK_BOOTTIME
-    pub since_boot: u64,
+    pub boottime: u64,
     /// CLOCK_REALTIME
-    pub since_1970: u64,
+    pub realtime: u64,
 }
 
 /// A moment in the past. Both fields are `None` if it was measured on clocks with unknown offsets.
@@ -35,13 +35,13 @@ pub struct Moment {
 
 impl Now {
     pub fn read() -> Now {
-        let since_1970 = SystemTime::now()
+        let realtime = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         Now {
             monotonic: read_ns(ClockId::CLOCK_MONOTONIC),
-            since_boot: read_ns(ClockId::CLOCK_BOOTTIME),
-            since_1970: since_1970.as_nanos() as u64,
+            boottime: read_ns(ClockId::CLOCK_BOOTTIME),
+            realtime: realtime.as_nanos() as u64,
         }
     }
 
@@ -49,24 +49,23 @@ impl Now {
     pub fn shifted_by(self, offsets: ClockOffsets) -> Now {
         Now {
             monotonic: self.monotonic.saturating_add_signed(offsets.monotonic),
-            since_boot: self.since_boot.saturating_add_signed(offsets.since_boot),
+            boottime: self.boottime.saturating_add_signed(offsets.boottime),
             ..self
         }
     }
 
-    /// Converts a reading of CLOCK_BOOTTIME by a process whose clocks are ahead by `offsets`.
-    pub fn look_back(self, since_boot_ns: u64, offsets: Option<ClockOffsets>) -> Moment {
+    /// Returns the moment at which a process whose clocks are ahead by `offsets` read `boottime_ns`
+    /// from CLOCK_BOOTTIME.
+    pub fn look_back(self, boottime_ns: u64, offsets: Option<ClockOffsets>) -> Moment {
         let Some(offsets) = offsets else {
             return Moment::default();
         };
 
-        let age_ns = self
-            .shifted_by(offsets)
-            .since_boot
-            .saturating_sub(since_boot_ns);
-        let since_1970 = Duration::from_nanos(self.since_1970.saturating_sub(age_ns));
+        let their_now = self.shifted_by(offsets);
+        let age_ns = their_now.boottime.saturating_sub(boottime_ns);
+        let realtime = Duration::from_nanos(self.realtime.saturating_sub(age_ns));
         Moment {
-            unix_time: Some(since_1970.as_secs_f64().round()),
+            unix_time: Some(realtime.as_secs_f64().round()),
             age_ms: Some(ns_to_ms(age_ns)),
         }
     }

@@ -94,6 +94,7 @@ impl Reader {
             return None;
         }
 
+        // Under sam-run, the instance is the guard, but the user wants the pid of the program.
         let instance = status.pid.and_then(|pid| process.child(pid));
         let has_guard = instance.as_ref().is_some_and(Child::is_guard);
         let main_pid = view.and_then(|view| view.program);

@@ -56,7 +56,7 @@ impl Listing {
                 .or_insert_with(|| user::name(found.user));
             reports.push(Report {
                 user: name.clone(),
-                ..Report::of(found)
+                ..Report::new(found)
             });
         }
 
@@ -93,7 +93,7 @@ impl Listing {
 
         let verdict = if !notes.is_empty() {
             Verdict::Missing
-        } else if reports.iter().all(|report| report.well) {
+        } else if reports.iter().all(|report| report.is_healthy) {
             Verdict::Healthy
         } else {
             Verdict::NeedsAttention
@@ -165,9 +165,9 @@ fn incomplete_search_warning(
 
     let mut pids = Vec::new();
     for process in unfinished {
-        if (wants_all && wanted.includes_user(process.user))
-            || (wants_names && process.user == owner)
-        {
+        let could_be_listed = wants_all && wanted.includes_user(process.user);
+        let could_be_named = wants_names && process.user == owner;
+        if could_be_listed || could_be_named {
             pids.push(process.pid.to_string());
         }
     }
@@ -204,8 +204,8 @@ fn explain_missing(word: &str, reports: &[Report], user: Option<Uid>) -> String 
     }
 }
 
-/// Says that `program`, or any program at all, was not found. `user` is the value of `--user`, and
-/// `other_users` do run a program of that name.
+/// Returns the message that `program`, or any program at all, was not found. `user` is the value of
+/// `--user`, and `other_users` are the users who do run a program of that name.
 fn nothing_found(program: Option<&str>, user: Option<Uid>, other_users: &BTreeSet<&str>) -> String {
     let caller = Uid::effective();
 
@@ -232,16 +232,19 @@ fn nothing_found(program: Option<&str>, user: Option<Uid>, other_users: &BTreeSe
 
 /// Suggests what to do about a name or pid that matches no program.
 fn tip(word: &str, reports: &[Report]) -> String {
-    let journal_filter = match word.parse() {
-        Ok(pid) => match describe_child(pid, reports) {
-            Some(description) => return description,
-            None => format!("_PID={word}"),
-        },
-        Err(_) => format!("-t {word:?}"),
+    let pid = word.parse::<u32>().ok();
+    if let Some(description) = pid.and_then(|pid| describe_child(pid, reports)) {
+        return description;
+    }
+
+    let journal_filter = match pid {
+        Some(_) => format!("_PID={word}"),
+        None => format!("-t {word:?}"),
     };
 
     let advice = format!(
-        "If it has exited, its log says why: journalctl {journal_filter}, syslog or its standard error"
+        "If it has exited, its log says why: journalctl {journal_filter}, syslog or its standard \
+         error"
     );
     match similar_name(word, reports) {
         Some(name) => format!("Did you mean {name:?}? {advice}"),
@@ -265,17 +268,15 @@ fn describe_child(pid: u32, reports: &[Report]) -> Option<String> {
     ))
 }
 
+/// Returns the name of the program that `word` is most likely a misspelling of, if any.
 fn similar_name<'a>(word: &str, reports: &'a [Report]) -> Option<&'a str> {
-    let (similarity, name) = reports
+    let similarity = |name: &str| strsim::jaro_winkler(word, name);
+
+    let closest = reports
         .iter()
-        .map(|report| {
-            (
-                strsim::jaro_winkler(word, &report.program),
-                report.program.as_str(),
-            )
-        })
-        .max_by(|a, b| a.0.total_cmp(&b.0))?;
-    (similarity > MIN_SIMILARITY).then_some(name)
+        .map(|report| report.program.as_str())
+        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
+    (similarity(closest) > MIN_SIMILARITY).then_some(closest)
 }
 
 #[cfg(test)]
@@ -286,79 +287,102 @@ mod tests {
     const WEB: Uid = Uid::from_raw(33);
     const ROOT: Uid = Uid::from_raw(0);
 
-    fn wanted(user: Option<Uid>, programs: &[&str]) -> Wanted {
-        Wanted {
-            user,
-            programs: programs.iter().map(|&word| word.to_owned()).collect(),
-        }
+    /// Selects `programs` from a healthy program named "daemon" and an unhealthy one named "sick".
+    fn select_by_name(programs: &[&str]) -> Listing {
+        let sick = Report {
+            program: "sick".to_owned(),
+            supervisor: 124,
+            is_healthy: false,
+            ..Report::example()
+        };
+        Listing::select(
+            vec![Report::example(), sick],
+            &Wanted::new(None, programs),
+            WEB,
+        )
     }
 
     #[test]
     fn verdict_is_that_of_the_wanted_programs() {
-        let sick = Report {
-            program: "sick".to_owned(),
-            supervisor: 124,
-            well: false,
-            ..Report::example()
-        };
-        let reports = || vec![Report::example(), sick.clone()];
-        let verdict = |reports, programs: &[&str]| {
-            let Listing {
-                reports,
-                notes,
-                verdict,
-                ..
-            } = Listing::select(reports, &wanted(None, programs), WEB);
-            (reports.len(), notes.len(), verdict)
-        };
-        assert_eq!(verdict(reports(), &[]), (2, 0, Verdict::NeedsAttention));
-        assert_eq!(verdict(reports(), &["daemon"]), (1, 0, Verdict::Healthy));
-        assert_eq!(
-            verdict(reports(), &["sick"]),
-            (1, 0, Verdict::NeedsAttention)
-        );
-        assert_eq!(
-            verdict(reports(), &["daemon", "absent"]),
-            (1, 1, Verdict::Missing)
-        );
-        assert_eq!(verdict(vec![], &[]), (0, 1, Verdict::Missing));
+        for (programs, count, verdict) in [
+            (vec![], 2, Verdict::NeedsAttention),
+            (vec!["daemon"], 1, Verdict::Healthy),
+            (vec!["sick"], 1, Verdict::NeedsAttention),
+        ] {
+            let listing = select_by_name(&programs);
+
+            assert_eq!(listing.reports.len(), count, "{programs:?}");
+            assert_eq!(listing.verdict, verdict, "{programs:?}");
+            assert!(listing.notes.is_empty(), "{listing:?}");
+        }
     }
 
     #[test]
-    fn name_means_programs_of_the_user_who_asks_or_is_chosen() {
-        let of = |uid: Uid, supervisor| Report {
+    fn absent_program_is_missing_and_the_others_are_listed() {
+        let listing = select_by_name(&["daemon", "absent"]);
+
+        assert_eq!(listing.reports.len(), 1);
+        assert_eq!(listing.notes.len(), 1);
+        assert_eq!(listing.verdict, Verdict::Missing);
+    }
+
+    #[test]
+    fn empty_list_counts_as_missing() {
+        let listing = Listing::select(vec![], &Wanted::new(None, &[]), WEB);
+
+        assert!(listing.reports.is_empty());
+        assert_eq!(listing.notes.len(), 1);
+        assert_eq!(listing.verdict, Verdict::Missing);
+    }
+
+    fn daemon_of(uid: Uid, supervisor: u32) -> Report {
+        Report {
             uid,
             user: uid.to_string(),
             supervisor,
             ..Report::example()
-        };
-        let reports = || vec![of(WEB, 1), of(ROOT, 2), of(WEB, 3)];
-        let selected = |asking, user, programs: &[&str]| {
-            let listing = Listing::select(reports(), &wanted(user, programs), asking);
-            listing
-                .reports
-                .iter()
-                .map(|report| report.supervisor)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(selected(ROOT, None, &["daemon"]), [2]);
-        assert_eq!(selected(WEB, None, &["daemon"]), [1, 3]);
-        assert_eq!(selected(ROOT, Some(WEB), &["daemon"]), [1, 3]);
-        assert_eq!(selected(ROOT, Some(WEB), &[]), [1, 3]);
-        assert_eq!(selected(ROOT, None, &[]), [1, 2, 3]);
-        // A pid means one process, also if another user runs it, unless a user is chosen.
-        assert_eq!(selected(ROOT, None, &["3"]), [3]);
-        assert!(selected(WEB, Some(ROOT), &["3"]).is_empty());
+        }
+    }
 
-        let listing = Listing::select(vec![of(WEB, 1)], &wanted(None, &["daemon"]), ROOT);
-        assert_eq!(
-            (listing.reports.len(), listing.verdict),
-            (0, Verdict::Missing)
-        );
+    /// Returns the supervisors that `caller` selects from three programs named "daemon". `user` is
+    /// the value of `--user`.
+    fn select_as(caller: Uid, user: Option<Uid>, programs: &[&str]) -> Vec<u32> {
+        let reports = vec![daemon_of(WEB, 1), daemon_of(ROOT, 2), daemon_of(WEB, 3)];
+        let listing = Listing::select(reports, &Wanted::new(user, programs), caller);
+        supervisors_where(&listing.reports, |_| true)
+    }
+
+    #[test]
+    fn name_refers_to_programs_of_the_caller_or_of_the_chosen_user() {
+        assert_eq!(select_as(ROOT, None, &["daemon"]), [2]);
+        assert_eq!(select_as(WEB, None, &["daemon"]), [1, 3]);
+        assert_eq!(select_as(ROOT, Some(WEB), &["daemon"]), [1, 3]);
+    }
+
+    #[test]
+    fn list_without_names_covers_all_users_unless_one_is_chosen() {
+        assert_eq!(select_as(ROOT, None, &[]), [1, 2, 3]);
+        assert_eq!(select_as(ROOT, Some(WEB), &[]), [1, 3]);
+    }
+
+    #[test]
+    fn pid_refers_to_a_program_of_any_user_unless_one_is_chosen() {
+        assert_eq!(select_as(ROOT, None, &["3"]), [3]);
+        assert!(select_as(WEB, Some(ROOT), &["3"]).is_empty());
+    }
+
+    #[test]
+    fn name_that_only_another_user_runs_gets_a_note_about_that_user() {
+        let wanted = Wanted::new(None, &["daemon"]);
+
+        let listing = Listing::select(vec![daemon_of(WEB, 1)], &wanted, ROOT);
+
+        assert!(listing.reports.is_empty());
+        assert_eq!(listing.verdict, Verdict::Missing);
+        let note = &listing.notes[0];
         assert!(
-            listing.notes[0].ends_with(" found, only of 33: choose with --user"),
-            "{:?}",
-            listing.notes
+            note.ends_with(" found, only of 33: choose with --user"),
+            "{note}"
         );
     }
 
@@ -366,20 +390,24 @@ mod tests {
     fn supervisor_with_unknown_layout_is_noted() {
         let unknown = Report {
             state: State::Unknown,
-            well: false,
+            is_healthy: false,
             ..Report::example()
         };
-        let listing = Listing::select(vec![unknown], &wanted(None, &[]), WEB);
+
+        let listing = Listing::select(vec![unknown], &Wanted::new(None, &[]), WEB);
+
         assert_eq!(listing.verdict, Verdict::NeedsAttention);
-        assert!(
-            listing.notes[0].contains("daemon (supervisor 123)"),
-            "{:?}",
-            listing.notes
-        );
+        let note = &listing.notes[0];
+        assert!(note.contains("daemon (supervisor 123)"), "{note}");
     }
 
     #[test]
-    fn word_that_means_no_program_gets_a_tip() {
+    fn word_that_matches_no_program_gets_a_tip() {
+        let reports = [Report {
+            spare: Some(457),
+            ..Report::example()
+        }];
+
         for (word, beginning) in [
             ("deamon", "Did you mean \"daemon\"? If it"),
             (
@@ -396,50 +424,30 @@ mod tests {
             ),
             ("457", "That process is the spare"),
         ] {
-            let tip = tip(
-                word,
-                &[Report {
-                    spare: Some(457),
-                    ..Report::example()
-                }],
-            );
+            let tip = tip(word, &reports);
             assert!(tip.starts_with(beginning), "{tip}");
         }
     }
 
-    fn selected(reports: &[Report], word: &str) -> Vec<u32> {
-        resolve(word, reports, &wanted(None, &[word]), WEB)
+    /// Returns the supervisors that `word` refers to when the user `WEB` gives it.
+    fn resolved(reports: &[Report], word: &str) -> Vec<u32> {
+        resolve(word, reports, &Wanted::new(None, &[word]), WEB)
     }
 
     #[test]
-    fn alias_counts_only_if_no_program_has_that_name() {
-        let wrapped = Report {
+    fn alias_counts_only_if_no_program_of_the_user_has_that_name() {
+        let aliased_by = |uid| Report {
             alias: Some("env".to_owned()),
-            supervisor: 1,
-            ..Report::example()
+            ..daemon_of(uid, 1)
         };
-        let real = Report {
+        let named_by = |uid| Report {
             program: "env".to_owned(),
-            supervisor: 2,
-            ..Report::example()
-        };
-        let foreign = Report {
-            uid: ROOT,
-            ..real.clone()
+            ..daemon_of(uid, 2)
         };
 
-        assert_eq!(selected(&[wrapped.clone(), foreign], "env"), [1]);
-        assert_eq!(selected(&[wrapped.clone(), real], "env"), [2]);
-        assert!(
-            selected(
-                &[Report {
-                    uid: ROOT,
-                    ..wrapped
-                }],
-                "env"
-            )
-            .is_empty()
-        );
+        assert_eq!(resolved(&[aliased_by(WEB), named_by(ROOT)], "env"), [1]);
+        assert_eq!(resolved(&[aliased_by(WEB), named_by(WEB)], "env"), [2]);
+        assert!(resolved(&[aliased_by(ROOT)], "env").is_empty());
     }
 
     #[test]
@@ -450,8 +458,8 @@ mod tests {
             ..Report::example()
         };
 
-        assert_eq!(selected(&[Report::example()], "'daemon'"), [123]);
-        assert_eq!(selected(&[Report::example(), quoted], "'daemon'"), [1]);
+        assert_eq!(resolved(&[Report::example()], "'daemon'"), [123]);
+        assert_eq!(resolved(&[Report::example(), quoted], "'daemon'"), [1]);
     }
 
     #[test]
@@ -462,15 +470,16 @@ mod tests {
             candidates_left: 0,
         }];
         let warning = |user, programs: &[&str]| {
-            incomplete_search_warning(&unfinished, &wanted(user, programs), ROOT)
+            incomplete_search_warning(&unfinished, &Wanted::new(user, programs), ROOT)
         };
 
+        let text = warning(None, &[]).unwrap();
         assert!(
-            warning(None, &[])
-                .unwrap()
-                .contains("1 process has too many open files (pid 7)")
+            text.contains("1 process has too many open files (pid 7)"),
+            "{text}"
         );
         assert!(warning(Some(WEB), &["daemon"]).is_some());
+
         assert_eq!(warning(None, &["daemon"]), None);
         assert_eq!(warning(Some(ROOT), &[]), None);
         assert_eq!(warning(Some(WEB), &["123"]), None);

@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cli::{Form, Request, Wanted};
+use cli::{OutputFormat, Request, Wanted};
 use listing::{Listing, Verdict};
 use report::Report;
 use screen::Screen;
@@ -36,16 +36,23 @@ enum Error {
 }
 
 fn main() -> ExitCode {
-    let verdict = run().unwrap_or_else(|error| {
-        match error {
-            Error::Search(error) => warn(&format!("cannot search /proc for supervisors: {error}")),
-            // The reader has seen enough, as in `sam-status | head`.
-            Error::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
-            Error::Output(error) => warn(&format!("cannot write to standard output: {error}")),
+    let verdict = match run() {
+        Ok(verdict) => verdict,
+        Err(error) => {
+            report_error(error);
+            Verdict::Error
         }
-        Verdict::Error
-    });
+    };
     ExitCode::from(verdict as u8)
+}
+
+fn report_error(error: Error) {
+    match error {
+        Error::Search(error) => warn(&format!("cannot search /proc for supervisors: {error}")),
+        // The reader has seen enough, as in `sam-status | head`.
+        Error::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
+        Error::Output(error) => warn(&format!("cannot write to standard output: {error}")),
+    }
 }
 
 fn run() -> Result<Verdict, Error> {
@@ -63,15 +70,15 @@ fn run() -> Result<Verdict, Error> {
     };
 
     match request {
-        Request::List { form, timeout } => list_once(form, timeout, &wanted),
-        Request::Watch { form, pause } => list_repeatedly(form, pause, &wanted),
+        Request::List { format, timeout } => list_once(format, timeout, &wanted),
+        Request::Watch { format, pause } => list_repeatedly(format, pause, &wanted),
         Request::Pid => print_pid(&wanted, |report| report.pid),
         Request::Supervisor => print_pid(&wanted, |report| Some(report.supervisor)),
     }
 }
 
 /// Prints the list as soon as all wanted programs are healthy, or once `timeout` has passed.
-fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Result<Verdict, Error> {
+fn list_once(format: OutputFormat, timeout: Duration, wanted: &Wanted) -> Result<Verdict, Error> {
     let deadline = Instant::now() + timeout;
     let listing = loop {
         let listing = Listing::search(wanted).map_err(Error::Search)?;
@@ -82,32 +89,41 @@ fn list_once(form: Form, timeout: Duration, wanted: &Wanted) -> Result<Verdict, 
     };
 
     warn_all(&listing.messages());
-    let mut text = render(&listing.reports, form, &Screen::of(&io::stdout()));
-    if matches!(form, Form::Table | Form::Wide) && !wanted.programs.is_empty() {
+    let mut text = render(&listing.reports, format, &Screen::new(&io::stdout()));
+    let is_table = matches!(format, OutputFormat::Table | OutputFormat::Wide);
+    if is_table && !wanted.programs.is_empty() {
         for line in listing.reports.iter().filter_map(table::diagnosis_line) {
             text += &format!("\n{line}\n");
         }
     }
     print(&text)?;
 
-    match form {
+    match format {
         // Collecting metrics has succeeded even if they describe a failure.
-        Form::Metrics(_) => Ok(Verdict::Healthy),
+        OutputFormat::Metrics(_) => Ok(Verdict::Healthy),
         _ => Ok(listing.verdict),
     }
 }
 
 /// Prints the list until that fails, for example because the reader has closed the pipe.
-fn list_repeatedly(form: Form, pause: Duration, wanted: &Wanted) -> Result<Verdict, Error> {
+fn list_repeatedly(
+    format: OutputFormat,
+    pause: Duration,
+    wanted: &Wanted,
+) -> Result<Verdict, Error> {
     let mut previous_messages = Vec::new();
     loop {
         let listing = Listing::search(wanted).map_err(Error::Search)?;
         let messages = listing.messages();
-        let screen = Screen::of(&io::stdout());
-        let mut text = render(&listing.reports, form, &screen);
+        let screen = Screen::new(&io::stdout());
+        let mut text = render(&listing.reports, format, &screen);
 
-        if form != Form::Json && screen.is_terminal() {
-            let unhealthy = listing.reports.iter().filter(|report| !report.well).count();
+        if format != OutputFormat::Json && screen.is_terminal() {
+            let unhealthy = listing
+                .reports
+                .iter()
+                .filter(|report| !report.is_healthy)
+                .count();
             let summary = summary(listing.reports.len(), unhealthy);
             let title = format!("{summary}, every {} s", pause.as_secs_f64());
             text = screen.frame(&title, &messages, &text);
@@ -142,7 +158,11 @@ fn print_pid(wanted: &Wanted, pid_of: fn(&Report) -> Option<u32>) -> Result<Verd
     }
 
     let [report] = listing.reports.as_slice() else {
-        let table = render(&listing.reports, Form::Table, &Screen::of(&io::stderr()));
+        let table = render(
+            &listing.reports,
+            OutputFormat::Table,
+            &Screen::new(&io::stderr()),
+        );
         warn(&format!(
             "{} programs are named {:?}; choose one by the pid of its supervisor:\n{}",
             listing.reports.len(),
@@ -164,13 +184,15 @@ fn print_pid(wanted: &Wanted, pid_of: fn(&Report) -> Option<u32>) -> Result<Verd
     Ok(Verdict::Healthy)
 }
 
-fn render(reports: &[Report], form: Form, screen: &Screen) -> String {
-    match form {
-        Form::Json => serde_json::to_string(reports).expect("a report is valid JSON") + "\n",
-        Form::Metrics(format) => metrics::text(reports, format),
-        Form::Table | Form::Wide if reports.is_empty() => String::new(),
-        Form::Table | Form::Wide => {
-            let style = screen.table_style(form == Form::Wide);
+fn render(reports: &[Report], format: OutputFormat, screen: &Screen) -> String {
+    match format {
+        OutputFormat::Json => {
+            serde_json::to_string(reports).expect("a report is valid JSON") + "\n"
+        }
+        OutputFormat::Metrics(dialect) => metrics::text(reports, dialect),
+        OutputFormat::Table | OutputFormat::Wide if reports.is_empty() => String::new(),
+        OutputFormat::Table | OutputFormat::Wide => {
+            let style = screen.table_style(format == OutputFormat::Wide);
             table::lines(reports, style).join("\n") + "\n"
         }
     }

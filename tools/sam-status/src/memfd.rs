@@ -77,32 +77,35 @@ fn mount_id(own_fdinfo: &OwnedFd, file: &OwnedFd) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-
+    use std::io::Write;
     use std::os::fd::AsRawFd;
 
     use super::*;
 
     #[test]
+    fn memfd_is_opened_for_reading() {
+        let opener = MemfdOpener::new().unwrap();
+        let mut memfd = File::from(memfd_create(c"sam-test", MemfdFlags::CLOEXEC).unwrap());
+        memfd.write_all(b"text").unwrap();
+
+        let path = format!("/proc/self/fd/{}", memfd.as_raw_fd());
+        let file = opener.open(CWD, path).unwrap();
+
+        assert_eq!(io::read_to_string(file).unwrap(), "text");
+    }
+
+    #[test]
     fn file_that_is_not_a_memfd_is_not_opened() {
-        let files = MemfdOpener::new().unwrap();
-        let mut memory = File::from(memfd_create(c"sam-test", MemfdFlags::CLOEXEC).unwrap());
-        memory.write_all(b"text").unwrap();
-        let mut text = String::new();
-        files
-            .open(CWD, format!("/proc/self/fd/{}", memory.as_raw_fd()))
-            .unwrap()
-            .read_to_string(&mut text)
-            .unwrap();
-        assert_eq!(text, "text");
-        for other in [
+        let opener = MemfdOpener::new().unwrap();
+
+        for path in [
             "/proc/self/exe",
             "/dev/null",
             "/proc/self/fdinfo/0",
             "/proc/self",
             "/no/such/file",
         ] {
-            assert!(files.open(CWD, other).is_none(), "{other}");
+            assert!(opener.open(CWD, path).is_none(), "{path}");
         }
     }
 }

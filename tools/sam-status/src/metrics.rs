@@ -32,7 +32,7 @@ const GAUGES: [Gauge; 8] = [
     Gauge {
         name: "sam_needs_attention",
         help: "Number of supervised programs that need attention.",
-        value: |report| Some(f64::from(!report.well)),
+        value: |report| Some(f64::from(!report.is_healthy)),
         combine: f64::add,
     },
     Gauge {
@@ -83,6 +83,7 @@ fn ms_to_seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
+/// Returns all metrics about `reports`.
 pub fn text(reports: &[Report], format: Format) -> String {
     let mut groups = Groups::new();
     for report in reports {
@@ -188,35 +189,43 @@ mod tests {
             .collect()
     }
 
+    /// Asserts that each of the `expected` lines appears exactly once in the metrics.
+    fn assert_has_lines(reports: &[Report], expected: &[String]) {
+        let lines = lines(reports);
+        for expected in expected {
+            let count = lines.iter().filter(|&line| line == expected).count();
+            assert_eq!(count, 1, "{expected}\n{lines:#?}");
+        }
+    }
+
     #[test]
     fn programs_with_equal_labels_are_counted_together() {
         let delayed = Report {
             state: State::Delayed,
-            well: false,
+            is_healthy: false,
             supervisor: 124,
             uptime_ms: None,
             heartbeat_age_ms: None,
             ..Report::example()
         };
-        let other = Report {
+        let other_name = Report {
             program: "a\"b".to_owned(),
             service: None,
             ..Report::example()
         };
-        let stranger = Report {
+        let other_user = Report {
             user: "mallory".to_owned(),
             failing: true,
             ..Report::example()
         };
-        let lines = lines(&[Report::example(), delayed, other, stranger]);
-        let labels = "program=\"daemon\",user=\"web\",service=\"daemon.service\"";
-        for expected in [
+        let reports = [Report::example(), delayed, other_name, other_user];
+
+        let labels = r#"program="daemon",user="web",service="daemon.service""#;
+        let of_both = [
             format!("sam_programs{{{labels},state=\"running\"}} 1"),
             format!("sam_programs{{{labels},state=\"delayed\"}} 1"),
             format!("sam_programs{{{labels},state=\"warned\"}} 0"),
             format!("sam_failing{{{labels}}} 0"),
-            "sam_failing{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 1"
-                .to_owned(),
             format!("sam_needs_attention{{{labels}}} 1"),
             format!("sam_restarts_total{{{labels},supervisor=\"123\"}} 3"),
             format!("sam_restarts_total{{{labels},supervisor=\"124\"}} 3"),
@@ -226,31 +235,37 @@ mod tests {
             format!("sam_interval_seconds{{{labels}}} 2"),
             format!("sam_last_end_timestamp_seconds{{{labels}}} 1000"),
             format!("sam_library_old{{{labels}}} 0"),
-            "sam_restarts_total{program=\"daemon\",user=\"mallory\",service=\"daemon.service\"} 3"
-                .to_owned(),
-            "sam_needs_attention{program=\"a\\\"b\",user=\"web\",service=\"\"} 0".to_owned(),
-        ] {
-            assert_eq!(
-                lines.iter().filter(|line| **line == expected).count(),
-                1,
-                "{expected}\n{lines:#?}"
-            );
-        }
+        ];
+        assert_has_lines(&reports, &of_both);
+
+        let labels = r#"program="daemon",user="mallory",service="daemon.service""#;
+        let of_other_user = [
+            format!("sam_failing{{{labels}}} 1"),
+            format!("sam_restarts_total{{{labels}}} 3"),
+        ];
+        assert_has_lines(&reports, &of_other_user);
+
+        let labels = r#"program="a\"b",user="web",service="""#;
+        assert_has_lines(&reports, &[format!("sam_needs_attention{{{labels}}} 0")]);
+    }
+
+    /// Returns the lines about `report` without their last word, which is the value of a sample.
+    fn series(report: Report) -> Vec<String> {
+        lines(&[report])
+            .iter()
+            .filter_map(|line| line.rsplit_once(' '))
+            .map(|(series, _value)| series.to_owned())
+            .collect()
     }
 
     #[test]
     fn labels_do_not_change_when_a_program_is_restarted() {
-        let labels = |report: Report| -> Vec<String> {
-            let lines = lines(&[report]).into_iter();
-            lines
-                .filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned()))
-                .collect()
-        };
         let restarted = Report {
             instance: Some(9),
             pid: Some(8),
             ..Report::example()
         };
-        assert_eq!(labels(restarted), labels(Report::example()));
+
+        assert_eq!(series(restarted), series(Report::example()));
     }
 }

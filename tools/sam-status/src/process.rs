@@ -99,11 +99,11 @@ impl Process {
             return Some(ClockOffsets::default());
         }
 
-        let ours = self.clock_offsets()?;
-        let theirs = other.clock_offsets()?;
+        let offsets = self.clock_offsets()?;
+        let other_offsets = other.clock_offsets()?;
         Some(ClockOffsets {
-            monotonic: ours.monotonic.saturating_sub(theirs.monotonic),
-            since_boot: ours.since_boot.saturating_sub(theirs.since_boot),
+            monotonic: offsets.monotonic.saturating_sub(other_offsets.monotonic),
+            boottime: offsets.boottime.saturating_sub(other_offsets.boottime),
         })
     }
 
@@ -127,6 +127,7 @@ impl Process {
             .find_map(|pid| self.matching_child(pid, inner_pid))
     }
 
+    /// Returns the process `pid` if it is a child of this one and has `inner_pid` in its namespace.
     fn matching_child(&self, pid: u32, inner_pid: i32) -> Option<Child> {
         let process = Process::open(pid)?;
         let status = process.read("status")?;
@@ -194,6 +195,7 @@ impl Child {
             return Some(self.pid());
         }
 
+        // The guard's child is the agent. Search the agent's descendants breadth first.
         let agent = Process::open(*self.process.children().first()?)?;
         let mut queue = VecDeque::from(agent.children());
         for _ in 0..MAX_DESCENDANTS {
@@ -253,7 +255,7 @@ fn filesystem_uid(status: &str) -> Option<Uid> {
 fn parse_clock_offsets(text: &str) -> Option<ClockOffsets> {
     Some(ClockOffsets {
         monotonic: clock_offset_ns(text, "monotonic")?,
-        since_boot: clock_offset_ns(text, "boottime")?,
+        boottime: clock_offset_ns(text, "boottime")?,
     })
 }
 
@@ -267,6 +269,7 @@ fn clock_offset_ns(text: &str, clock: &str) -> Option<i64> {
 
 /// Extracts the innermost systemd service from /proc/PID/cgroup (cgroups(7)).
 fn parse_service(cgroups: &str) -> Option<String> {
+    // Each line is ID:CONTROLLERS:PATH. user@UID.service is only the user's service manager.
     cgroups
         .lines()
         .filter_map(|line| line.splitn(3, ':').nth(2))
@@ -307,13 +310,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn process_in_namespaces_has_one_pid_for_each() {
+    fn innermost_pid_is_the_last_one_in_nspid() {
         assert_eq!(
             innermost_pid("Name:\tx\nPid:\t7\nPPid:\t1\nNSpid:\t7\n"),
             Some(7)
         );
         assert_eq!(innermost_pid("NSpid:\t4711\t12\t1\nNSpgid:\t1\n"), Some(1));
         assert_eq!(innermost_pid("Name:\tx\n"), None);
+    }
+
+    #[test]
+    fn parent_pid_is_read_from_ppid() {
         assert_eq!(
             parent_pid("Name:\tx\nPid:\t7\nPPid:\t5\nNSpid:\t7\n"),
             Some(5)
@@ -338,9 +345,14 @@ mod tests {
         let text = "monotonic      100000         5\nboottime           -1 999999999\n";
         let offsets = ClockOffsets {
             monotonic: 100_000_000_000_005,
-            since_boot: -1,
+            boottime: -1,
         };
+
         assert_eq!(parse_clock_offsets(text), Some(offsets));
+    }
+
+    #[test]
+    fn clock_offsets_that_overflow_or_are_missing_are_unknown() {
         assert_eq!(
             parse_clock_offsets("monotonic 9223372036854775807 0\nboottime 0 0\n"),
             None
@@ -383,16 +395,20 @@ mod tests {
                 format!("{start}\n{start}/usr/lib/x86_64-linux-gnu/{file}\n{start}[stack]\n");
             mapped_files(mappings.as_bytes()).any(is_deleted_library)
         };
-        assert!(was_replaced("libsam.so.4.4.0 (deleted)") && was_replaced("libsam.so.4 (deleted)"));
-        assert!(!was_replaced("libsam.so.4.4.0") && !was_replaced("libsample.so.4 (deleted)"));
+
+        assert!(was_replaced("libsam.so.4.4.0 (deleted)"));
+        assert!(was_replaced("libsam.so.4 (deleted)"));
+        assert!(!was_replaced("libsam.so.4.4.0"));
+        assert!(!was_replaced("libsample.so.4 (deleted)"));
     }
 
     #[test]
     fn mapped_file_is_found() {
         let mappings = Process::current().unwrap().mappings();
-        let program = std::env::current_exe().unwrap();
-        assert!(may_have_mapped(&mappings, |file| file
-            == program.as_os_str().as_encoded_bytes()));
+        let executable = std::env::current_exe().unwrap();
+        let executable = executable.as_os_str().as_encoded_bytes();
+
+        assert!(may_have_mapped(&mappings, |file| file == executable));
         assert!(!may_have_mapped(&mappings, |file| file == b"/no/such/file"));
     }
 }

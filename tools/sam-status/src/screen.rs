@@ -28,7 +28,7 @@ struct Size {
 }
 
 impl Screen {
-    pub fn of(output: &(impl AsFd + IsTerminal)) -> Screen {
+    pub fn new(output: &(impl AsFd + IsTerminal)) -> Screen {
         if !output.is_terminal() {
             return Screen {
                 size: None,
@@ -121,6 +121,7 @@ mod tests {
     fn frame_keeps_the_heading_and_cuts_the_table_off_at_the_height() {
         let notes = ["note".to_owned()];
         let table = "HEAD\na\nb\nc\n";
+
         assert_eq!(
             shown(&screen(7).frame("sum", &notes, table)),
             ["sum", "note", "HEAD", "a", "b", "c"]
@@ -136,14 +137,15 @@ mod tests {
     fn wide_table_has_no_limit() {
         assert_eq!(screen(9).table_style(false).width, Some(80));
         assert_eq!(screen(9).table_style(true).width, None);
-        assert_eq!(
-            Screen {
-                size: None,
-                color: false
-            }
-            .table_style(false)
-            .width,
-            None
-        );
+    }
+
+    #[test]
+    fn table_has_no_limit_if_the_output_is_not_a_terminal() {
+        let pipe = Screen {
+            size: None,
+            color: false,
+        };
+
+        assert_eq!(pipe.table_style(false).width, None);
     }
 }

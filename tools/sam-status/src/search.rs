@@ -13,7 +13,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::os::fd::OwnedFd;
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{fs, io, iter, thread};
+use std::{fs, io, thread};
 
 use nix::unistd::Uid;
 use rustix::fs::{FileType, RawDir, readlinkat_raw};
@@ -89,15 +89,7 @@ pub fn supervisors(named_pids: &[u32]) -> io::Result<Search> {
         }
     }
 
-    // Users get equal shares, so that one user's processes cannot hide another's. Those with few
-    // processes go first, because they tend to leave part of their share to the others.
-    let mut groups: Vec<Vec<Unfinished>> = remaining_by_user.into_values().collect();
-    groups.sort_by_key(Vec::len);
-    share_budget(SECOND_PASS_DESCRIPTORS, &groups, |processes, budget| {
-        share_budget(budget, processes, |&process, budget| {
-            search.second_pass(&reader, process, budget)
-        })
-    });
+    search.share_second_pass(&reader, remaining_by_user.into_values().collect());
 
     search.supervisors.sort_by_key(|found| found.pid);
     search.unfinished.sort_by_key(|process| process.pid);
@@ -131,10 +123,13 @@ enum Outcome {
     Unfinished(Unfinished),
 }
 
+/// Examines the lowest descriptors of a process. Returns `None` if it is not a supervisor.
 fn first_pass(reader: &Reader, pid: u32) -> Option<Outcome> {
     let scan = Scan::open(reader, pid, FIRST_PASS_DESCRIPTORS, MAX_CANDIDATES)?;
-    if let Stop::Found(found) = scan.in_order().break_value()? {
-        return Some(Outcome::Found(found));
+    match scan.in_order() {
+        Break(Stop::Found(found)) => return Some(Outcome::Found(found)),
+        Break(Stop::LimitReached) => {}
+        Continue(()) => return None,
     }
 
     // A supervisor has its status page mapped. This rules out servers with many connections.
@@ -149,6 +144,24 @@ fn first_pass(reader: &Reader, pid: u32) -> Option<Outcome> {
 }
 
 impl Search {
+    /// Divides the budget of the second pass among `groups`, each of which has one user's
+    /// processes.
+    fn share_second_pass(&mut self, reader: &Reader, mut groups: Vec<Vec<Unfinished>>) {
+        // Users get equal shares, so that one user's processes cannot hide another's. Those with
+        // few processes go first, because they tend to leave part of their share to the others.
+        groups.sort_by_key(Vec::len);
+
+        share_budget(
+            SECOND_PASS_DESCRIPTORS,
+            &groups,
+            |processes, user_budget| {
+                share_budget(user_budget, processes, |&process, process_budget| {
+                    self.second_pass(reader, process, process_budget)
+                })
+            },
+        );
+    }
+
     /// Searches one process again. Returns how many descriptors it has examined.
     fn second_pass(&mut self, reader: &Reader, process: Unfinished, budget: usize) -> usize {
         if budget == 0 || process.candidates_left == 0 {
@@ -263,6 +276,7 @@ impl<'a> Scan<'a> {
     }
 }
 
+/// Decrements `allowance`, or stops the scan if it is used up.
 fn take_one(allowance: &Cell<usize>) -> ControlFlow<Stop> {
     let Some(left) = allowance.get().checked_sub(1) else {
         return Break(Stop::LimitReached);
@@ -275,10 +289,16 @@ fn take_one(allowance: &Cell<usize>) -> ControlFlow<Stop> {
 fn in_parallel<T: Sync, R: Send>(items: &[T], visit: impl Fn(&T) -> Option<R> + Sync) -> Vec<R> {
     let next_index = AtomicUsize::new(0);
     let work = || -> Vec<R> {
-        iter::from_fn(|| items.get(next_index.fetch_add(1, Ordering::Relaxed)))
-            .filter_map(&visit)
-            .collect()
+        let mut results = Vec::new();
+        loop {
+            let index = next_index.fetch_add(1, Ordering::Relaxed);
+            let Some(item) = items.get(index) else {
+                return results;
+            };
+            results.extend(visit(item));
+        }
     };
+
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);
     let threads = cpus.min(items.len() / PROCESSES_PER_THREAD);
 
@@ -304,12 +324,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_item_is_looked_at_once() {
-        for number in [0, 1, 10 * PROCESSES_PER_THREAD] {
-            let items: Vec<usize> = (0..number).collect();
+    fn parallel_search_visits_each_item_once() {
+        for count in [0, 1, 10 * PROCESSES_PER_THREAD] {
+            let items: Vec<usize> = (0..count).collect();
+
             let mut found = in_parallel(&items, |&item| (item % 3 == 0).then_some(item));
+
             found.sort_unstable();
-            assert_eq!(found, (0..number).step_by(3).collect::<Vec<_>>());
+            assert_eq!(found, (0..count).step_by(3).collect::<Vec<_>>());
         }
     }
 
@@ -320,6 +342,7 @@ mod tests {
             offers.push(share);
             wanted.min(share)
         });
+
         assert_eq!(offers, [30, 40, 40]);
         assert_eq!(spent, 90);
     }

@@ -43,7 +43,7 @@ pub enum State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// The program is failing, or its health is unknown.
-    Trouble,
+    Critical,
     /// The state is a problem only if it lasts.
     Attention,
     None,
@@ -94,7 +94,7 @@ impl State {
     pub fn urgency(self) -> Urgency {
         match self {
             State::BeingKilled | State::Warned | State::Unwatched | State::Unknown => {
-                Urgency::Trouble
+                Urgency::Critical
             }
             State::Delayed
             | State::Starting
@@ -109,7 +109,7 @@ impl State {
     }
 
     /// Derives the state from the supervisor's status page and the instance's control page.
-    pub fn of(status: &Status<String>, view: Option<View>) -> State {
+    pub fn new(status: &Status<String>, view: Option<View>) -> State {
         let Some(activity) = status.activity else {
             return State::Unknown;
         };
@@ -121,7 +121,7 @@ impl State {
             Activity::Warned => State::Warned,
             Activity::Ending => State::BeingKilled,
             Activity::Dying => State::Dying,
-            Activity::Watched => view.map_or(State::Starting, State::of_instance),
+            Activity::Watched => view.map_or(State::Starting, State::from_control_page),
         };
 
         let stop_was_requested = status.end_is_final == Some(true);
@@ -131,11 +131,11 @@ impl State {
         state
     }
 
-    fn of_instance(view: View) -> State {
+    fn from_control_page(view: View) -> State {
         match view.phase {
             Phase::Waiting => State::WaitingForQuorum,
             Phase::Finalized => State::Finalized,
-            _ if view.held => State::Held,
+            Phase::Registered | Phase::Started | Phase::Stopped if view.held => State::Held,
             Phase::Registered | Phase::Started | Phase::Stopped if view.stopping => State::Stopping,
             Phase::Registered | Phase::Started if view.starting => State::Starting,
             Phase::Registered => State::Registered,
@@ -156,9 +156,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states_are_ordered_by_their_urgency() {
+    fn list_of_all_states_is_complete_and_in_order() {
         let positions = State::ALL.iter().map(|&state| state as usize);
+
         assert!(positions.eq(0..=State::Finalized as usize));
+    }
+
+    #[test]
+    fn states_are_ordered_by_their_urgency() {
         assert!(State::ALL.map(State::urgency).is_sorted());
     }
 }

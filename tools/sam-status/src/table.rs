@@ -3,7 +3,7 @@
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width};
 
-use crate::report::{LastDiagnosis, LastEvent, Report};
+use crate::report::{LastEvent, Report};
 use crate::state::{State, Urgency};
 
 struct Column {
@@ -19,6 +19,7 @@ struct Column {
 
 const NEVER_TRUNCATED: u16 = u16::MAX;
 
+/// Returns a left-aligned column whose text may be truncated to `width`.
 const fn text(heading: &'static str, rank: u8, width: u16) -> Column {
     Column {
         heading,
@@ -29,6 +30,7 @@ const fn text(heading: &'static str, rank: u8, width: u16) -> Column {
     }
 }
 
+/// Returns a right-aligned column that is never truncated.
 const fn number(heading: &'static str, rank: u8) -> Column {
     Column {
         alignment: CellAlignment::Right,
@@ -115,29 +117,34 @@ pub fn lines(reports: &[Report], style: Style) -> Vec<String> {
         .map(|line| line.trim_end().to_owned())
         .collect();
     if style.color {
-        lines[0] = format!("{BOLD}{}{RESET}", lines[0]);
-        for (line, report) in lines[1..].iter_mut().zip(reports) {
-            *line = with_colored_state(line, report);
-        }
+        add_color(&mut lines, &reports);
     }
     lines
 }
 
+/// Makes the heading bold, and colours the state in the line of each report.
+fn add_color(lines: &mut [String], reports: &[&Report]) {
+    lines[0] = format!("{BOLD}{}{RESET}", lines[0]);
+    for (line, report) in lines[1..].iter_mut().zip(reports) {
+        *line = with_colored_state(line, report);
+    }
+}
+
 /// Returns the line about the program's latest hang, if it has had one.
 pub fn diagnosis_line(report: &Report) -> Option<String> {
-    let LastDiagnosis {
-        instance,
-        what,
-        age_ms,
-        ..
-    } = report.last_diagnosis.as_ref()?;
-    let when = age_ms.map_or(String::new(), |ms| format!(" {} ago", age(ms)));
+    let diagnosis = report.last_diagnosis.as_ref()?;
+    let when = match diagnosis.age_ms {
+        Some(ms) => format!(" {} ago", age(ms)),
+        None => String::new(),
+    };
+
     Some(format!(
-        "{}: instance {instance} was stuck{when}: {what}",
-        report.program
+        "{}: instance {} was stuck{when}: {}",
+        report.program, diagnosis.instance, diagnosis.what
     ))
 }
 
+/// Sets the padding, the alignment and the width of each column.
 fn lay_out(table: &mut Table, terminal_width: Option<u16>) {
     let widths = terminal_width.map(|width| fit_columns(&table.column_max_content_widths(), width));
 
@@ -145,10 +152,14 @@ fn lay_out(table: &mut Table, terminal_width: Option<u16>) {
         let gap = gap_after(index);
         column.set_padding((0, gap));
         column.set_cell_alignment(COLUMNS[index].alignment);
-        column.set_constraint(match widths.map(|widths| widths[index]) {
-            None => ColumnConstraint::ContentWidth,
-            Some(None) => ColumnConstraint::Hidden,
-            Some(Some(width)) => ColumnConstraint::Absolute(Width::Fixed(width + gap)),
+
+        let Some(widths) = widths else {
+            column.set_constraint(ColumnConstraint::ContentWidth);
+            continue;
+        };
+        column.set_constraint(match widths[index] {
+            Some(width) => ColumnConstraint::Absolute(Width::Fixed(width + gap)),
+            None => ColumnConstraint::Hidden,
         });
     }
 }
@@ -240,7 +251,7 @@ fn library(report: &Report) -> String {
 }
 
 fn last_event(event: &LastEvent) -> String {
-    let what = without_subject(&event.what);
+    let what = shorten_log_line(&event.what);
     match event.age_ms {
         Some(ms) => format!("{} ago: {what}", age(ms)),
         None => format!("{OTHER_CLOCKS}: {what}"),
@@ -249,7 +260,7 @@ fn last_event(event: &LastEvent) -> String {
 
 /// Removes what other columns already say from a log line: a leading `instance 3 (pid 455) `, and
 /// whether a restart followed.
-fn without_subject(line: &str) -> &str {
+fn shorten_log_line(line: &str) -> &str {
     let line = REDUNDANT_SUFFIXES
         .iter()
         .find_map(|suffix| line.strip_suffix(suffix))
@@ -260,19 +271,28 @@ fn without_subject(line: &str) -> &str {
 fn strip_instance_prefix(line: &str) -> Option<&str> {
     let (_instance, rest) = line.strip_prefix("instance ")?.split_once(" (pid ")?;
     let (pid, rest) = rest.split_once(") ")?;
-    pid.bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then_some(rest)
+
+    let is_number = pid.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then_some(rest)
 }
 
 /// Formats a duration in the largest suitable unit, from milliseconds to days.
 fn age(ms: u64) -> String {
-    match ms / 1000 {
-        0 => format!("{ms} ms"),
-        seconds @ 1..120 => format!("{seconds} s"),
-        seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
-        seconds => format!("{} d", seconds / 86_400),
+    let seconds = ms / 1000;
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    let days = hours / 24;
+
+    if days >= 2 {
+        format!("{days} d")
+    } else if hours >= 2 {
+        format!("{hours} h")
+    } else if minutes >= 2 {
+        format!("{minutes} min")
+    } else if seconds >= 1 {
+        format!("{seconds} s")
+    } else {
+        format!("{ms} ms")
     }
 }
 
@@ -288,7 +308,7 @@ fn precise_age(ms: u64) -> String {
 /// Colours the state in a finished line of the table according to its urgency.
 fn with_colored_state(line: &str, report: &Report) -> String {
     let color = match report.urgency() {
-        Urgency::Trouble => RED,
+        Urgency::Critical => RED,
         Urgency::Attention => YELLOW,
         Urgency::None => GREEN,
     };
@@ -309,6 +329,7 @@ fn with_colored_state(line: &str, report: &Report) -> String {
     format!("{program}{colored}")
 }
 
+/// Returns the length in bytes of the longest prefix that `a` and `b` share.
 fn common_prefix_len(a: &str, b: &str) -> usize {
     a.chars()
         .zip(b.chars())
@@ -322,23 +343,21 @@ mod tests {
     use super::*;
 
     fn plain(reports: &[Report], width: Option<u16>) -> String {
-        lines(
-            reports,
-            Style {
-                width,
-                color: false,
-            },
-        )
-        .join("\n")
+        let color = false;
+        lines(reports, Style { width, color }).join("\n")
+    }
+
+    fn colored(report: Report, width: Option<u16>) -> Vec<String> {
+        lines(&[report], Style { width, color: true })
     }
 
     /// Returns a program that runs, one that fails and one that waits for its restart.
-    fn three() -> [Report; 3] {
+    fn example_reports() -> [Report; 3] {
         let failing = Report {
             program: "/long/name/of/a/program".to_owned(),
             supervisor: 1_234_567,
             failing: true,
-            well: false,
+            is_healthy: false,
             restarts: Some(1234),
             recent_restarts: Some(57),
             uptime_ms: Some(33),
@@ -348,7 +367,7 @@ mod tests {
             program: "d".to_owned(),
             supervisor: 9,
             state: State::Delayed,
-            well: false,
+            is_healthy: false,
             pid: None,
             uptime_ms: None,
             heartbeat_age_ms: None,
@@ -364,7 +383,7 @@ mod tests {
     #[test]
     fn table_without_a_width_has_all_columns_in_full() {
         assert_eq!(
-            plain(&three(), None),
+            plain(&example_reports(), None),
             "\
 PROGRAM                  STATE    SUPERVISOR  PID  USER  INSTANCE  UPTIME  RESTARTS  RECENT  HEARTBEAT     LEFT  INTERVAL  POLICY        LIBRARY  SPARE  LAST
 /long/name/of/a/program  failing     1234567  456  web          4   33 ms      1234      57     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9        -  61 s ago: died of SIGABRT (core requested)
@@ -376,7 +395,7 @@ daemon                   running         123  456  web          4    61 s       
     #[test]
     fn narrow_table_has_the_most_important_columns() {
         assert_eq!(
-            plain(&three(), Some(60)),
+            plain(&example_reports(), Some(60)),
             "\
 PROGRAM                  STATE    SUPERVISOR  PID  USER
 /long/name/of/a/program  failing     1234567  456  web
@@ -384,7 +403,7 @@ d                        delayed           9    -  web
 daemon                   running         123  456  web"
         );
         assert_eq!(
-            plain(&three(), Some(80)),
+            plain(&example_reports(), Some(80)),
             "\
 PROGRAM       STATE    SUPERVISOR  PID  USER  LAST
 /long/name/…  failing     1234567  456  web   61 s ago: died of SIGABRT (core…
@@ -395,32 +414,33 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
     #[test]
     fn failing_program_is_shown_with_its_state_unless_it_runs() {
-        let shown = |state, failing| {
-            super::state(&Report {
+        for (state, failing, shown) in [
+            (State::Registered, true, "failing, registered"),
+            (State::Running, true, "failing"),
+            (State::Registered, false, "registered"),
+        ] {
+            let report = Report {
                 state,
                 failing,
                 ..Report::example()
-            })
-        };
-        assert_eq!(shown(State::Registered, true), "failing, registered");
-        assert_eq!(shown(State::Running, true), "failing");
-        assert_eq!(shown(State::Registered, false), "registered");
-        let registered = Report {
+            };
+
+            assert_eq!(super::state(&report), shown);
+        }
+    }
+
+    #[test]
+    fn only_the_word_failing_is_colored_in_the_state_of_a_failing_program() {
+        let report = Report {
             state: State::Registered,
             failing: true,
             ..Report::example()
         };
-        let lines = lines(
-            &[registered],
-            Style {
-                width: None,
-                color: true,
-            },
-        );
-        assert!(
-            lines[1].starts_with("daemon   \x1b[31mfailing\x1b[0m, registered  "),
-            "{lines:?}"
-        );
+
+        let lines = colored(report, None);
+
+        let beginning = "daemon   \x1b[31mfailing\x1b[0m, registered  ";
+        assert!(lines[1].starts_with(beginning), "{lines:?}");
     }
 
     #[test]
@@ -433,28 +453,24 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
             time_left_ms: None,
             ..Report::example()
         };
+
         let text = plain(&[other], None);
+
         assert_eq!(text.matches("other clock").count(), 4, "{text}");
-        assert!(
-            text.contains(" 2000 ms ") && text.contains("  61 s ago: "),
-            "{text}"
-        );
+        assert!(text.contains(" 2000 ms "), "{text}");
+        assert!(text.contains("  61 s ago: "), "{text}");
     }
 
     #[test]
     fn no_line_is_wider_than_the_terminal() {
-        let mut reports = three().to_vec();
+        let mut reports = example_reports().to_vec();
         reports[0].program = "程序".repeat(20);
         reports[1].user = "a-user-of-a-directory@example.org".to_owned();
-        (reports[2].state, reports[2].failing) = (State::WaitingForQuorum, true);
+        reports[2].state = State::WaitingForQuorum;
+        reports[2].failing = true;
+
         for width in 30..300 {
-            for line in lines(
-                &reports,
-                Style {
-                    width: Some(width),
-                    color: false,
-                },
-            ) {
+            for line in plain(&reports, Some(width)).lines() {
                 assert!(line.chars().count() <= width.into(), "{width}: {line}");
             }
         }
@@ -466,11 +482,9 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
             program: "running  running".to_owned(),
             ..Report::example()
         };
-        let style = Style {
-            width: Some(110),
-            color: true,
-        };
-        let lines = lines(&[report], style);
+
+        let lines = colored(report, Some(110));
+
         assert!(lines[0].starts_with("\x1b[1mPROGRAM"), "{lines:?}");
         assert!(
             lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "),
@@ -493,28 +507,23 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
             ),
             ("quorum lost", "quorum lost"),
         ] {
-            assert_eq!(without_subject(line), shown);
+            assert_eq!(shorten_log_line(line), shown);
         }
     }
 
     #[test]
     fn age_is_formatted_with_the_largest_suitable_unit() {
-        let ages = [
-            999,
-            1000,
-            119_999,
-            120_000,
-            7_199_999,
-            7_200_000,
-            172_799_999,
-            172_800_000,
-        ]
-        .map(age);
-        assert_eq!(
-            ages,
-            [
-                "999 ms", "1 s", "119 s", "2 min", "119 min", "2 h", "47 h", "2 d"
-            ]
-        );
+        for (ms, text) in [
+            (999, "999 ms"),
+            (1000, "1 s"),
+            (119_999, "119 s"),
+            (120_000, "2 min"),
+            (7_199_999, "119 min"),
+            (7_200_000, "2 h"),
+            (172_799_999, "47 h"),
+            (172_800_000, "2 d"),
+        ] {
+            assert_eq!(age(ms), text);
+        }
     }
 }

@@ -1,0 +1,419 @@
+//! Tests of the reports that follow from given status and control pages.
+
+use libsam::engine::control_page::View;
+use libsam::engine::status_page::{RecentRestarts, Status};
+
+use super::*;
+use crate::clocks::ClockOffsets;
+
+/// A millisecond, in nanoseconds.
+const MS: u64 = 1_000_000;
+
+const NOW: Now = Now {
+    monotonic: 10_000 * MS,
+    boottime: 20_000 * MS,
+    realtime: 1_005_000 * MS,
+};
+
+/// The time of a heartbeat that is 300 ms old.
+const RECENT_HEARTBEAT: u64 = 9_700 * MS;
+
+/// The phases in which an instance needs no attention.
+const HEALTHY_PHASES: [Phase; 4] = [
+    Phase::Registered,
+    Phase::Started,
+    Phase::Stopped,
+    Phase::Finalized,
+];
+
+/// A status page without the activity of the supervisor. Its deadline is 700 ms after [`NOW`].
+const PAGE: &str = concat!(
+    "written\n",
+    concat!("library ", env!("CARGO_PKG_VERSION"), "\n"),
+    "policy restart+cmap\n",
+    "interval_ms 2000\n",
+    "until_ns 10700000000\n",
+    "instance 4\n",
+    "pid 3\n",
+    "born_ns 12500000000\n",
+    "end_is_final false\n",
+    "restarts 3\n",
+    "recent_restarts 0 0 0 0 0 0 0 0 0 0 0\n",
+    "end_instance 3\n",
+    "end_pid 455\n",
+    "end_at_ns 15000000000\n",
+    "end_reason exited\n",
+    "end_exit_code 3\n",
+    "last_at_ns 15000000000\n",
+    "last instance 3 (pid 455) exited 3\n",
+);
+
+/// Returns a supervisor with the status page [`PAGE`] and the control page `view`.
+fn supervisor(activity: Activity, view: Option<View>) -> Found {
+    Found {
+        pid: 123,
+        user: Uid::from_raw(33),
+        clocks: Some(ClockOffsets::default()),
+        program: "daemon".to_owned(),
+        service: None,
+        library_was_replaced: false,
+        instance: Some(456),
+        spare: None,
+        status: Status {
+            activity: Some(activity),
+            ..Status::read(PAGE.as_bytes())
+        },
+        view,
+        seen_at: NOW,
+    }
+}
+
+fn view(phase: Phase, heartbeat_ns: u64) -> Option<View> {
+    Some(View {
+        phase,
+        heartbeat: Some(MonotonicTime::from_ns(heartbeat_ns)),
+        ..View::NO_INSTANCE
+    })
+}
+
+fn report(activity: Activity, view: Option<View>) -> Report {
+    Report::new(&supervisor(activity, view))
+}
+
+/// Returns a supervisor whose instance is running and healthy.
+fn running() -> Found {
+    supervisor(Activity::Watched, view(Phase::Started, RECENT_HEARTBEAT))
+}
+
+/// Returns a supervisor that has just restarted its program this number of times.
+fn restarted(restarts: u64) -> Found {
+    let mut found = running();
+    let recent = found.status.recent_restarts.as_mut().unwrap();
+    for _ in 0..restarts {
+        recent.count(MonotonicTime::from_ns(NOW.monotonic));
+    }
+    found
+}
+
+#[test]
+fn time_left_is_the_time_until_the_next_action() {
+    for (activity, phase, expected) in [
+        (Activity::Watched, Phase::Started, Some(1700)),
+        (Activity::Watched, Phase::Registered, None),
+        (Activity::Watched, Phase::Stopped, None),
+        (Activity::Warned, Phase::Started, Some(700)),
+        (Activity::Ending, Phase::Started, Some(700)),
+        (Activity::Pausing, Phase::Registered, Some(700)),
+        (Activity::Held, Phase::Started, None),
+    ] {
+        let report = report(activity, view(phase, RECENT_HEARTBEAT));
+
+        assert_eq!(report.time_left_ms, expected, "{activity:?} {phase:?}");
+    }
+}
+
+#[test]
+fn overdue_heartbeat_leaves_no_time() {
+    let report = report(Activity::Watched, view(Phase::Started, 1000 * MS));
+
+    assert_eq!(report.time_left_ms, Some(0));
+    assert_eq!(report.heartbeat_age_ms, Some(9000));
+}
+
+#[test]
+fn heartbeat_from_the_future_is_ignored() {
+    let report = report(Activity::Watched, view(Phase::Started, u64::MAX));
+
+    assert_eq!(report.time_left_ms, Some(0));
+    assert_eq!(report.heartbeat_age_ms, None);
+}
+
+#[test]
+fn watched_instance_is_healthy_unless_it_waits_for_quorum_or_has_no_control_page() {
+    for phase in HEALTHY_PHASES {
+        let report = report(Activity::Watched, view(phase, RECENT_HEARTBEAT));
+        assert!(report.is_healthy, "{phase:?}");
+    }
+
+    assert!(!report(Activity::Watched, view(Phase::Waiting, RECENT_HEARTBEAT)).is_healthy);
+    assert!(!report(Activity::Watched, None).is_healthy);
+}
+
+#[test]
+fn program_is_unhealthy_while_its_supervisor_does_anything_but_watch() {
+    for activity in [
+        Activity::Launching,
+        Activity::Warned,
+        Activity::Ending,
+        Activity::Held,
+        Activity::Pausing,
+        Activity::Over,
+    ] {
+        let report = report(activity, view(Phase::Started, RECENT_HEARTBEAT));
+
+        assert!(!report.is_healthy, "{activity:?}");
+    }
+}
+
+#[test]
+fn program_that_was_asked_to_stop_is_unhealthy() {
+    for phase in HEALTHY_PHASES {
+        let mut found = supervisor(Activity::Watched, view(phase, RECENT_HEARTBEAT));
+        found.status.end_is_final = Some(true);
+
+        let report = Report::new(&found);
+
+        assert_eq!(report.state, State::ToldToEnd, "{phase:?}");
+        assert!(!report.is_healthy, "{phase:?}");
+    }
+}
+
+#[test]
+fn program_whose_supervisor_does_not_act_on_silence_is_not_watched() {
+    // The warning is due after 2000 ms, and may be late by that interval and one second.
+    for (silent_ms, state, is_healthy) in [
+        (2500, State::Running, true),
+        (4900, State::Running, true),
+        (5100, State::Unwatched, false),
+    ] {
+        let heartbeat = NOW.monotonic - silent_ms * MS;
+
+        let report = report(Activity::Watched, view(Phase::Started, heartbeat));
+
+        assert_eq!(report.state, state, "{silent_ms} ms");
+        assert_eq!(report.is_healthy, is_healthy, "{silent_ms} ms");
+    }
+}
+
+#[test]
+fn program_whose_supervisor_misses_its_next_step_is_not_watched() {
+    // The next step is due at 10,700 ms, and may be late by the interval and one second.
+    for activity in [Activity::Warned, Activity::Ending, Activity::Pausing] {
+        let mut found = supervisor(activity, view(Phase::Started, 0));
+
+        found.seen_at.monotonic = 13_600 * MS;
+        assert_ne!(Report::new(&found).state, State::Unwatched, "{activity:?}");
+
+        found.seen_at.monotonic = 13_800 * MS;
+        assert_eq!(Report::new(&found).state, State::Unwatched, "{activity:?}");
+    }
+}
+
+#[test]
+fn running_program_is_failing_from_the_third_recent_restart() {
+    for (restarts, is_failing) in [(2, false), (3, true)] {
+        let report = Report::new(&restarted(restarts));
+
+        assert_eq!(report.state, State::Running);
+        assert_eq!(report.recent_restarts, Some(restarts));
+        assert_eq!(report.failing, is_failing, "{restarts} restarts");
+        assert_eq!(report.is_healthy, !is_failing, "{restarts} restarts");
+    }
+}
+
+#[test]
+fn restarts_no_longer_count_after_five_minutes() {
+    let mut found = restarted(3);
+    found.seen_at.monotonic += 300_000 * MS;
+    found.view = view(Phase::Started, found.seen_at.monotonic);
+
+    let report = Report::new(&found);
+
+    assert_eq!(report.state, State::Running);
+    assert_eq!(report.recent_restarts, Some(0));
+    assert!(!report.failing);
+    assert!(report.is_healthy);
+}
+
+#[test]
+fn delayed_program_is_critical_only_if_it_is_failing() {
+    for (restarts, urgency) in [(2, Urgency::Attention), (3, Urgency::Critical)] {
+        let mut found = restarted(restarts);
+        found.status.activity = Some(Activity::Pausing);
+
+        let report = Report::new(&found);
+
+        assert_eq!(report.state, State::Delayed);
+        assert_eq!(report.urgency(), urgency);
+    }
+}
+
+#[test]
+fn program_with_three_recent_restarts_is_failing_unless_it_has_finalized() {
+    for (phase, state, is_failing) in [
+        (Phase::Registered, State::Registered, true),
+        (Phase::Finalized, State::Finalized, false),
+    ] {
+        let mut found = restarted(3);
+        found.view = view(phase, 1);
+
+        let report = Report::new(&found);
+
+        assert_eq!(report.state, state);
+        assert_eq!(report.recent_restarts, Some(3));
+        assert_eq!(report.failing, is_failing, "{phase:?}");
+        assert_eq!(report.is_healthy, !is_failing, "{phase:?}");
+    }
+}
+
+#[test]
+fn restarts_that_are_not_failures_do_not_make_a_program_failing() {
+    let mut found = restarted(5);
+    let mut failures = RecentRestarts::default();
+
+    for failure_count in 0..=3 {
+        found.status.recent_failures = Some(failures);
+
+        let report = Report::new(&found);
+        assert_eq!(report.recent_restarts, Some(5));
+        assert_eq!(report.failing, failure_count == 3);
+        assert_eq!(report.is_healthy, failure_count < 3);
+
+        failures.count(MonotonicTime::from_ns(NOW.monotonic));
+    }
+}
+
+#[test]
+fn times_are_measured_from_when_the_pages_were_read() {
+    let report = Report::new(&running());
+
+    assert_eq!(report.heartbeat_age_ms, Some(300));
+    assert_eq!(report.time_left_ms, Some(1700));
+    assert_eq!(report.uptime_ms, Some(7500));
+    assert_eq!(report.recent_restarts, Some(0));
+}
+
+#[test]
+fn times_in_another_time_namespace_use_the_clocks_of_the_program() {
+    let mut found = running();
+    found.clocks = Some(ClockOffsets {
+        monotonic: 50 * MS as i64,
+        boottime: -70 * MS as i64,
+    });
+
+    let report = Report::new(&found);
+
+    assert_eq!(report.heartbeat_age_ms, Some(350));
+    assert_eq!(report.time_left_ms, Some(1650));
+    assert_eq!(report.uptime_ms, Some(7430));
+    assert_eq!(report.recent_restarts, Some(0));
+}
+
+#[test]
+fn times_are_unknown_if_the_clock_offsets_are() {
+    let mut found = running();
+    found.clocks = None;
+
+    let report = Report::new(&found);
+
+    assert!(report.has_other_clocks);
+    assert_eq!(report.heartbeat_age_ms, None);
+    assert_eq!(report.time_left_ms, None);
+    assert_eq!(report.uptime_ms, None);
+    assert_eq!(report.recent_restarts, None);
+
+    assert!(report.is_healthy);
+    assert!(report.last.is_some());
+}
+
+#[test]
+fn control_and_invisible_characters_are_replaced_in_all_texts() {
+    let keys = ["library", "policy", "end_reason", "end_signal", "last"];
+    let mut page = PAGE.to_owned();
+    for key in keys {
+        page += &format!("{key} \x1b\u{202e}\u{85}\n");
+    }
+    let found = Found {
+        program: "ht\u{200b}tpd".to_owned(),
+        service: Some("\u{feff}.service\n".to_owned()),
+        status: Status::read(page.as_bytes()),
+        ..running()
+    };
+
+    let shown = format!("{:?}", Report::new(&found));
+
+    // `Debug` would escape any such character that was left.
+    assert!(!shown.contains('\\'), "{shown}");
+    assert_eq!(shown.matches("\"???\"").count(), keys.len(), "{shown}");
+}
+
+#[test]
+fn uptime_and_last_exit_come_from_the_status_page() {
+    let report = report(Activity::Watched, view(Phase::Started, 1));
+
+    let last_end = LastEnd {
+        instance: 3,
+        pid: Some(455),
+        reason: "exited".to_owned(),
+        exit_code: Some(3),
+        signal: None,
+        core: false,
+        at: Some(1000.0),
+        age_ms: Some(5000),
+    };
+    assert_eq!(report.uptime_ms, Some(7500));
+    assert_eq!(report.last_end, Some(last_end));
+}
+
+#[test]
+fn library_is_old_if_its_file_was_replaced() {
+    let mut found = supervisor(Activity::Launching, None);
+    assert!(!Report::new(&found).library_is_old);
+
+    found.library_was_replaced = true;
+    assert!(Report::new(&found).library_is_old);
+}
+
+#[test]
+fn library_is_old_if_its_version_is_lower() {
+    for (version, is_old) in [
+        ("0.0.9", true),
+        ("0.1.10", true),
+        ("0.10.0", false),
+        ("1.0.0", false),
+    ] {
+        let mut found = supervisor(Activity::Launching, None);
+        found.status = Status {
+            library: Some(version.to_owned()),
+            ..Status::default()
+        };
+
+        assert_eq!(Report::new(&found).library_is_old, is_old, "{version}");
+    }
+}
+
+#[test]
+fn page_in_an_unknown_format_yields_an_unknown_state() {
+    let mut found = supervisor(Activity::Over, None);
+    found.status = Status::read(b"2 ts-mas\x01 the page of version 0.2.0");
+
+    let report = Report::new(&found);
+
+    assert_eq!(report.program, "daemon");
+    assert_eq!(report.state, State::Unknown);
+    assert!(!report.is_healthy);
+    assert!(report.library_is_old);
+    assert_eq!(report.restarts, None);
+    assert_eq!(report.last_end, None);
+}
+
+#[test]
+fn stopping_program_needs_attention_and_has_no_heartbeat() {
+    let mut found = running();
+    found.view.as_mut().unwrap().stopping = true;
+
+    let report = Report::new(&found);
+    assert_eq!(report.state, State::Stopping);
+    assert!(!report.is_healthy);
+    assert_eq!(report.heartbeat_age_ms, None);
+    assert_eq!(report.time_left_ms, None);
+
+    // A stop request takes precedence, and a warning takes precedence over both.
+    found.status.end_is_final = Some(true);
+    let report = Report::new(&found);
+    assert_eq!(report.state, State::ToldToEnd);
+    assert_eq!(report.heartbeat_age_ms, None);
+
+    found.status.activity = Some(Activity::Warned);
+    assert_eq!(Report::new(&found).state, State::Warned);
+}
