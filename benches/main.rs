@@ -1,5 +1,8 @@
-//! Measures corosync's libsam and this library in turns, and prints the results and the missed goals. `make bench` runs
-//! it. It fails if a measurement yields no number, not if a goal is missed. BENCH=TEXT takes the rows with TEXT in their name.
+//! Measures corosync's libsam and libsam-rs in alternation, and prints the results and the missed
+//! goals. `make bench` runs it.
+//!
+//! It fails if a measurement yields no samples, but not if a goal is missed. BENCH=TEXT selects the
+//! measurements that have TEXT in their name.
 
 mod in_rust;
 mod measurements;
@@ -14,71 +17,91 @@ use measurements::{Goal, Measurement};
 use programs::{Library, Programs};
 use report::Row;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-fn main() -> Outcome<()> {
+/// How thoroughly to measure.
+#[derive(Clone, Copy)]
+enum Mode {
+    Full,
+    /// One round of each measurement, which shows only that the benchmarks work.
+    Quick,
+}
+
+fn main() -> Result<()> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let (quick, directory, ours) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..]
-    {
-        ["--quick", directory, ours] => (true, Path::new(directory), ours),
-        [directory, ours] => (false, Path::new(directory), ours),
-        ["heartbeat_flood", blocks, calls] => {
-            return in_rust::heartbeats(blocks.parse()?, calls.parse()?);
-        }
-        ["data_store", bytes, calls] => return in_rust::stores(bytes.parse()?, calls.parse()?),
-        _ => return Err("usage: bench [--quick] PROGRAM_DIRECTORY LIBRARY_DIRECTORY".into()),
-    };
-    let programs = Programs::new(directory, Path::new(ours))?;
-    fs::copy(env::current_exe()?, directory.join("in_rust"))?;
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
 
-    let wanted = env::var("BENCH").unwrap_or_default();
-    let chosen = measurements::ALL
-        .iter()
-        .filter(|Measurement(name, ..)| name.contains(&wanted));
-    let rows: Vec<Row> = chosen
-        .map(|it| compare(&programs, it, quick))
-        .collect::<Outcome<_>>()?;
+    match arguments[..] {
+        [programs, library] => run_all(Path::new(programs), Path::new(library), Mode::Full),
+        ["--quick", programs, library] => {
+            run_all(Path::new(programs), Path::new(library), Mode::Quick)
+        }
+        // This executable is also the program that measures the Rust API.
+        ["heartbeat_flood", blocks, calls] => in_rust::heartbeats(blocks.parse()?, calls.parse()?),
+        ["data_store", bytes, calls] => in_rust::stores(bytes.parse()?, calls.parse()?),
+        _ => Err("usage: bench [--quick] PROGRAM_DIRECTORY LIBRARY_DIRECTORY".into()),
+    }
+}
+
+/// Takes the selected measurements, prints the results, and saves them in `program_dir`.
+fn run_all(program_dir: &Path, library_dir: &Path, mode: Mode) -> Result<()> {
+    let programs = Programs::new(program_dir, library_dir)?;
+    fs::copy(env::current_exe()?, program_dir.join("in_rust"))?;
+
+    let filter = env::var("BENCH").unwrap_or_default();
+    let mut rows = Vec::new();
+    for measurement in measurements::ALL {
+        if measurement.name.contains(&filter) {
+            rows.push(compare(&programs, measurement, mode)?);
+        }
+    }
 
     let table = report::table(&rows)?;
     println!("{table}");
-    for line in rows.iter().filter_map(Row::missed) {
+    for line in rows.iter().filter_map(Row::missed_goal) {
         println!("{line}");
     }
 
-    fs::write(directory.join("results.md"), table)?;
-    Ok(fs::write(
-        directory.join("bench.svg"),
-        report::chart(&rows),
-    )?)
+    fs::write(program_dir.join("results.md"), table)?;
+    fs::write(program_dir.join("bench.svg"), report::chart(&rows))?;
+    Ok(())
 }
 
-fn compare(programs: &Programs, measurement: &Measurement, quick: bool) -> Outcome<Row> {
-    let &Measurement(name, command, turns, unit, goal) = measurement;
-    eprintln!("{name} ..");
-    let (other, our_command) = match goal {
-        Goal::TimesC(_) => (Library::Ours, format!("in_rust {command}")),
-        _ => (Library::Corosync, command.to_owned()),
-    };
-    let turns = if quick { 1 } else { turns };
+/// Measures libsam-rs and its baseline in alternating rounds.
+fn compare(programs: &Programs, measurement: &Measurement, mode: Mode) -> Result<Row> {
+    eprintln!("{} ..", measurement.name);
 
-    let mut theirs = Vec::new();
-    let mut ours = Vec::new();
-    for _ in 0..turns {
-        theirs.extend(programs.run(other, command)?);
-        ours.extend(programs.run(Library::Ours, &our_command)?);
+    let baseline_command = measurement.command;
+    let (baseline_library, command) = match measurement.goal {
+        Goal::TimesC(_) => (Library::LibsamRs, format!("in_rust {baseline_command}")),
+        Goal::TimesBetter(_) | Goal::AtMost(_) => (Library::Corosync, baseline_command.to_owned()),
+    };
+    let rounds = match mode {
+        Mode::Full => measurement.rounds,
+        Mode::Quick => 1,
+    };
+
+    let mut baseline_samples = Vec::new();
+    let mut samples = Vec::new();
+    for _ in 0..rounds {
+        baseline_samples.extend(programs.run(baseline_library, baseline_command)?);
+        samples.extend(programs.run(Library::LibsamRs, &command)?);
     }
+
     Ok(Row {
-        name,
-        unit,
-        goal,
-        theirs: median(theirs)?,
-        ours: median(ours)?,
+        name: measurement.name,
+        unit: measurement.unit,
+        goal: measurement.goal,
+        baseline: median(baseline_samples)?,
+        libsam_rs: median(samples)?,
     })
 }
 
-fn median(mut samples: Vec<f64>) -> Outcome<f64> {
+fn median(mut samples: Vec<f64>) -> Result<f64> {
+    if samples.is_empty() {
+        return Err("the program printed no sample".into());
+    }
+
     samples.sort_by(f64::total_cmp);
-    Ok(*samples
-        .get(samples.len() / 2)
-        .ok_or("the program printed no sample")?)
+    Ok(samples[samples.len() / 2])
 }

@@ -9,43 +9,144 @@ pub enum Unit {
 
 #[derive(Clone, Copy)]
 pub enum Goal {
-    /// This library is at least so many times better than corosync's.
+    /// libsam-rs is better than corosync's libsam by at least this factor.
     TimesBetter(f64),
+    /// The result of libsam-rs does not exceed this value.
     AtMost(f64),
-    /// The Rust interface takes at most so many times as long as the C interface of this library.
+    /// The Rust API of libsam-rs is slower than its C API by at most this factor.
     TimesC(f64),
 }
 
-/// A row of the results: its name, the program that prints samples, the number of turns, the unit and the goal.
-pub struct Measurement(
-    pub &'static str,
-    pub &'static str,
-    pub usize,
-    pub Unit,
-    pub Goal,
-);
+/// One row of the results.
+pub struct Measurement {
+    pub name: &'static str,
+    /// A program of this directory that prints one sample per line, and its arguments.
+    pub command: &'static str,
+    /// How often the command is run with each library.
+    pub rounds: usize,
+    pub unit: Unit,
+    pub goal: Goal,
+}
 
-use Goal::{AtMost, TimesBetter, TimesC};
-use Unit::{Bytes, Nanoseconds, PerSecond};
-
-/// Many short turns, so that a slow second of the machine meets both libraries.
-#[rustfmt::skip]
+/// The rounds are many and short, so that a stall of the host affects both libraries alike.
 pub const ALL: &[Measurement] = &[
-    Measurement("heartbeat", "heartbeat_asleep 1000", 10, Nanoseconds, TimesBetter(50.0)),
-    Measurement("heartbeat in a flood", "heartbeat_flood 10 20000", 10, Nanoseconds, TimesBetter(1.0)),
-    Measurement("store of 64 bytes", "data_store 64 5000", 10, Nanoseconds, TimesBetter(8.0)),
-    Measurement("store of 1 MiB", "data_store 1048576 150", 10, Nanoseconds, TimesBetter(10.0)),
-    Measurement("restart", "restart 40 5 0", 30, Nanoseconds, TimesBetter(1.15)),
-    Measurement("restart with 256 MiB", "restart 15 37 256", 8, Nanoseconds, TimesBetter(1.5)),
-    Measurement("restart with 1 GiB", "restart 9 133 1024", 5, Nanoseconds, TimesBetter(1.5)),
-    Measurement("restarts in a crash loop", "crash_loop 4 100", 30, PerSecond, TimesBetter(1.15)),
-    Measurement("lateness of a warning, interval 10 ms", "warning 10 25", 10, Nanoseconds, TimesBetter(1.2)),
-    Measurement("lateness of a warning, interval 50 ms", "warning 50 10", 10, Nanoseconds, TimesBetter(1.2)),
-    Measurement("lateness of a warning, interval 200 ms", "warning 200 5", 8, Nanoseconds, TimesBetter(1.2)),
-    Measurement("lateness of a warning, 2000 threads", "warning_threads 200 2000", 10, Nanoseconds, AtMost(10e6)),
-    Measurement("start-up of a program", "start_up 100 ./empty-linked", 15, Nanoseconds, TimesBetter(1.8)),
-    Measurement("private memory of a supervisor", "memory", 7, Bytes, AtMost(72.0 * 1024.0)),
-    Measurement("heartbeat from Rust", "heartbeat_flood 10 100000", 10, Nanoseconds, TimesC(1.2)),
-    Measurement("store of 64 bytes from Rust", "data_store 64 5000", 10, Nanoseconds, TimesC(1.2)),
-    Measurement("processor time per second, 1000 programs", "many 1000 100 2", 5, Nanoseconds, TimesBetter(1.2)),
+    Measurement {
+        name: "heartbeat",
+        command: "heartbeat_asleep 1000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(50.0),
+    },
+    Measurement {
+        name: "heartbeat in a flood",
+        command: "heartbeat_flood 10 20000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.0),
+    },
+    Measurement {
+        name: "store of 64 bytes",
+        command: "data_store 64 5000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(8.0),
+    },
+    Measurement {
+        name: "store of 1 MiB",
+        command: "data_store 1048576 150",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(10.0),
+    },
+    Measurement {
+        name: "restart",
+        command: "restart 40 5 0",
+        rounds: 30,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.15),
+    },
+    Measurement {
+        name: "restart with 256 MiB",
+        command: "restart 15 37 256",
+        rounds: 8,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.5),
+    },
+    Measurement {
+        name: "restart with 1 GiB",
+        command: "restart 9 133 1024",
+        rounds: 5,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.5),
+    },
+    Measurement {
+        name: "restarts in a crash loop",
+        command: "crash_loop 4 100",
+        rounds: 30,
+        unit: Unit::PerSecond,
+        goal: Goal::TimesBetter(1.15),
+    },
+    Measurement {
+        name: "lateness of a warning, interval 10 ms",
+        command: "warning 10 25",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.2),
+    },
+    Measurement {
+        name: "lateness of a warning, interval 50 ms",
+        command: "warning 50 10",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.2),
+    },
+    Measurement {
+        name: "lateness of a warning, interval 200 ms",
+        command: "warning 200 5",
+        rounds: 8,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.2),
+    },
+    Measurement {
+        name: "lateness of a warning, 2000 threads",
+        command: "warning_threads 200 2000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::AtMost(10e6),
+    },
+    Measurement {
+        name: "start-up of a program",
+        command: "start_up 100 ./empty-linked",
+        rounds: 15,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.8),
+    },
+    Measurement {
+        name: "private memory of a supervisor",
+        command: "memory",
+        rounds: 7,
+        unit: Unit::Bytes,
+        goal: Goal::AtMost(72.0 * 1024.0),
+    },
+    Measurement {
+        name: "heartbeat from Rust",
+        command: "heartbeat_flood 10 100000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesC(1.2),
+    },
+    Measurement {
+        name: "store of 64 bytes from Rust",
+        command: "data_store 64 5000",
+        rounds: 10,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesC(1.2),
+    },
+    Measurement {
+        name: "processor time per second, 1000 programs",
+        command: "many 1000 100 2",
+        rounds: 5,
+        unit: Unit::Nanoseconds,
+        goal: Goal::TimesBetter(1.2),
+    },
 ];

@@ -1,9 +1,10 @@
-//! Runs the C programs of this directory with the library to be measured, and kills every process that they leave behind.
+//! Runs the C programs of this directory with the library to be measured, and kills every process
+//! that they leave behind.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -11,113 +12,137 @@ use nix::sys::signal::{Signal, killpg};
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 
-use crate::Outcome;
+use crate::Result;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Library {
     Corosync,
-    Ours,
+    LibsamRs,
 }
 
 /// The time limit for a program that should take seconds.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// How many lines of a failed program's standard error are reported.
+const MAX_ERROR_LINES: usize = 5;
+
 /// The compiled programs and the libraries to compare.
 pub struct Programs {
     directory: PathBuf,
-    /// The directory of this library.
-    ours: PathBuf,
+    /// The directory that contains libsam-rs. corosync's libsam is on the default search path.
+    library_dir: PathBuf,
 }
 
 impl Programs {
-    /// Checks that the programs find two different libraries.
-    pub fn new(directory: &Path, ours: &Path) -> Outcome<Programs> {
-        let directory = directory.canonicalize()?;
+    /// Prepares for running the programs in `directory`.
+    ///
+    /// # Errors
+    /// Fails unless the programs can load both libsam-rs and corosync's libsam.
+    pub fn new(directory: &Path, library_dir: &Path) -> Result<Programs> {
         let programs = Programs {
-            directory,
-            ours: ours.canonicalize()?,
+            directory: directory.canonicalize()?,
+            library_dir: library_dir.canonicalize()?,
         };
-        let loaded = |who| -> Outcome<PathBuf> {
-            let mut command = programs.command(who, "./empty-linked");
-            let output = command.env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
-            let text = String::from_utf8(output.stdout)?;
-            let line = text
-                .lines()
-                .find_map(|line| line.trim().strip_prefix("libsam.so.4 => "));
-            let file = line.and_then(|line| Some(line.rsplit_once(" (0x")?.0)); // a path may have a space
-            Ok(Path::new(file.ok_or("the programs find no libsam.so.4")?).canonicalize()?)
-        };
-        let ours = loaded(Library::Ours)?;
-        let libsam4 = loaded(Library::Corosync)?;
-        if !ours.starts_with(&programs.ours) || libsam4 == ours {
+
+        let libsam_rs = programs.loaded_file(Library::LibsamRs)?;
+        let corosync = programs.loaded_file(Library::Corosync)?;
+        if !libsam_rs.starts_with(&programs.library_dir) || corosync == libsam_rs {
             return Err(format!(
                 "cannot compare {} with {}: expected this library and corosync's libsam",
-                ours.display(),
-                libsam4.display()
+                libsam_rs.display(),
+                corosync.display()
             )
             .into());
         }
-        // Until the file of the library is on the disk, the kernel counts its pages as memory that the supervisor has written.
-        File::open(ours)?.sync_all()?;
+
+        // Until a newly built library is written to disk, its pages are dirty, and would count as
+        // private memory of the supervisor.
+        File::open(libsam_rs)?.sync_all()?;
         // Instances whose supervisor was killed are reparented to this process.
         nix::sys::prctl::set_child_subreaper(true)?;
         Ok(programs)
     }
 
-    /// Returns the command that runs a program with a library.
-    fn command(&self, who: Library, words: &str) -> Command {
-        let mut words = words.split_whitespace();
+    /// Returns the file that the dynamic loader picks for libsam.so.4 when `library` is requested.
+    fn loaded_file(&self, library: Library) -> Result<PathBuf> {
+        let mut command = self.command(library, "./empty-linked");
+        let output = command.env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+        let text = String::from_utf8(output.stdout)?;
+
+        // The line is "libsam.so.4 => PATH (0xADDRESS)", where the path may contain spaces.
+        let (path, _address) = text
+            .lines()
+            .find_map(|line| line.trim().strip_prefix("libsam.so.4 => "))
+            .and_then(|rest| rest.rsplit_once(" (0x"))
+            .ok_or("the programs find no libsam.so.4")?;
+        Ok(Path::new(path).canonicalize()?)
+    }
+
+    /// Returns the command that runs `command_line` with `library`.
+    fn command(&self, library: Library, command_line: &str) -> Command {
+        let mut words = command_line.split_whitespace();
         let program = words.next().unwrap_or_default();
+
         let mut command = Command::new(self.directory.join(program));
-        command.args(words).current_dir(&self.directory);
         command
+            .args(words)
+            .current_dir(&self.directory)
             .env_remove("LD_LIBRARY_PATH")
             .env_remove("SAM_STANDBY");
-        // Some of the programs crash in a loop.
+        // Some of the programs crash in a loop, and must be restarted at once.
         command.env("SAM_RESTART_DELAY", "0");
-        if who == Library::Ours {
-            command.env("LD_LIBRARY_PATH", &self.ours);
+        if library == Library::LibsamRs {
+            command.env("LD_LIBRARY_PATH", &self.library_dir);
         }
         command
     }
 
-    /// Runs a program and returns the samples that it prints.
-    pub fn run(&self, who: Library, words: &str) -> Outcome<Vec<f64>> {
-        let printed = self.directory.join("printed");
-        let complaints = self.directory.join("complaints");
-        let mut command = self.command(who, words);
-        command
+    /// Runs a program, and returns the samples that it prints.
+    pub fn run(&self, library: Library, command_line: &str) -> Result<Vec<f64>> {
+        let stdout_path = self.directory.join("printed");
+        let stderr_path = self.directory.join("complaints");
+        let mut child = self
+            .command(library, command_line)
             .stdin(Stdio::null())
-            .stdout(File::create(&printed)?)
-            .stderr(File::create(&complaints)?);
-        let mut child = command.process_group(0).spawn()?;
-        if !wait_with_timeout(&mut child)? {
-            let errors = fs::read_to_string(&complaints)?;
-            let last_lines = errors.lines().rev().take(5).collect::<Vec<_>>();
-            return Err(format!("{words} failed: {}", last_lines.join("; ")).into());
+            .stdout(File::create(&stdout_path)?)
+            .stderr(File::create(&stderr_path)?)
+            .process_group(0)
+            .spawn()?;
+
+        let status = wait_with_timeout(&mut child)?;
+        if !status.success() {
+            let errors = fs::read_to_string(&stderr_path)?;
+            let last_lines: Vec<&str> = errors.lines().rev().take(MAX_ERROR_LINES).collect();
+            return Err(format!("{command_line} failed: {}", last_lines.join("; ")).into());
         }
-        Ok(fs::read_to_string(&printed)?
-            .lines()
-            .map(str::parse)
-            .collect::<Result<_, _>>()?)
+
+        let mut samples = Vec::new();
+        for line in fs::read_to_string(&stdout_path)?.lines() {
+            samples.push(line.parse()?);
+        }
+        Ok(samples)
     }
 }
 
-/// Waits for a program, and kills the rest of its process group. Returns `true` if it succeeded within the time limit.
-fn wait_with_timeout(child: &mut Child) -> Outcome<bool> {
+/// Waits for a program, or kills it after [`TIMEOUT`]. Then kills the rest of its process group.
+fn wait_with_timeout(child: &mut Child) -> Result<ExitStatus> {
     let group = Pid::from_raw(child.id() as i32);
-    let (done, is_done) = channel::<()>();
+
+    // Nothing is sent on this channel. Dropping the sender cancels the timer.
+    let (cancel, cancelled) = channel::<()>();
     let status = std::thread::scope(|scope| {
         scope.spawn(move || {
-            if is_done.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            if cancelled.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout) {
                 let _ = killpg(group, Signal::SIGKILL);
             }
         });
         let status = child.wait();
-        drop(done);
+        drop(cancel);
         status
     })?;
+
     let _ = killpg(group, Signal::SIGKILL);
-    while waitpid(Pid::from_raw(-group.as_raw()), None).is_ok() {}
-    Ok(status.success())
+    let any_in_group = Pid::from_raw(-group.as_raw());
+    while waitpid(any_in_group, None).is_ok() {}
+    Ok(status)
 }

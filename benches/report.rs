@@ -3,28 +3,45 @@
 use std::process::Command;
 use std::{fs, thread};
 
-use crate::Outcome;
+use crate::Result;
 use crate::measurements::{Goal, Unit};
+
+// The layout of the chart, in pixels.
+const FIRST_TITLE_Y: u32 = 70;
+const MAX_BAR_WIDTH: f64 = 370.0;
+/// The vertical distance between the two bars of a pair.
+const BAR_SPACING: u32 = 20;
+/// The vertical distance from a pair of bars to the title of the next pair.
+const PAIR_SPACING: u32 = 32;
+
+const ORANGE: &str = "#d9702a";
+const BLUE: &str = "#2f81f7";
 
 /// The medians of a measurement.
 pub struct Row {
     pub name: &'static str,
     pub unit: Unit,
     pub goal: Goal,
-    pub theirs: f64,
-    pub ours: f64,
+    /// The result of corosync's libsam or, for [`Goal::TimesC`], of the C API of libsam-rs.
+    pub baseline: f64,
+    pub libsam_rs: f64,
 }
 
 impl Row {
     fn times_better(&self) -> f64 {
         if self.unit == Unit::PerSecond {
-            self.ours / self.theirs
+            self.libsam_rs / self.baseline
         } else {
-            self.theirs / self.ours
+            self.baseline / self.libsam_rs
         }
     }
 
-    fn shown(&self, value: f64) -> String {
+    fn compares_with_corosync(&self) -> bool {
+        !matches!(self.goal, Goal::TimesC(_))
+    }
+
+    /// Formats a value of this row with a suitable unit.
+    fn with_unit(&self, value: f64) -> String {
         let (value, unit) = match self.unit {
             Unit::PerSecond => (value, "/s"),
             Unit::Bytes => (value / 1024.0, "KiB"),
@@ -35,95 +52,130 @@ impl Row {
         format!("{} {unit}", three_digits(value))
     }
 
-    pub fn missed(&self) -> Option<String> {
-        let (is_met, goal) = match self.goal {
-            Goal::TimesBetter(least) => (
-                self.times_better() >= least,
-                format!("{least} times better"),
-            ),
-            Goal::AtMost(most) => (self.ours <= most, format!("at most {}", self.shown(most))),
-            Goal::TimesC(most) => (
-                self.ours <= most * self.theirs,
-                format!("at most {most} times C"),
-            ),
+    fn meets_goal(&self) -> bool {
+        match self.goal {
+            Goal::TimesBetter(factor) => self.times_better() >= factor,
+            Goal::AtMost(limit) => self.libsam_rs <= limit,
+            Goal::TimesC(factor) => self.libsam_rs <= factor * self.baseline,
+        }
+    }
+
+    /// Returns a message if the goal was missed.
+    pub fn missed_goal(&self) -> Option<String> {
+        if self.meets_goal() {
+            return None;
+        }
+
+        let goal = match self.goal {
+            Goal::TimesBetter(factor) => format!("{factor} times better"),
+            Goal::AtMost(limit) => format!("at most {}", self.with_unit(limit)),
+            Goal::TimesC(factor) => format!("at most {factor} times C"),
         };
-        (!is_met).then(|| format!("Missed: {}, the goal is {goal}", self.name))
+        Some(format!("Missed: {}, the goal is {goal}", self.name))
+    }
+
+    fn table_line(&self) -> String {
+        let name = self.name;
+        let baseline = self.with_unit(self.baseline);
+        let libsam_rs = self.with_unit(self.libsam_rs);
+
+        if self.compares_with_corosync() {
+            let factor = three_digits(self.times_better());
+            format!("| {name} | {baseline} | {libsam_rs} | {factor} |\n")
+        } else {
+            format!("| {name} | | {libsam_rs} (from C: {baseline}) | |\n")
+        }
+    }
+
+    /// Returns the SVG elements of a labelled bar for `value`, just below the text line at `y`.
+    fn bar(&self, y: u32, library: &str, colour: &str, value: f64) -> String {
+        let width = (MAX_BAR_WIDTH * value / self.baseline.max(self.libsam_rs)).ceil();
+        let top = y + 7;
+        let label_x = width + 28.0;
+        let label_y = y + BAR_SPACING;
+
+        format!(
+            "<rect x='20' y='{top}' width='{width}' height='15' fill='{colour}'/>\
+             <text x='{label_x}' y='{label_y}'>{} {library}</text>\n",
+            self.with_unit(value)
+        )
     }
 }
 
+/// Formats a value with up to two decimals, so that it has at least three digits.
 fn three_digits(value: f64) -> String {
-    format!(
-        "{value:.*}",
-        usize::from(value < 100.0) + usize::from(value < 10.0)
-    )
+    if value < 10.0 {
+        format!("{value:.2}")
+    } else if value < 100.0 {
+        format!("{value:.1}")
+    } else {
+        format!("{value:.0}")
+    }
 }
 
-pub fn table(rows: &[Row]) -> Outcome<String> {
-    let date = String::from_utf8(Command::new("date").args(["-u", "+%F"]).output()?.stdout)?;
+/// Returns the results as a Markdown table, after a sentence that describes the host.
+pub fn table(rows: &[Row]) -> Result<String> {
+    let mut text = describe_host()?;
+    text += "\n\n";
+    text += "| median | corosync's libsam | libsam-rs | times better |\n";
+    text += "|---|---|---|---|\n";
+    for row in rows {
+        text += &row.table_line();
+    }
+    Ok(text)
+}
+
+fn describe_host() -> Result<String> {
+    let date = Command::new("date").args(["-u", "+%F"]).output()?.stdout;
+    let date = String::from_utf8(date)?;
+
     let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
     let model = cpuinfo
         .lines()
         .find_map(|line| line.strip_prefix("model name\t: "))
         .unwrap_or("unknown");
-    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
-    let mut text = format!(
-        "Measured on {} with {} processors ({model}) and Linux {}.\n\n\
-         | median | corosync's libsam | libsam-rs | times better |\n|---|---|---|---|\n",
+
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease")?;
+    let version = release.split(['-', '\n']).next().unwrap_or_default();
+
+    Ok(format!(
+        "Measured on {} with {} processors ({model}) and Linux {version}.",
         date.trim(),
         thread::available_parallelism()?,
-        kernel.split(['-', '\n']).next().unwrap_or_default()
-    );
-    for row in rows {
-        let (name, theirs, ours) = (row.name, row.shown(row.theirs), row.shown(row.ours));
-        text += &match row.goal {
-            Goal::TimesC(_) => format!("| {name} | | {ours} (from C: {theirs}) | |\n"),
-            _ => format!(
-                "| {name} | {theirs} | {ours} | {} |\n",
-                three_digits(row.times_better())
-            ),
-        };
-    }
-    Ok(text)
+    ))
 }
 
 /// Draws a pair of bars for each comparison with corosync's libsam in which less is better.
 pub fn chart(rows: &[Row]) -> String {
-    let (mut bars, mut y) = (String::new(), 70);
-    for row in rows
-        .iter()
-        .filter(|row| row.unit != Unit::PerSecond && !matches!(row.goal, Goal::TimesC(_)))
-    {
+    let mut bars = String::new();
+    let mut y = FIRST_TITLE_Y;
+
+    for row in rows {
+        if row.unit == Unit::PerSecond || !row.compares_with_corosync() {
+            continue;
+        }
+
         bars += &format!(
             "<text x='20' y='{y}' font-weight='bold'>{}</text>\n",
             row.name
         );
-        let libraries = [
-            ("corosync's libsam", "#d9702a", row.theirs),
-            ("libsam-rs", "#2f81f7", row.ours),
-        ];
-        for (library, colour, value) in libraries {
-            let width = (370.0 * value / row.theirs.max(row.ours)).ceil();
-            bars += &format!(
-                "<rect x='20' y='{}' width='{width}' height='15' fill='{colour}'/>",
-                y + 7
-            );
-            y += 20;
-            bars += &format!(
-                "<text x='{}' y='{y}'>{} {library}</text>\n",
-                width + 28.0,
-                row.shown(value)
-            );
-        }
-        y += 32;
+        bars += &row.bar(y, "corosync's libsam", ORANGE, row.baseline);
+        bars += &row.bar(y + BAR_SPACING, "libsam-rs", BLUE, row.libsam_rs);
+        y += 2 * BAR_SPACING + PAIR_SPACING;
     }
+    svg_document(&bars, y)
+}
+
+fn svg_document(bars: &str, height: u32) -> String {
     format!(
-        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 640 {y}' width='640' height='{y}' role='img'>
+        "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 640 {height}' width='640' \
+         height='{height}' role='img'>
 <title>Times and memory of corosync's libsam and of libsam-rs</title>
 <style>
 text {{ font-size: 16px; font-family: sans-serif; fill: #1f2328 }} .paper {{ fill: #ffffff }}
 @media (prefers-color-scheme: dark) {{ text {{ fill: #e6edf3 }} .paper {{ fill: #0d1117 }} }}
 </style>
-<rect class='paper' width='640' height='{y}'/>
+<rect class='paper' width='640' height='{height}'/>
 <text x='20' y='32'>Shorter is better. Each pair has its own linear scale, which begins at 0.</text>
 {bars}</svg>\n"
     )

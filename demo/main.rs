@@ -1,281 +1,343 @@
-//! Supervises a small daemon for a few seconds: a client counts, and the daemon crashes, hangs and recovers. Prints a
-//! timeline, and exits with 0 only if every step happened.
+//! Supervises a small counting daemon for a few seconds, and makes it crash, hang and recover.
+//! Prints a timeline, and exits with 0 only if every step happened.
 //!
 //! `make demo` calls this program with the path of the daemon.
 
 use std::error::Error;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The time limit for anything that should take milliseconds.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An answer of the daemon.
+/// The longest wait for the next line of the supervisor's log.
+const LOG_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The daemon's reply to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Answer {
+struct Reply {
     count: u64,
     instance: u32,
     pid: i32,
 }
 
+/// A line of output, and the time at which it arrived.
+struct Line {
+    time: Instant,
+    text: String,
+}
+
+/// A request on which the daemon has hung.
+struct Hang {
+    connection: TcpStream,
+    warned_at: Instant,
+}
+
 /// The running daemon.
 struct Demo {
+    /// The process that was started, which has become the supervisor.
     daemon: Child,
-    /// The lines that the daemon printed, each with its time.
-    lines: Receiver<(Instant, String)>,
-    /// The lines of the supervisor's log, unless the user has sent it elsewhere.
-    log: Option<Receiver<(Instant, String)>>,
+    /// The daemon's standard output.
+    output: Receiver<Line>,
+    /// The supervisor's log, unless the user has sent it elsewhere.
+    log: Option<Receiver<Line>>,
     port: u16,
-    began: Instant,
+    started: Instant,
 }
 
-impl Drop for Demo {
-    fn drop(&mut self) {
-        // After a success the daemon has ended. Otherwise end supervisor and instance together.
-        if matches!(self.daemon.try_wait(), Ok(None)) {
-            let _ = killpg(Pid::from_raw(self.daemon.id() as i32), Signal::SIGKILL);
-            let _ = self.daemon.wait();
-        }
-    }
-}
-
-fn main() -> Outcome<()> {
-    let daemon = std::env::args().nth(1).ok_or("usage: demo DAEMON")?;
+fn main() -> Result<()> {
+    let daemon = env::args().nth(1).ok_or("usage: demo DAEMON")?;
     println!(
         "{:>9}  {:>7}  {:>8}  what happened",
         "time", "pid", "instance"
     );
-    let mut demo = Demo::begin(&daemon)?;
-    demo.play()?;
+
+    let mut demo = Demo::start(&daemon)?;
+    demo.count_to_three()?;
+    let second = demo.crash()?;
+    demo.hang_and_recover(second)?;
+    let third = demo.hang_until_killed(second)?;
+    demo.shut_down(third)?;
+
     println!("\nEvery step happened.");
     Ok(())
 }
 
+/// The steps of the demo. They identify an instance by one of its replies.
 impl Demo {
-    /// Starts the daemon and waits for its port.
-    fn begin(daemon: &str) -> Outcome<Demo> {
-        let began = Instant::now();
-        let mut command = Command::new(daemon);
-        // The log would get between the lines of the demo, which shows only the diagnosis from it.
-        if std::env::var_os("SAM_LOG").is_none() {
+    /// Starts the daemon, and waits until it prints its port.
+    fn start(program: &str) -> Result<Demo> {
+        let started = Instant::now();
+        let mut command = Command::new(program);
+        // Capture the log, which would clutter the timeline. Only the diagnosis is shown from it.
+        if env::var_os("SAM_LOG").is_none() {
             command.env("SAM_LOG", "stderr").stderr(Stdio::piped());
         }
         let mut daemon = command.stdout(Stdio::piped()).process_group(0).spawn()?;
-        let lines = read_lines(daemon.stdout.take().ok_or("no output")?);
+        let output = read_lines(daemon.stdout.take().ok_or("no output")?);
         let log = daemon.stderr.take().map(read_lines);
 
+        // Create the `Demo` first, so that the daemon is killed if it prints no port.
         let mut demo = Demo {
             daemon,
-            lines,
+            output,
             log,
             port: 0,
-            began,
+            started,
         };
-        let (_, line) = demo.line("port ")?;
-        demo.port = line.parse()?;
+        demo.port = demo.expect_line("port ")?.text.parse()?;
         Ok(demo)
     }
 
-    /// Plays all steps.
-    fn play(&mut self) -> Outcome<()> {
-        let first = self.ask("count")?;
-        let supervisor = self.daemon.id();
-        self.say(
-            first,
-            &format!(
-                "serves port {} of 127.0.0.1; its supervisor is pid {supervisor}",
-                self.port
-            ),
+    fn count_to_three(&self) -> Result<()> {
+        let first = self.count()?;
+        let event = format!(
+            "serves port {} of 127.0.0.1; its supervisor is pid {}",
+            self.port,
+            self.supervisor()
         );
-        self.ask("count")?;
-        let before = self.ask("count")?;
-        self.say(before, &format!("counted to {}", before.count));
-        expect(before, Answer { count: 3, ..first })?;
+        self.print(first, &event);
 
-        let (second, took) = self.lose("crash")?;
-        self.say(
-            second,
-            &format!("crashed (SIGSEGV); the next instance answers after {took:.1?}"),
-        );
-        expect(
-            second,
-            Answer {
-                count: 4,
-                instance: 2,
-                pid: second.pid,
-            },
-        )?;
-        self.say(second, "counter intact: 4");
+        self.count()?;
+        let reply = self.count()?;
+        self.print(reply, &format!("counted to {}", reply.count));
+        expect(reply, Reply { count: 3, ..first })
+    }
 
-        let (waiting, _) = self.hang_until_warned(second, "doze")?;
-        expect(answer(waiting)?, second)?;
-        let well = self.ask("count")?;
-        self.say(
-            well,
-            &format!(
-                "woke up and sent a heartbeat: not killed, same process, counter intact: {}",
-                well.count
-            ),
-        );
-        expect(well, Answer { count: 5, ..second })?;
+    /// Crashes the first instance, and returns the reply of the second.
+    fn crash(&self) -> Result<Reply> {
+        let mut connection = self.send("crash")?;
+        // The death of the instance closes the connection, with or without a reset.
+        let _ = connection.read(&mut [0]);
+        let crashed_at = Instant::now();
 
-        let (_waiting, warned) = self.hang_until_warned(second, "hang")?;
-        let third = self.ask("count")?;
-        let took = warned.elapsed();
-        self.say(
-            third,
-            &format!(
-                "killed, because it stayed silent; the next instance answers {took:.1?} after the warning"
-            ),
-        );
-        expect(
-            third,
-            Answer {
-                count: 6,
-                instance: 3,
-                pid: third.pid,
-            },
-        )?;
-        self.say(third, "counter intact: 6");
+        let reply = self.count()?;
+        let downtime = crashed_at.elapsed();
+        let event = format!("crashed (SIGSEGV); the next instance answers after {downtime:.1?}");
+        self.print(reply, &event);
 
-        kill(Pid::from_raw(supervisor as i32), Signal::SIGTERM)?;
-        let asked = Instant::now();
-        let status = loop {
-            match self.daemon.try_wait()? {
-                Some(status) => break status,
-                None if asked.elapsed() > PATIENCE => {
-                    return Err("the daemon did not end within 20 s of SIGTERM".into());
-                }
-                None => std::thread::sleep(Duration::from_millis(1)),
-            }
+        let expected = Reply {
+            count: 4,
+            instance: 2,
+            pid: reply.pid,
         };
-        let took = asked.elapsed();
-        self.say(
-            third,
-            &format!(
-                "SIGTERM to the supervisor was forwarded: ended with {status} after {took:.1?}"
-            ),
+        expect(reply, expected)?;
+        self.print(reply, "counter intact: 4");
+        Ok(reply)
+    }
+
+    /// Makes `instance` hang until it is warned, and checks that it survives.
+    fn hang_and_recover(&self, instance: Reply) -> Result<()> {
+        let hang = self.hang_until_warned(instance, "doze")?;
+        expect(read_reply(hang.connection)?, instance)?;
+
+        let reply = self.count()?;
+        let event = format!(
+            "woke up and sent a heartbeat: not killed, same process, counter intact: {}",
+            reply.count
         );
-        if status.success() {
-            Ok(())
-        } else {
-            Err("the supervisor did not end as its instance did".into())
+        self.print(reply, &event);
+        expect(
+            reply,
+            Reply {
+                count: 5,
+                ..instance
+            },
+        )
+    }
+
+    /// Makes `instance` hang for good, and returns the reply of its successor.
+    fn hang_until_killed(&self, instance: Reply) -> Result<Reply> {
+        let hang = self.hang_until_warned(instance, "hang")?;
+
+        let reply = self.count()?;
+        let event = format!(
+            "killed, because it stayed silent; the next instance answers {:.1?} after the warning",
+            hang.warned_at.elapsed()
+        );
+        self.print(reply, &event);
+
+        let expected = Reply {
+            count: 6,
+            instance: 3,
+            pid: reply.pid,
+        };
+        expect(reply, expected)?;
+        self.print(reply, "counter intact: 6");
+        Ok(reply)
+    }
+
+    /// Sends SIGTERM to the supervisor, and checks that it exits with 0 as `instance` does.
+    fn shut_down(&mut self, instance: Reply) -> Result<()> {
+        kill(self.supervisor(), Signal::SIGTERM)?;
+        let signalled_at = Instant::now();
+        let status = self.wait_for_exit()?;
+
+        let event = format!(
+            "SIGTERM to the supervisor was forwarded: ended with {status} after {:.1?}",
+            signalled_at.elapsed()
+        );
+        self.print(instance, &event);
+
+        if !status.success() {
+            return Err("the supervisor did not exit with the status of its instance".into());
         }
+        Ok(())
+    }
+}
+
+/// Talking to the daemon, and printing the timeline.
+impl Demo {
+    fn supervisor(&self) -> Pid {
+        Pid::from_raw(self.daemon.id() as i32)
     }
 
-    /// Prints a line of the timeline.
-    fn say(&self, who: Answer, what: &str) {
-        let time = self.began.elapsed().as_secs_f64();
-        println!("{time:>7.3} s  {:>7}  {:>8}  {what}", who.pid, who.instance);
-    }
-
-    /// Sends a request that makes `instance` hang, and waits for its warning. Returns the pending
-    /// request and the time of the warning.
-    fn hang_until_warned(&self, instance: Answer, request: &str) -> Outcome<(TcpStream, Instant)> {
-        let hung = Instant::now();
-        let waiting = self.request(request)?;
-        let (warned, _) = self.line("warned")?;
-
-        let silence = warned - hung;
-        self.say(
-            instance,
-            &format!("hung; warned by SIGUSR1 after {silence:.1?} of silence"),
+    /// Prints a line of the timeline about the instance that sent `reply`.
+    fn print(&self, reply: Reply, event: &str) {
+        let time = self.started.elapsed().as_secs_f64();
+        println!(
+            "{time:>7.3} s  {:>7}  {:>8}  {event}",
+            reply.pid, reply.instance
         );
-        self.say_diagnosis(instance);
-        Ok((waiting, warned))
+    }
+
+    /// Sends a request that makes `instance` hang, and waits for its warning.
+    fn hang_until_warned(&self, instance: Reply, request: &str) -> Result<Hang> {
+        let hung_at = Instant::now();
+        let connection = self.send(request)?;
+        let warned_at = self.expect_line("warned")?.time;
+
+        let silence = warned_at - hung_at;
+        let event = format!("hung; warned by SIGUSR1 after {silence:.1?} of silence");
+        self.print(instance, &event);
+        self.print_diagnosis(instance);
+
+        Ok(Hang {
+            connection,
+            warned_at,
+        })
     }
 
     /// Prints the supervisor's diagnosis of the latest hang. There is none without /proc.
-    fn say_diagnosis(&self, who: Answer) {
+    fn print_diagnosis(&self, instance: Reply) {
         let Some(log) = &self.log else { return };
-        while let Ok((_, line)) = log.recv_timeout(Duration::from_secs(1)) {
-            if let Some((_, diagnosis)) = line.split_once(" was stuck: ") {
-                self.say(who, &format!("diagnosis: {diagnosis}"));
+
+        while let Ok(line) = log.recv_timeout(LOG_TIMEOUT) {
+            if let Some((_, diagnosis)) = line.text.split_once(" was stuck: ") {
+                self.print(instance, &format!("diagnosis: {diagnosis}"));
                 return;
             }
         }
     }
 
-    /// Waits for the daemon's next line, which must begin with `begin`. Returns its time and its rest.
-    fn line(&self, begin: &str) -> Outcome<(Instant, String)> {
-        match self.lines.recv_timeout(PATIENCE) {
-            Ok((time, line)) => match line.strip_prefix(begin) {
-                Some(rest) => Ok((time, rest.to_owned())),
-                None => Err(format!("the daemon printed {line:?}, expected {begin:?}").into()),
-            },
+    /// Waits for the daemon's next line, which must begin with `prefix`. Returns it without that
+    /// prefix.
+    fn expect_line(&self, prefix: &str) -> Result<Line> {
+        let Line { time, text } = match self.output.recv_timeout(TIMEOUT) {
+            Ok(line) => line,
             Err(RecvTimeoutError::Timeout) => {
-                Err(format!("the daemon did not print {begin:?} within {PATIENCE:?}").into())
+                return Err(
+                    format!("the daemon did not print {prefix:?} within {TIMEOUT:?}").into(),
+                );
             }
-            Err(RecvTimeoutError::Disconnected) => Err("the daemon has ended".into()),
-        }
+            Err(RecvTimeoutError::Disconnected) => return Err("the daemon has exited".into()),
+        };
+
+        let Some(rest) = text.strip_prefix(prefix) else {
+            return Err(format!("the daemon printed {text:?}, expected {prefix:?}").into());
+        };
+        Ok(Line {
+            time,
+            text: rest.to_owned(),
+        })
     }
 
-    /// Sends a request on a connection of its own.
-    fn request(&self, request: &str) -> Outcome<TcpStream> {
+    /// Sends a request on a new connection.
+    fn send(&self, request: &str) -> Result<TcpStream> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        // Sent in one write, because the daemon reads once. Unread data would reset the connection when the daemon
-        // closes it.
+        stream.set_read_timeout(Some(TIMEOUT))?;
+
+        // Use a single write, because the daemon reads only once. Unread data would reset the
+        // connection when the daemon closes it.
         stream.write_all(format!("{request}\n").as_bytes())?;
         Ok(stream)
     }
 
-    /// Sends a request and returns the answer.
-    fn ask(&self, request: &str) -> Outcome<Answer> {
-        answer(self.request(request)?)
+    /// Makes the daemon increment its counter.
+    fn count(&self) -> Result<Reply> {
+        read_reply(self.send("count")?)
     }
 
-    /// Sends a request that ends the instance, and counts with the next one. Returns the answer and the time it took.
-    fn lose(&self, request: &str) -> Outcome<(Answer, Duration)> {
-        let mut lost = self.request(request)?;
-        // The death of the instance closes the connection, with or without a reset.
-        let _ = lost.read(&mut [0]);
-        let gone = Instant::now();
-        let next = self.ask("count")?;
-        Ok((next, gone.elapsed()))
+    fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Some(status) = self.daemon.try_wait()? {
+                return Ok(status);
+            }
+            if Instant::now() > deadline {
+                return Err(
+                    format!("the daemon did not exit within {TIMEOUT:?} of SIGTERM").into(),
+                );
+            }
+            thread::sleep(Duration::from_millis(1));
+        }
     }
 }
 
-/// Reads lines in the background, and notes the time at which each arrives.
-fn read_lines(stream: impl Read + Send + 'static) -> Receiver<(Instant, String)> {
-    let (sender, lines) = channel();
-    std::thread::spawn(move || {
-        for line in BufReader::new(stream).lines().map_while(Result::ok) {
-            if sender.send((Instant::now(), line)).is_err() {
+impl Drop for Demo {
+    fn drop(&mut self) {
+        // If a step has failed, kill the supervisor together with its instance.
+        let is_running = matches!(self.daemon.try_wait(), Ok(None));
+        if is_running {
+            let _ = killpg(self.supervisor(), Signal::SIGKILL);
+            let _ = self.daemon.wait();
+        }
+    }
+}
+
+/// Reads lines in a background thread, and records the time at which each arrives.
+fn read_lines(stream: impl Read + Send + 'static) -> Receiver<Line> {
+    let (sender, receiver) = channel();
+    thread::spawn(move || {
+        for text in BufReader::new(stream).lines().map_while(io::Result::ok) {
+            let time = Instant::now();
+            if sender.send(Line { time, text }).is_err() {
                 break;
             }
         }
     });
-    lines
+    receiver
 }
 
-/// Reads the answer to a request.
-fn answer(mut stream: TcpStream) -> Outcome<Answer> {
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
-    let mut fields = text.split_whitespace();
-    let mut field = || fields.next().ok_or("an incomplete answer");
-    Ok(Answer {
-        count: field()?.parse()?,
-        instance: field()?.parse()?,
-        pid: field()?.parse()?,
+fn read_reply(connection: TcpStream) -> Result<Reply> {
+    let text = io::read_to_string(connection)?;
+
+    let fields: Vec<&str> = text.split_whitespace().collect();
+    let [count, instance, pid, ..] = fields[..] else {
+        return Err(format!("incomplete reply {text:?}").into());
+    };
+    Ok(Reply {
+        count: count.parse()?,
+        instance: instance.parse()?,
+        pid: pid.parse()?,
     })
 }
 
-/// Returns an error unless the answer is the expected one.
-fn expect(seen: Answer, expected: Answer) -> Outcome<()> {
-    if seen == expected {
+/// Returns an error unless the reply is the expected one.
+fn expect(actual: Reply, expected: Reply) -> Result<()> {
+    if actual == expected {
         Ok(())
     } else {
-        Err(format!("saw {seen:?}, expected {expected:?}").into())
+        Err(format!("saw {actual:?}, expected {expected:?}").into())
     }
 }
