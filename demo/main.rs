@@ -126,13 +126,7 @@ impl Demo {
         let event = format!("crashed (SIGSEGV); the next instance answers after {downtime:.1?}");
         self.print(reply, &event);
 
-        let expected = Reply {
-            count: 4,
-            instance: 2,
-            pid: reply.pid,
-        };
-        expect(reply, expected)?;
-        self.print(reply, "counter intact: 4");
+        self.expect_counter_intact(reply, 2, 4)?;
         Ok(reply)
     }
 
@@ -167,13 +161,7 @@ impl Demo {
         );
         self.print(reply, &event);
 
-        let expected = Reply {
-            count: 6,
-            instance: 3,
-            pid: reply.pid,
-        };
-        expect(reply, expected)?;
-        self.print(reply, "counter intact: 6");
+        self.expect_counter_intact(reply, 3, 6)?;
         Ok(reply)
     }
 
@@ -209,6 +197,19 @@ impl Demo {
             "{time:>7.3} s  {:>7}  {:>8}  {event}",
             reply.pid, reply.instance
         );
+    }
+
+    /// Checks that `reply` comes from the new `instance`, which has counted on to `count`.
+    fn expect_counter_intact(&self, reply: Reply, instance: u32, count: u64) -> Result<()> {
+        let expected = Reply {
+            count,
+            instance,
+            pid: reply.pid,
+        };
+        expect(reply, expected)?;
+
+        self.print(reply, &format!("counter intact: {count}"));
+        Ok(())
     }
 
     /// Sends a request that makes `instance` hang, and waits for its warning.
