@@ -61,7 +61,7 @@ pub mod priority {
 /// Watching, reaping and terminating processes.
 pub mod process {
     pub use crate::signal::{ExitStatus, Pid};
-    pub use crate::sys::process::{ProcessHandle, die_of, exit_now, pidfd};
+    pub use crate::sys::process::{ProcessHandle, die_of, exists, exit_now, pidfd};
     pub use crate::sys::wait::{ChildChange, has_children, is_alive, next_change};
 }
 

@@ -5,12 +5,12 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use libsam::engine::process::{
-    ChildChange, ExitStatus, ProcessHandle, die_of, exit_now, has_children, next_change, pidfd,
+    ChildChange, ExitStatus, ProcessHandle, die_of, exists, exit_now, has_children, next_change,
+    pidfd,
 };
 use libsam::engine::{orphans, procfs, time};
-use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
-use nix::sys::signal::{SigSet, kill};
+use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Pid, getpid, getsid, setpgid};
@@ -84,7 +84,7 @@ pub fn descends_from(process: Pid, ancestor: Pid) -> bool {
 /// Returns `true` if the process has exited and been reaped.
 pub fn is_gone(pid: Pid) -> bool {
     // 0 stands for a process outside this PID namespace.
-    pid.as_raw() > 0 && kill(pid, None) == Err(Errno::ESRCH)
+    pid.as_raw() > 0 && !exists(pid)
 }
 
 /// Returns the real user id of a process, which is what the kernel reports for a sender.
