@@ -38,7 +38,7 @@ pub const ALL: &[Measurement] = &[
         goal: Goal::TimesBetter(50.0),
     },
     Measurement {
-        name: "heartbeat in a flood",
+        name: "heartbeat in a tight loop",
         command: "heartbeat_flood 10 20000",
         rounds: 10,
         unit: Unit::Nanoseconds,
@@ -143,7 +143,7 @@ pub const ALL: &[Measurement] = &[
         goal: Goal::TimesC(1.2),
     },
     Measurement {
-        name: "processor time per second, 1000 programs",
+        name: "CPU time per second, 1000 programs",
         command: "many 1000 100 2",
         rounds: 5,
         unit: Unit::Nanoseconds,

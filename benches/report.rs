@@ -139,7 +139,7 @@ fn describe_host() -> Result<String> {
     let version = release.split(['-', '\n']).next().unwrap_or_default();
 
     Ok(format!(
-        "Measured on {} with {} processors ({model}) and Linux {version}.",
+        "Measured on {} with {} CPUs ({model}) and Linux {version}.",
         date.trim(),
         thread::available_parallelism()?,
     ))
