@@ -63,7 +63,7 @@ def test_leftover_that_cannot_be_killed_delays_no_restart_for_ever() -> None:
     # Becomes root's altogether: a process that only runs with root's rights may be signalled by its user.
     script = '"$1" --reuid=0 --regid=0 --clear-groups sleep 1000 & while kill -0 $!; do sleep 0.05; done; exit 4'
     run = run_as(NOBODY, "", sh(script, public_copy("setpriv", 0o4755)))
-    run.logged("could not end pid ", "restarted as instance 3")
+    run.logged("could not kill pid ", "restarted as instance 3")
 
 
 def test_supervisor_below_a_supervisor_ends_with_all_that_it_runs() -> None:

@@ -160,7 +160,7 @@ def test_descriptors_that_come_with_a_message_are_closed_where_few_are_allowed()
     sock.connect(run.variables["NOTIFY_SOCKET"])
     for _ in range(5):
         socket.send_fds(sock, [b"FDSTORE=1"], [0] * 253)
-    run.logged("it came from no process of the program")
+    run.logged("the sender is not part of the supervised program")
     wait_for("descriptors to be closed", lambda: len(os.listdir(f"/proc/{agent}/fd")) == count)
 
 
@@ -176,7 +176,7 @@ def test_notifications_that_are_malformed_huge_or_foreign_change_nothing() -> No
     for message in [b"WATCHDOG=trigger", b"STOPPING=1", b"MAINPID=%d" % os.getpid()] * 100:
         stranger.send(message)
     socket.send_fds(stranger, [b"X=1"], [0, 1, 2] * 20)
-    run.logged("it came from no process of the program")
+    run.logged("the sender is not part of the supervised program")
     run.lives_on(3)
     wait_for("descriptors to be closed", lambda: len(os.listdir(f"/proc/{run.chain()[AGENT]}/fd")) < 15)
     # A stranger cannot keep a silent program alive.

@@ -204,7 +204,7 @@ impl Guard {
         self.kill_deadline = Some(Instant::now() + ORPHAN_GRACE);
         self.setup
             .log()
-            .warn("supervisor was killed, so the program is told to end");
+            .warn("supervisor was killed, stopping the program");
         self.channel.try_send(Notice::Signal(Signal::TERM));
     }
 
@@ -294,7 +294,7 @@ impl Guard {
         if !survivors.is_empty() {
             let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
             self.setup.log().warn(format_args!(
-                "could not end pid {}: it belongs to another user or is in uninterruptible \
+                "could not kill pid {}: it belongs to another user or is in uninterruptible \
                  sleep",
                 pids.join(", ")
             ));

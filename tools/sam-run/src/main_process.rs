@@ -104,7 +104,7 @@ impl MainProcess {
 
         let is_descendant = process::descends_from(pid, getpid());
         if !is_descendant && !process::is_gone(pid) {
-            return Err("it came from no process of the program");
+            return Err("the sender is not part of the supervised program");
         }
         if process::real_uid(self.pid()) == Some(sender.uid) || (accepts_all && is_descendant) {
             return Ok(());

@@ -101,7 +101,7 @@ impl State {
 
     fn on_stop_timeout(&mut self, now: Time) {
         if self.rules.stop_timeout.is_none() {
-            let reason = "program did not end in time after STOPPING=1";
+            let reason = "program did not exit in time after STOPPING=1";
             self.kill(now, Fault::Silent, reason);
             return;
         }
