@@ -23,6 +23,7 @@ fn main() -> ExitCode {
     if common::prefix().join("lib/libsam.so.4").exists() {
         return common::runner::run_modules(modules);
     }
+
     // `make check` sets the variable, so it can never pass without these tests.
     if let Some(prefix) = env::var_os("SAM_PREFIX") {
         eprintln!("SAM_PREFIX is {prefix:?}, but no library is installed there");

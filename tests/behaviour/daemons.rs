@@ -1,173 +1,267 @@
-//! An instance forks and exits with 0. It continues in the forked process, which calls the library.
+//! Instances that fork. If an instance exits with 0 and its child goes on to call the library, the
+//! instance has daemonized, and the supervisor adopts the child in its place.
+//!
+//! `daemon` calls daemon(3), and `go_on` does the same by hand with fork(2) and _exit(2).
 
 use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::{Exit, KilledBy};
+use crate::common::error_codes::CS_ERR_LIBRARY;
 use crate::common::rows::{Row, row};
 
+/// Calls `sam_start` after two intervals without any call of the library.
+const START_LATE: &str = "sleep 5000; start";
+/// Sends heartbeats for one and a half intervals, to show that the process is left running.
+const STAY_ALIVE: &str = "beat; sleep 3750; say alive";
+/// The output if the daemon is left running, and is restarted only after it has terminated.
+const ALIVE_THEN_RESTARTED: &str = "instance 1, alive, instance 2";
+
 pub fn rows() -> Vec<Row> {
-    let alive = "instance 1, alive, instance 2";
-    // The fork is before sam_start, which is late, or after it. Unless the row says otherwise, a restart follows.
-    let goes_on = |name: &str, start: String, end: &str| {
-        let instance = format!("{start}; beat; sleep 3750; say alive; {end}");
-        let program = "on TERM { say warned; set W }; initialize 2500; register";
-        row(name)
-            .steps(&[program, &instance, ""])
-            .libsam_rs(Exit(0), alive)
-    };
-    let before = |name: &str, fork: &str, end: &str| {
-        goes_on(name, format!("{fork}; sleep 5000; start"), end)
-    };
-    let after = |name: &str, fork: &str, end: &str| goes_on(name, format!("start; {fork}"), end);
-    let crash = "raise KILL";
-    let terminated = "kill supervisor TERM; within 2000 await W; sleep 2000; exit 6";
-    let orphaned = |name: &str, fork: &str| {
-        let killed =
-            "silence; kill supervisor KILL; within 3000 await W; sleep 3000; try heartbeat";
-        before(
-            &format!("{name}, then the supervisor is killed"),
-            fork,
-            killed,
-        )
-        .libsam_rs(
-            KilledBy(SIGKILL),
-            "instance 1, alive, warned, sam_hc_send: 2",
-        )
-    };
-    let helped = "initialize 1500; register";
-    // The process that goes on has called nothing yet when the signal arrives.
-    let early_signal = |signal: &str, then: &str| {
-        let program = format!("on {signal} {{ say SIG{signal}; set A }}; initialize 0; register");
-        let instance = format!("go_on; orphan; send {signal}; {then}; exit 6");
-        row(format!("SIG{signal} after the exit of daemon(3)'s caller"))
-            .steps(&[&program, &instance, ""])
-    };
+    [
+        daemons_that_crash(),
+        unusual_daemons(),
+        daemons_that_exit_or_hang(),
+        signals_to_the_supervisor(),
+        supervisor_is_killed(),
+        workers_after_a_final_exit(),
+        helpers(),
+        pid_namespaces(),
+    ]
+    .concat()
+}
+
+/// Returns a row in which instance 1 runs `daemonize`, stays alive for a while, and then runs
+/// `finally`. The event `W` means that it has received SIGTERM.
+fn daemon_row(name: &str, daemonize: &str, finally: &str) -> Row {
+    row(name)
+        .script("on TERM { say warned; set W }; initialize 2500; register")
+        .instance(1, format!("{daemonize}; {STAY_ALIVE}; {finally}"))
+        .instance(2, "exit 0")
+}
+
+/// Instance 1 runs `daemonize`. The daemon is left running, and is restarted after it crashes.
+fn restarted_after_crash(name: &str, daemonize: &str) -> Row {
+    daemon_row(&format!("{name}, then a crash"), daemonize, "raise KILL")
+        .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED)
+}
+
+fn daemons_that_crash() -> Vec<Row> {
     vec![
-        // Theirs does the same as ours, unless the machine is busy.
-        before(
-            "daemon(3) between sam_register and sam_start, then a crash",
-            "daemon",
-            crash,
+        // Corosync's libsam gives the same result, unless the host is busy.
+        restarted_after_crash(
+            "daemon(3) between sam_register and sam_start",
+            &format!("daemon; {START_LATE}"),
         ),
-        after("daemon(3) after sam_start, then a crash", "daemon", crash),
-        row("daemon(3), and the daemon's first thread ends, then a crash")
-            .steps(&[
-                "initialize 2500; register",
-                "start; daemon; thread { beat; sleep 3750; say alive; raise KILL }; end_thread",
-                "",
-            ])
-            .libsam_rs(Exit(0), alive),
-        after("daemon(3) with a warm spare, then a crash", "daemon", crash)
-            .envs(&[("SAM_STANDBY", "1")]),
-        after(
-            "daemon(3) with SAM_KILL_GROUP, then a crash",
-            "daemon",
-            crash,
+        restarted_after_crash("daemon(3) after sam_start", "start; daemon"),
+        restarted_after_crash("daemon(3) with a spare", "start; daemon").env("SAM_STANDBY", "1"),
+        restarted_after_crash("daemon(3) with SAM_KILL_GROUP", "start; daemon")
+            .env("SAM_KILL_GROUP", "1"),
+        // Corosync's libsam starts a second instance alongside the daemon.
+        restarted_after_crash(
+            "daemon(3) between sam_hc_callback_register and sam_start",
+            &format!("callback; daemon; {START_LATE}"),
         )
-        .envs(&[("SAM_KILL_GROUP", "1")]),
-        row("daemon(3) with no interval and no further call, then an exit")
-            .steps(&[
-                "initialize 0; register",
-                "start; daemon; sleep 500; say alive; exit 0",
-                "",
-            ])
-            .both(Exit(0), alive),
-        after("daemon(3), then a hang", "daemon", "hang")
-            .corosync_misbehaves() // it starts a second instance beside the hung one
-            .libsam_rs(Exit(0), "instance 1, alive, warned, instance 2"),
-        before("daemon(3), then sam_stop and exit 0", "daemon", "stop")
-            .both(Exit(0), "instance 1, alive"),
-        before(
-            "daemon(3) between a callback's registration and sam_start",
-            "callback; daemon",
-            crash,
-        )
-        .corosync_misbehaves(), // it starts a second instance beside the daemon
+        .corosync_misbehaves(),
+        restarted_after_crash("fork and _exit(0) by hand", "start; go_on"),
+        restarted_after_crash(
+            "a double fork by hand",
+            &format!("go_on; setsid; go_on; {START_LATE}"),
+        ),
+    ]
+}
+
+fn unusual_daemons() -> Vec<Row> {
+    vec![
+        row("daemon(3), and the daemon's main thread exits, then a crash")
+            .script("initialize 2500; register")
+            .instance(
+                1,
+                format!("start; daemon; thread {{ {STAY_ALIVE}; raise KILL }}; end_thread"),
+            )
+            .instance(2, "exit 0")
+            .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED),
         row("daemon(3) between sam_stop and sam_start, then a crash")
-            .steps(&["initialize 0; register", "start; stop; daemon; sleep 500; start; raise KILL", ""])
+            .script("initialize 0; register")
+            .instance(1, "start; stop; daemon; sleep 500; start; raise KILL")
+            .instance(2, "exit 0")
             .both(Exit(0), "instance 1, instance 2"),
-        row("a worker that has sent heartbeats fails after sam_stop and exit 0")
-            .steps(&["initialize 0; register; start; fork { heartbeat; set A; orphan; sleep 500; exit 1 }; await A; stop"])
-            .both(Exit(0), "instance 1"),
-        row("a worker waits for the exit of the supervisor after sam_stop and exit 0")
-            .steps(&["subreaper; fork { initialize 0; register; start; fork await Z; stop }; wait; set Z; wait"])
-            .libsam_rs(Exit(0), "instance 1"),
-        after("fork and _exit(0) by hand, then a crash", "go_on", crash),
-        before(
-            "two forks by hand, then a crash",
-            "go_on; setsid; go_on",
-            crash,
-        ),
-        before(
-            "daemon(3), then SIGTERM to the supervisor",
-            "daemon",
-            terminated,
+        // Instance 2 finds that the daemon's child has already been killed.
+        row("SAM_KILL_GROUP kills the child of a daemon that has crashed")
+            .script("initialize 0; register")
+            .instance(
+                1,
+                "start; go_on; orphan; heartbeat; \
+                 fork sleep; sleep 2000; raise KILL",
+            )
+            .instance(2, "kill child KILL")
+            .env("SAM_KILL_GROUP", "1")
+            .libsam_rs(Exit(0), "instance 1, instance 2, no process to signal"),
+    ]
+}
+
+fn daemons_that_exit_or_hang() -> Vec<Row> {
+    vec![
+        row("daemon(3) with no interval and no further call, then an exit")
+            .script("initialize 0; register")
+            .instance(1, "start; daemon; sleep 500; say alive; exit 0")
+            .instance(2, "exit 0")
+            .both(Exit(0), ALIVE_THEN_RESTARTED),
+        // Corosync's libsam starts a second instance alongside the hung one.
+        daemon_row("daemon(3), then a hang", "start; daemon", "hang")
+            .corosync_misbehaves()
+            .libsam_rs(Exit(0), "instance 1, alive, warned, instance 2"),
+        daemon_row(
+            "daemon(3), then sam_stop and exit 0",
+            &format!("daemon; {START_LATE}"),
+            "stop",
         )
-        .corosync_misbehaves() // the supervisor ends alone, or restarts
+        .both(Exit(0), "instance 1, alive"),
+    ]
+}
+
+/// The supervisor forwards signals to the daemon. Corosync's supervisor instead terminates alone,
+/// or restarts the program.
+fn signals_to_the_supervisor() -> Vec<Row> {
+    vec![
+        daemon_row(
+            "daemon(3), then SIGTERM to the supervisor",
+            &format!("daemon; {START_LATE}"),
+            "kill supervisor TERM; within 2000 await W; sleep 2000; exit 6",
+        )
+        .corosync_misbehaves()
         .libsam_rs(Exit(6), "instance 1, alive, warned"),
-        orphaned("daemon(3)", "daemon").corosync_misbehaves(),
-        orphaned("a fork whose parent exits late", "go_on 30").corosync_misbehaves(),
-        orphaned("daemon(3) in callback mode", "callback; daemon").corosync_misbehaves(),
-        orphaned(
+        // SIGTERM is forwarded at once.
+        signal_before_first_call("TERM", "within 2000 await S; sleep 300; say starts; start")
+            .corosync_misbehaves()
+            .libsam_rs(Exit(6), "instance 1, SIGTERM, starts"),
+        // SIGUSR1 is held back until the daemon calls the library.
+        signal_before_first_call("USR1", "sleep 300; say starts; start; await S")
+            .corosync_misbehaves()
+            .libsam_rs(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
+    ]
+}
+
+/// The supervisor receives `signal` before the daemon has called the library. The daemon then runs
+/// `afterwards` and exits with 6. The event `S` means that it has received the signal.
+fn signal_before_first_call(signal: &str, afterwards: &str) -> Row {
+    row(format!("SIG{signal} before the daemon's first call"))
+        .script(format!(
+            "on {signal} {{ say SIG{signal}; set S }}; initialize 0; register"
+        ))
+        .instance(
+            1,
+            format!("go_on; orphan; send {signal}; {afterwards}; exit 6"),
+        )
+        .instance(2, "exit 0")
+}
+
+fn supervisor_is_killed() -> Vec<Row> {
+    vec![
+        notices_killed_supervisor("daemon(3)", "daemon").corosync_misbehaves(),
+        notices_killed_supervisor("a fork whose parent exits late", "go_on 30")
+            .corosync_misbehaves(),
+        notices_killed_supervisor("daemon(3) in callback mode", "callback; daemon")
+            .corosync_misbehaves(),
+        notices_killed_supervisor(
             "a fork that starts callback mode before its parent exits",
             "callback; go_on 7500",
         ),
+    ]
+}
+
+/// Instance 1 runs `daemonize`. When the supervisor is killed, the daemon receives one SIGTERM and
+/// its calls fail, as for any other instance.
+fn notices_killed_supervisor(name: &str, daemonize: &str) -> Row {
+    daemon_row(
+        &format!("{name}, then the supervisor is killed"),
+        &format!("{daemonize}; {START_LATE}"),
+        "silence; kill supervisor KILL; within 3000 await W; sleep 3000; try heartbeat",
+    )
+    .libsam_rs(
+        KilledBy(SIGKILL),
+        format!("instance 1, alive, warned, sam_hc_send: {CS_ERR_LIBRARY}"),
+    )
+}
+
+/// After `sam_stop` and an exit with 0, a remaining worker is not taken for a daemon.
+fn workers_after_a_final_exit() -> Vec<Row> {
+    vec![
+        // H: the worker has sent its heartbeat.
+        row("a worker that has sent heartbeats fails after sam_stop and exit 0")
+            .script(
+                "initialize 0; register; start; \
+                 fork { heartbeat; set H; orphan; sleep 500; exit 1 }; \
+                 await H; stop",
+            )
+            .both(Exit(0), "instance 1"),
+        // E: the supervisor has exited. If it waited for the worker, both would deadlock.
+        row("a worker waits for the exit of the supervisor after sam_stop and exit 0")
+            .script(
+                "subreaper; \
+                 fork { initialize 0; register; start; fork await E; stop }; \
+                 wait; set E; wait",
+            )
+            .libsam_rs(Exit(0), "instance 1"),
+    ]
+}
+
+/// Helper processes that must not be mistaken for a daemon, or that act for the instance.
+fn helpers() -> Vec<Row> {
+    vec![
         row("a helper that never calls the library outlives an exit with 0")
-            .steps(&[helped, "start; fork sleep; exit 0", "kill child KILL"])
+            .script("initialize 1500; register")
+            .instance(1, "start; fork sleep; exit 0")
+            .instance(2, "kill child KILL")
             .libsam_rs(Exit(0), "instance 1, instance 2"),
+        // S: instance 1 has started. O: the helper is an orphan. R: the program was restarted.
         row("a helper of a process from before sam_register, then an exit with 0")
-            .steps(&[
-                "initialize 0; fork { await A; fork { orphan; set B; await C } }; register",
-                "start; set A; await B; exit 0",
-                "set C",
-            ])
+            .script("initialize 0; fork { await S; fork { orphan; set O; await R } }; register")
+            .instance(1, "start; set S; await O; exit 0")
+            .instance(2, "set R")
             .libsam_rs(Exit(0), "instance 1, instance 2"),
+        // R: the program was restarted. D: the helper is done.
         row("a helper outlives a crash and calls the library")
-            .steps(&[
-                helped,
-                "start; fork { await A; try heartbeat; try stop; set B }; raise KILL",
-                "set A; await B",
-            ])
+            .script("initialize 1500; register")
+            .instance(
+                1,
+                "start; fork { await R; try heartbeat; try stop; set D }; raise KILL",
+            )
+            .instance(2, "set R; await D")
             .corosync_misbehaves()
             .libsam_rs(
                 Exit(0),
-                "instance 1, instance 2, sam_hc_send: 2, sam_stop: 2",
+                format!(
+                    "instance 1, instance 2, \
+                     sam_hc_send: {CS_ERR_LIBRARY}, sam_stop: {CS_ERR_LIBRARY}"
+                ),
             ),
-        row("heartbeats of a helper while the instance is silent")
-            .steps(&[
-                helped,
-                "start; fork { beat; sleep }; sleep 6000; say alive; kill child KILL; stop",
-                "",
-            ])
+        row("the heartbeats of a helper keep a silent instance alive")
+            .script("initialize 1500; register")
+            .instance(
+                1,
+                "start; fork { beat; sleep }; \
+                 sleep 6000; say alive; kill child KILL; stop",
+            )
+            .instance(2, "exit 0")
             .both(Exit(0), "instance 1, alive"),
-        early_signal("TERM", "within 2000 await A; sleep 300; say starts; start")
-            .corosync_misbehaves() // the supervisor ends alone
-            .libsam_rs(Exit(6), "instance 1, SIGTERM, starts"),
-        early_signal("USR1", "sleep 300; say starts; start; await A")
-            .corosync_misbehaves()
-            .libsam_rs(Exit(0), "instance 1, starts, SIGUSR1, instance 2"),
-        row("a child of an adopted process outlives it")
-            .steps(&[
-                "initialize 0; register",
-                "start; go_on; orphan; heartbeat; fork sleep; sleep 2000; raise KILL",
-                "kill child KILL",
-            ])
-            .envs(&[("SAM_KILL_GROUP", "1")])
-            .libsam_rs(Exit(0), "instance 1, instance 2, no process to signal"),
+    ]
+}
+
+/// The program unshares its PID namespace, so the instances run in another one than the supervisor.
+fn pid_namespaces() -> Vec<Row> {
+    vec![
+        // The first child is the init process of the namespace. On the event E it exits, and the
+        // kernel kills instance 2.
         row("instances in an existing PID namespace")
-            .steps(&[
-                "unshare pid; fork await Z; initialize 1500; register; start; beat; sleep 6000",
-                "exit 3",
-                "silence; stop; set Z; sleep", // the end of its first process ends the namespace
-            ])
+            .script("unshare pid; fork await E; initialize 1500; register; start; beat; sleep 6000")
+            .instance(1, "exit 3")
+            .instance(2, "silence; stop; set E; sleep")
             .corosync(Exit(0), "instance 1, instance 2")
             .libsam_rs(KilledBy(SIGKILL), "instance 1, instance 2"),
-        // No further instance can be forked.
+        // Instance 1 is the init process. After its exit, no further instance can be forked.
         row("instances in a new PID namespace")
-            .steps(&[
-                "unshare pid; initialize 1500; register; start; beat; sleep 6000",
-                "exit 3",
-            ])
+            .script("unshare pid; initialize 1500; register; start; beat; sleep 6000")
+            .instance(1, "exit 3")
             .corosync(
                 Exit(1),
                 "instance 1, the program's code runs in the supervisor",

@@ -6,97 +6,98 @@ use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
-    [final_exits(), exit_handlers(), exit_status()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [final_exits(), exit_handlers(), exit_status()].concat()
 }
 
+/// An instance is not restarted if it is not started, or if the policy is QUIT.
 fn final_exits() -> Vec<Row> {
-    let ended = |program: &str, code: i32| {
-        row(format!("exit_is_final after {program}"))
-            .steps(&[program])
-            .both(Exit(code), "instance 1")
-    };
     vec![
-        ended("initialize 10000; register; exit 7", 7),
-        ended("initialize 0; register; start; stop; exit 8", 8),
-        ended("initialize 10000 quit; register; start; stop; exit 0", 0),
-        ended("initialize 0 quit; register; start; exit 255", 255),
-        ended("initialize 1500; register; finalize; sleep 4500; exit 7", 7),
-        ended(
-            "initialize 1500; register; start; finalize; sleep 4500; exit 7",
-            7,
-        ),
+        exit_is_final("initialize 10000; register", 7),
+        exit_is_final("initialize 0; register; start; stop", 8),
+        exit_is_final("initialize 10000 quit; register; start; stop", 0),
+        exit_is_final("initialize 0 quit; register; start", 255),
+        exit_is_final("initialize 1500; register; finalize; sleep 4500", 7),
+        exit_is_final("initialize 1500; register; start; finalize; sleep 4500", 7),
     ]
 }
 
+/// The instance runs `script` and exits with `code`. The supervisor exits with the same code.
+fn exit_is_final(script: &str, code: i32) -> Row {
+    row(format!("exit {code} is final after {script}"))
+        .script(format!("{script}; exit {code}"))
+        .both(Exit(code), "instance 1")
+}
+
+/// What the program set up before `sam_register` is cleaned up when the supervisor exits.
+/// `atexit who` prints the process in which an exit handler runs.
 fn exit_handlers() -> Vec<Row> {
-    let handled_late = |signal: &str| {
-        let instance = format!(
-            "on {signal} set A; start; kill supervisor {signal}; await A; any stop; exit 4"
-        );
-        row(format!(
-            "exit handlers after a SIG{signal} that only the instance handles"
-        ))
-        .steps(&["atexit who; initialize 0; register", &instance])
-        .libsam_rs(Exit(4), "instance 1, in the instance")
-    };
     vec![
-        handled_late("TERM"),
-        handled_late("HUP"),
-        row("exit handlers after a SIGTERM that was blocked at sam_register")
-            .steps(&[
-                "atexit who; block TERM; initialize 0; register",
-                "on TERM set A; block; start; kill supervisor TERM; await A; exit 4",
-            ])
-            .libsam_rs(Exit(4), "instance 1, in the instance, in the supervisor"),
-        row("a robust mutex from before sam_register is free after the exit")
-            .steps(&["fork { lock_robust; initialize 0; register; exit 0 }; wait; try_robust"])
-            .both(Exit(0), "instance 1, the mutex is free"),
-        row("exit_handlers_run_in_each_instance_and_once_in_supervisor")
-            .steps(&[
-                "atexit who; initialize 0; register",
-                "start; exit 4",
-                "exit 4",
-            ])
+        row("exit handlers run in each instance and once in the supervisor")
+            .script("atexit who; initialize 0; register")
+            .instance(1, "start; exit 4")
+            .instance(2, "exit 4")
             .both(
                 Exit(4),
                 "instance 1, in the instance, instance 2, in the instance, in the supervisor",
             ),
+        supervisor_skips_exit_handlers_after("TERM"),
+        supervisor_skips_exit_handlers_after("HUP"),
+        // S: the instance has received the signal.
+        row("exit handlers after a SIGTERM that was blocked at sam_register")
+            .script("atexit who; block TERM; initialize 0; register")
+            .instance(
+                1,
+                "on TERM set S; block; start; kill supervisor TERM; await S; exit 4",
+            )
+            .libsam_rs(Exit(4), "instance 1, in the instance, in the supervisor"),
+        row("a robust mutex from before sam_register is free after the exit")
+            .script("fork { lock_robust; initialize 0; register; exit 0 }; wait; try_robust")
+            .both(Exit(0), "instance 1, the mutex is free"),
     ]
 }
 
+/// The supervisor receives `signal`, for which only the instance has a handler. The program's
+/// disposition would have killed the supervisor, so no exit handler runs there.
+fn supervisor_skips_exit_handlers_after(signal: &str) -> Row {
+    let name = format!("exit handlers after a SIG{signal} that only the instance handles");
+    row(name)
+        .script("atexit who; initialize 0; register")
+        .instance(
+            1,
+            format!(
+                "on {signal} set S; start; \
+                 kill supervisor {signal}; await S; any stop; exit 4"
+            ),
+        )
+        .libsam_rs(Exit(4), "instance 1, in the instance")
+}
+
+/// If a signal killed the last instance, the supervisor dies of the same signal. Corosync's
+/// supervisor exits with 0.
 fn exit_status() -> Vec<Row> {
+    let handlers_ran = "instance 1, in the instance, instance 2, in the supervisor";
     vec![
         row("policy QUIT and a crash")
-            .steps(&["initialize 0 quit; register; start; raise SEGV"])
+            .script("initialize 0 quit; register; start; raise SEGV")
             .corosync(Exit(0), "instance 1")
             .libsam_rs(KilledBy(SIGSEGV), "instance 1"),
         row("a crash before sam_start")
-            .steps(&["initialize 10000; register; raise TERM"])
+            .script("initialize 10000; register; raise TERM")
             .corosync(Exit(0), "instance 1")
             .libsam_rs(KilledBy(SIGTERM), "instance 1"),
         row("policy QUIT and a hang")
-            .steps(&["note; initialize 1500 quit; register; start; hang"])
+            .script("on TERM say warned; initialize 1500 quit; register; start; hang")
             .corosync(Exit(0), "instance 1, warned")
             .libsam_rs(KilledBy(SIGKILL), "instance 1, warned"),
-        row("exit handlers, and a last instance that ends by a signal")
-            .steps(&[
-                "atexit who; initialize 0; register",
-                "start; exit 1",
-                "raise SEGV",
-            ])
-            .corosync(
-                Exit(0),
-                "instance 1, in the instance, instance 2, in the supervisor",
-            )
-            .libsam_rs(
-                KilledBy(SIGSEGV),
-                "instance 1, in the instance, instance 2, in the supervisor",
-            ),
-        row("SIGCHLD ignored")
-            .steps(&["ignore CHLD; initialize 0 quit; register; start; exit 7"])
-            .libsam_rs(Exit(7), "instance 1"), // theirs has uninitialised memory as its exit status
+        row("exit handlers, and a last instance that is killed by a signal")
+            .script("atexit who; initialize 0; register")
+            .instance(1, "start; exit 1")
+            .instance(2, "raise SEGV")
+            .corosync(Exit(0), handlers_ran)
+            .libsam_rs(KilledBy(SIGSEGV), handlers_ran),
+        // Corosync's supervisor takes its exit status from uninitialised memory.
+        row("the exit code is passed on with SIGCHLD ignored")
+            .script("ignore CHLD; initialize 0 quit; register; start; exit 7")
+            .libsam_rs(Exit(7), "instance 1"),
     ]
 }

@@ -1,92 +1,164 @@
 //! A program closes its listening socket and finishes its work. The supervisor holds the socket for
 //! as long as a restart may follow.
+//!
+//! `connect` prints whether a client is accepted, and `refusal` waits until clients are refused.
+//! The event `S` means that the instance has received a signal.
 
 use nix::sys::signal::Signal::SIGKILL;
 
-use crate::common::Status::{Exit, KilledBy, TimedOut};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
+/// Handles the termination signals, and opens the listening socket.
+const LISTEN: &str = "on TERM set S; on INT set S; listen";
+
 pub fn rows() -> Vec<Row> {
-    let listens = "on TERM set A; on INT set A; listen; initialize 0";
-    let closes = "close_listener; connect";
-    let no_log = [("SAM_LOG", "off")]; // a log writer has the socket, too, until it runs for the first time
-    let told = |signal: &str| {
-        let instance =
-            format!("start; connect; kill supervisor {signal}; await A; {closes}; exit 6");
-        row(format!("the listening socket is closed after SIG{signal}"))
-            .steps(&[&format!("{listens}; register"), &instance])
-            .envs(&no_log)
-            .corosync_misbehaves() // the supervisor dies of the signal, or restarts the program
-            .libsam_rs(
-                Exit(6),
-                "instance 1, a client is accepted, a client is refused",
-            )
-    };
+    [
+        termination_signals(),
+        no_restart_can_follow(),
+        restart_can_follow(),
+        upgrades(),
+    ]
+    .concat()
+}
+
+/// Returns a row whose program listens and registers with policy RESTART.
+fn server_row(name: impl Into<String>) -> Row {
+    row(name).script(format!("{LISTEN}; initialize 0; register"))
+}
+
+fn termination_signals() -> Vec<Row> {
     vec![
-        told("TERM"),
-        told("INT"),
-        row("the listening socket is closed after SIGTERM, with a spare and a log writer")
-            .steps(&[
-                &format!("{listens}; register"),
-                "start; children 3; kill supervisor TERM; await A; close_listener; refusal; children 2; exit 6",
-            ])
-            .envs(&[("SAM_STANDBY", "1")])
+        socket_is_closed_after("TERM"),
+        socket_is_closed_after("INT"),
+        // The supervisor's children are the instance, the spare and the log writer.
+        server_row("the listening socket is closed after SIGTERM, with a spare and a log writer")
+            .instance(
+                1,
+                "start; children 3; kill supervisor TERM; await S; \
+                 close_listener; refusal; children 2; exit 6",
+            )
+            .env("SAM_STANDBY", "1")
             .libsam_rs(Exit(6), "instance 1"),
+    ]
+}
+
+/// The supervisor closes the socket before it forwards `signal`. Corosync's supervisor dies of the
+/// signal, or restarts the program.
+fn socket_is_closed_after(signal: &str) -> Row {
+    server_row(format!("the listening socket is closed after SIG{signal}"))
+        .instance(
+            1,
+            format!(
+                "start; connect; kill supervisor {signal}; await S; \
+                 close_listener; connect; exit 6"
+            ),
+        )
+        // A log writer would also hold the socket, until it is first scheduled.
+        .env("SAM_LOG", "off")
+        .corosync_misbehaves()
+        .libsam_rs(
+            Exit(6),
+            "instance 1, a client is accepted, a client is refused",
+        )
+}
+
+/// With policy QUIT or after `sam_finalize`, the supervisor closes its copy of the socket.
+fn no_restart_can_follow() -> Vec<Row> {
+    vec![
         row("the listening socket is closed with policy QUIT")
-            .steps(&[&format!("{listens} quit; register; start; close_listener; refusal; stop")])
-            .corosync(TimedOut, "instance 1")
+            .script(format!(
+                "{LISTEN}; initialize 0 quit; register; start; close_listener; refusal; stop"
+            ))
+            .corosync_hangs("instance 1")
             .libsam_rs(Exit(0), "instance 1"),
         row("the listening socket is closed and opened again after sam_finalize")
-            .steps(&[&format!("{listens}; register; start; finalize; {closes}; listen; connect; exit 0")])
+            .script(format!(
+                "{LISTEN}; initialize 0; register; start; finalize; \
+                 close_listener; connect; listen; connect; exit 0"
+            ))
             .corosync(
                 Exit(0),
-                "instance 1, a client is accepted, cannot listen: Address already in use, a client is refused",
+                "instance 1, a client is accepted, \
+                 cannot listen: Address already in use, a client is refused",
             )
-            .libsam_rs(Exit(0), "instance 1, a client is refused, a client is accepted"),
-        // Only the first of the earlier supervisors is left: the starter knows its pid.
-        row("sam_finalize and a new version of the program, five times")
-            .steps(&[
-                &format!("{listens}; register"),
-                "start; upgrade 5; supervisors; raise SEGV",
-                "start; kill first TERM; await A; exit 6",
-            ])
-            .corosync_misbehaves() // each supervisor stays, and still listens
-            .libsam_rs(Exit(6), &format!("{}2 supervisors, instance 2", "instance 1, ".repeat(6))),
-        row("a child calls sam_finalize, and the instance starts again and crashes")
-            .steps(&[
-                &format!("on USR1 set A; {listens}; register"),
-                "start; fork finalize; wait; send USR1; await A; stop; start; raise SEGV",
-                "connect",
-            ])
-            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
-        row("an orphaned job calls sam_finalize, and the instance starts again and crashes")
-            .steps(&[
-                &format!("{listens}; register"),
-                "start; fork fork { orphan; finalize; set B }; wait; await B; send CONT; \
-                 settle; stop; start; raise SEGV",
-                "connect",
-            ])
-            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
+            .libsam_rs(
+                Exit(0),
+                "instance 1, a client is refused, a client is accepted",
+            ),
         row("sam_finalize is the first call after daemon(3)")
-            .steps(&[&format!("{listens}; register; start; go_on; orphan; finalize; close_listener; refusal")])
+            .script(format!(
+                "{LISTEN}; initialize 0; register; start; \
+                 go_on; orphan; finalize; close_listener; refusal"
+            ))
             .libsam_rs(Exit(0), "instance 1"),
+    ]
+}
+
+/// The supervisor keeps the socket, so that the next instance can use it.
+fn restart_can_follow() -> Vec<Row> {
+    vec![
+        server_row("the listening socket is closed before a crash")
+            .instance(1, "start; close_listener; connect; raise SEGV")
+            .instance(2, "connect")
+            .both(
+                Exit(0),
+                "instance 1, a client is accepted, instance 2, a client is accepted",
+            ),
+        // SIGUSR1 makes sure that the supervisor has run since the child's call.
+        row("a child calls sam_finalize, and the instance starts again and crashes")
+            .script(format!("on USR1 set S; {LISTEN}; initialize 0; register"))
+            .instance(
+                1,
+                "start; fork finalize; wait; send USR1; await S; \
+                 stop; start; raise SEGV",
+            )
+            .instance(2, "connect")
+            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
+        // F: the job has called sam_finalize. SIGCONT then wakes the supervisor.
+        server_row("an orphaned job calls sam_finalize, and the instance starts again and crashes")
+            .instance(
+                1,
+                "start; fork fork { orphan; finalize; set F }; wait; await F; \
+                 send CONT; settle; \
+                 stop; start; raise SEGV",
+            )
+            .instance(2, "connect")
+            .libsam_rs(Exit(0), "instance 1, instance 2, a client is accepted"),
+    ]
+}
+
+/// `upgrade N` calls `sam_finalize` and executes the program again, N times in all. Each version
+/// registers, and so adds a supervisor.
+fn upgrades() -> Vec<Row> {
+    let six_versions = "instance 1, ".repeat(6);
+    vec![
+        // Of the earlier supervisors only the first remains, because its parent knows its pid.
+        // With corosync's libsam, all of them remain and keep listening.
+        server_row("sam_finalize and a new version of the program, five times")
+            .instance(1, "start; upgrade 5; supervisors; raise SEGV")
+            .instance(2, "start; kill first TERM; await S; exit 6")
+            .corosync_misbehaves()
+            .libsam_rs(Exit(6), format!("{six_versions}2 supervisors, instance 2")),
         row("a program that is not dumpable keeps all supervisors of its upgrades")
-            .steps(&["undumpable; initialize 0; register quietly; start; upgrade 2; supervisors; stop"])
+            .script(
+                "undumpable; initialize 0; register quietly; start; \
+                 upgrade 2; supervisors; stop",
+            )
             .both(Exit(0), "3 supervisors"),
         row("the first supervisor is killed after an upgrade with a callback")
-            .steps(&[
-                "on TERM set A; initialize 60000; register quietly; callback; start; upgrade 1; \
-                 kill first KILL; await A; say terminated; stop",
-            ])
+            .script(
+                "on TERM set S; initialize 60000; register quietly; callback; start; upgrade 1; \
+                 kill first KILL; await S; say terminated; stop",
+            )
             .libsam_rs(KilledBy(SIGKILL), "terminated"),
-        row("a signal of an upgraded instance to its first supervisor is not echoed")
-            .steps(&[
-                "on HUP say echo; on WINCH set A; initialize 0; register quietly; start; upgrade 1; \
-                 kill first HUP; fork kill first WINCH; await A; wait; stop",
-            ])
+        // SIGWINCH from a child is forwarded. An echo of SIGHUP would have arrived before it.
+        row("a signal from an upgraded instance to its first supervisor is not echoed")
+            .script(
+                "on HUP say echo; on WINCH set S; \
+                 initialize 0; register quietly; start; upgrade 1; \
+                 kill first HUP; fork kill first WINCH; await S; wait; stop",
+            )
             .libsam_rs(Exit(0), ""),
-        row("the listening socket is closed before a crash")
-            .steps(&[&format!("{listens}; register"), &format!("start; {closes}; raise SEGV"), "connect"])
-            .both(Exit(0), "instance 1, a client is accepted, instance 2, a client is accepted"),
     ]
 }

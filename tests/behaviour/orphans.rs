@@ -4,33 +4,64 @@
 use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::KilledBy;
+use crate::common::error_codes::CS_ERR_LIBRARY;
+use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
-    let killed = |name: &str, before: &str| {
-        let program = format!(
-            "note; on PIPE say SIGPIPE; initialize 2500; register; fork {{ await A; kill supervisor KILL }}; \
-             {before}; heartbeat; set A; orphan; sleep 3000; try heartbeat; try store x; \
-             try warn_signal USR1; try stop"
-        );
-        let says = "instance 1, warned, sam_hc_send: 2, sam_data_store: 2, sam_warn_signal_set: 2, sam_stop: 2";
-        row(format!("the supervisor is killed{name}"))
-            .steps(&[&program])
-            .libsam_rs(KilledBy(SIGKILL), says)
-    };
     vec![
-        // Theirs goes on without a supervisor, and each call raises a SIGPIPE.
-        killed("", "start").corosync_misbehaves(),
-        // The kernel forgets the request for a signal with the privileges.
-        killed(" after setuid", "user 65534; start"),
-        killed(" in callback mode", "callback; start; sleep 2500"),
-        killed(" in callback mode after setuid", "callback; start; sleep 1000; user 65534; sleep 2500"),
-        killed(" in callback mode right after setuid", "callback; start; sleep 1000; user 65534"),
-        row("the supervisor is killed before sam_start")
-            .steps(&[
-                "ignore TERM; initialize 2500; register; kill supervisor KILL; orphan; try mark_failed; \
-                 try callback; try start",
-            ])
-            .libsam_rs(KilledBy(SIGKILL), "instance 1, sam_mark_failed: 2, sam_hc_callback_register: 2, sam_start: 2"),
+        // With corosync's libsam, the instance keeps running and each call raises SIGPIPE.
+        supervisor_is_killed("after sam_start", "start").corosync_misbehaves(),
+        supervisor_is_killed("in callback mode", "callback; start; sleep 2500"),
+        // The kernel clears the parent-death signal when a process changes its user.
+        supervisor_is_killed("after setuid", &format!("user {NOBODY}; start")),
+        supervisor_is_killed(
+            "in callback mode after setuid",
+            &format!("callback; start; sleep 1000; user {NOBODY}; sleep 2500"),
+        ),
+        supervisor_is_killed(
+            "in callback mode right after setuid",
+            &format!("callback; start; sleep 1000; user {NOBODY}"),
+        ),
+        supervisor_is_killed_before_start(),
     ]
+}
+
+/// The instance runs `setup`, and then has a child kill the supervisor (event `K`). The child is
+/// forked first, so that it keeps the privileges to do so.
+fn supervisor_is_killed(when: &str, setup: &str) -> Row {
+    let output = format!(
+        "instance 1, warned, \
+         sam_hc_send: {CS_ERR_LIBRARY}, \
+         sam_data_store: {CS_ERR_LIBRARY}, \
+         sam_warn_signal_set: {CS_ERR_LIBRARY}, \
+         sam_stop: {CS_ERR_LIBRARY}"
+    );
+
+    row(format!("the supervisor is killed {when}"))
+        .script(format!(
+            "on TERM say warned; on PIPE say SIGPIPE; initialize 2500; register; \
+             fork {{ await K; kill supervisor KILL }}; \
+             {setup}; heartbeat; \
+             set K; orphan; sleep 3000; \
+             try heartbeat; try store x; try warn_signal USR1; try stop"
+        ))
+        .libsam_rs(KilledBy(SIGKILL), output)
+}
+
+fn supervisor_is_killed_before_start() -> Row {
+    let output = format!(
+        "instance 1, \
+         sam_mark_failed: {CS_ERR_LIBRARY}, \
+         sam_hc_callback_register: {CS_ERR_LIBRARY}, \
+         sam_start: {CS_ERR_LIBRARY}"
+    );
+
+    row("the supervisor is killed before sam_start")
+        .script(
+            "ignore TERM; initialize 2500; register; \
+             kill supervisor KILL; orphan; \
+             try mark_failed; try callback; try start",
+        )
+        .libsam_rs(KilledBy(SIGKILL), output)
 }

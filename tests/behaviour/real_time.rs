@@ -1,51 +1,108 @@
-//! A program with a real-time priority spins on the only CPU that it and its supervisor may use.
+//! Programs with a real-time priority. The supervisor needs a higher priority than the instance, or
+//! an instance that spins on the same CPU would starve it.
 
 use crate::common::Status::Exit;
+use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
+    [spinning_instances(), choice_of_priority(), log_messages()].concat()
+}
+
+/// Instance 1 spins on the only CPU, and is killed long before it can print `late`.
+fn spinning_instances() -> Vec<Row> {
     vec![
+        // Only the supervisor has the raised priority. Instance 2, its child, and the exit handler
+        // in the supervisor all have the program's own.
         row("a program with a real-time priority spins")
-            .steps(&[
-                "atexit priority_of self; one_processor; priority 10; initialize 500; register",
-                "start; compute 30000; say late",
-                "start; priority_of supervisor; priority_of self; fork priority_of self; wait; stop; quick_exit",
-            ])
-            .libsam_rs(Exit(0), "instance 1, instance 2, SCHED_FIFO 11, SCHED_RR 10, SCHED_RR 10, SCHED_RR 10"),
+            .script("atexit priority_of self; one_processor; priority 10; initialize 500; register")
+            .instance(1, "start; compute 30000; say late")
+            .instance(
+                2,
+                "start; priority_of supervisor; priority_of self; \
+                 fork priority_of self; wait; stop; quick_exit",
+            )
+            .libsam_rs(
+                Exit(0),
+                "instance 1, instance 2, SCHED_FIFO 11, SCHED_RR 10, SCHED_RR 10, SCHED_RR 10",
+            ),
+        // P: the thread has its priority. S: the instance has called sam_start.
         row("a thread that got a real-time priority in the instance spins")
-            .steps(&[
-                "one_processor; initialize 500; register",
-                "thread { priority 20; set A; await B; compute 30000; say late }; await A; start; set B; hang",
-                "start; priority_of supervisor; priority_of self; stop",
-            ])
-            .libsam_rs(Exit(0), "instance 1, instance 2, SCHED_FIFO 21, SCHED_OTHER 0"),
-        row("a program with the highest priority is told that its supervisor has no higher one")
-            .steps(&["one_processor; priority 99; initialize 0; register quietly; repeat 2 { start; stop }"])
-            .wrapped_by(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'real-time priority 99'"#, "sh"])
-            .corosync(Exit(1), "0")
-            .libsam_rs(Exit(0), "1"),
-        row("only the first sam_start looks at the priorities of other threads")
-            .steps(&[
-                "initialize 0; register; start; stop; thread { priority 20; set A; hang }; await A; \
-                 start; priority_of supervisor; stop; priority 30; start; priority_of supervisor; stop",
-            ])
-            .libsam_rs(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 31"),
-        row("a real-time program with a seccomp filter is told about SAM_PRIORITY")
-            .steps(&["without_pidfd; priority 10; initialize 0; register quietly; repeat 2 { start; stop }"])
-            .wrapped_by(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'seccomp.*SAM_PRIORITY'"#, "sh"])
-            .libsam_rs(Exit(0), "1"),
-        row("SAM_PRIORITY=20, and a program that becomes real-time and drops its privileges")
-            .steps(&["initialize 0; register; priority_of self; priority 10; user 65534; start; priority_of supervisor; stop"])
-            .envs(&[("SAM_PRIORITY", "20")])
-            .libsam_rs(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 20"),
-        row("SAM_PRIORITY=off, and a real-time program")
-            .steps(&["priority 10; initialize 0; register; priority 20; start; priority_of supervisor; stop"])
-            .envs(&[("SAM_PRIORITY", "off")])
-            .libsam_rs(Exit(0), "instance 1, SCHED_RR 10"),
-        row("a SAM_PRIORITY that is too low is logged once")
-            .steps(&["priority 10; initialize 0; register quietly; repeat 2 { start; stop }"])
-            .envs(&[("SAM_PRIORITY", "10")])
-            .wrapped_by(&["sh", "-c", r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c 'SAM_PRIORITY=10 is not above'"#, "sh"])
-            .libsam_rs(Exit(0), "1"),
+            .script("one_processor; initialize 500; register")
+            .instance(
+                1,
+                "thread { priority 20; set P; await S; compute 30000; say late }; \
+                 await P; start; set S; hang",
+            )
+            .instance(2, "start; priority_of supervisor; priority_of self; stop")
+            .libsam_rs(
+                Exit(0),
+                "instance 1, instance 2, SCHED_FIFO 21, SCHED_OTHER 0",
+            ),
     ]
+}
+
+fn choice_of_priority() -> Vec<Row> {
+    vec![
+        // A later sam_start still looks at the calling thread. P: the thread has its priority.
+        row("only the first sam_start looks at the priorities of other threads")
+            .script(
+                "initialize 0; register; start; stop; \
+                 thread { priority 20; set P; hang }; await P; \
+                 start; priority_of supervisor; stop; \
+                 priority 30; start; priority_of supervisor; stop",
+            )
+            .libsam_rs(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 31"),
+        row("SAM_PRIORITY=20, and a program that becomes real-time and drops its privileges")
+            .script(format!(
+                "initialize 0; register; priority_of self; \
+                 priority 10; user {NOBODY}; start; priority_of supervisor; stop"
+            ))
+            .env("SAM_PRIORITY", "20")
+            .libsam_rs(Exit(0), "instance 1, SCHED_OTHER 0, SCHED_FIFO 20"),
+        row("SAM_PRIORITY=off leaves the priority of the supervisor unchanged")
+            .script(
+                "priority 10; initialize 0; register; \
+                 priority 20; start; priority_of supervisor; stop",
+            )
+            .env("SAM_PRIORITY", "off")
+            .libsam_rs(Exit(0), "instance 1, SCHED_RR 10"),
+    ]
+}
+
+/// If the supervisor cannot get a higher priority than the instance, the log says so.
+fn log_messages() -> Vec<Row> {
+    vec![
+        logged_once(
+            "a program with the highest priority is told that its supervisor has no higher one",
+            "one_processor; priority 99",
+            "real-time priority 99",
+        )
+        .corosync(Exit(1), "0"),
+        // `without_pidfd` serves as a harmless seccomp filter.
+        logged_once(
+            "a real-time program with a seccomp filter is told about SAM_PRIORITY",
+            "without_pidfd; priority 10",
+            "seccomp.*SAM_PRIORITY",
+        ),
+        logged_once(
+            "a SAM_PRIORITY that is too low is logged once",
+            "priority 10",
+            "SAM_PRIORITY=10 is not above",
+        )
+        .env("SAM_PRIORITY", "10"),
+    ]
+}
+
+/// The program runs `setup`, registers, and calls `sam_start` twice. Its output is the number of
+/// log lines that match `pattern`, which must be 1.
+fn logged_once(name: &str, setup: &str, pattern: &str) -> Row {
+    let count_in_stderr = format!(r#"exec 3>&1; "$@" 2>&1 >&3 | grep -c '{pattern}'"#);
+
+    row(name)
+        .script(format!(
+            "{setup}; initialize 0; register quietly; repeat 2 {{ start; stop }}"
+        ))
+        .wrapped_by(&["sh", "-c", &count_in_stderr, "sh"])
+        .libsam_rs(Exit(0), "1")
 }

@@ -1,99 +1,192 @@
 //! Calls from signal handlers, fork handlers and threads.
+//!
+//! `refused CALL` prints nothing if the call returns `CS_ERR_BAD_HANDLE`.
 
 use crate::common::Status::Exit;
+use crate::common::error_codes::CS_ERR_BAD_HANDLE;
 use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 
+/// A repeat count that is never reached.
+const FOREVER: u32 = 1_000_000_000;
+
 pub fn rows() -> Vec<Row> {
-    // Each call does its work in the state in which the calls before it leave the session.
-    let each =
-        "callback; start; heartbeat; store_size 200000; getsize; restore 8; warn_signal 10; stop";
-    let cancelled = |before: &str, after: &str| {
-        let initialize =
-            format!("{before}initialize 0 quit{after}; any initialize 0 quit; register");
-        let calls = each
-            .split("; ")
-            .chain(["finalize"])
-            .map(|call| format!("; {before}{call}{after}"));
-        format!(
-            "{initialize}{}; try store x; exit 3",
-            calls.collect::<String>()
-        )
-    };
-    let deferred = cancelled("thread { cancel; any ", "; set A }; await A");
-    let asynchronous = cancelled(
-        "repeat 40 { thread { asynchronous; set A; repeat 1000000000 any ",
-        " }; await A; cancel_other }",
-    );
-    let forks = "thread repeat 1000000000 any { store_size 300000; warn_signal TERM }; \
-                 repeat 100 { fork { warn_signal TERM; store_size 300000 }; wait }";
-    let handlers = "atfork { refused store x; refused warn_signal USR1; refused stop; block }";
-    let locks = "repeat 1000000000 with_lock { any warn_signal TERM; set A }";
+    [
+        signal_handlers(),
+        threads(),
+        cancellation(),
+        fork_handlers(),
+        concurrent_forks(),
+    ]
+    .concat()
+}
+
+fn signal_handlers() -> Vec<Row> {
+    let store_64_mib = format!("store_size {}", 64 << 20);
     vec![
+        // Corosync's libsam deadlocks as soon as a handler interrupts a call.
         row("warning handlers that call the library inside calls")
-            .program("interrupted 1")
-            .corosync_misbehaves() // a deadlock, as soon as a handler interrupts a call
+            .c_program("interrupted 1")
+            .corosync_misbehaves()
             .libsam_rs(Exit(0), "instance 1, all data whole"),
         row("handlers that store data inside a store, then crashes")
-            .program("interrupted 6")
+            .c_program("interrupted 6")
             .corosync_misbehaves()
             .libsam_rs(Exit(0), "instance 6, all data whole"),
-        // Two for each store would be possible even if signals were blocked meanwhile.
+        // The handler must run 50 times in ten stores. If a store blocked signals, the handler
+        // could run only twice per store. The first `called` resets the count.
         row("a handler sends heartbeats during stores of 64 MiB")
-            .steps(&["initialize 60000 quit; register; start; repeat 2 store_size 67108864; \
-                      on ALRM heartbeat; timer ALRM 500 500; called 0 99999; repeat 10 store_size 67108864; \
-                      called 50 99999; exit 0"])
+            .script(format!(
+                "initialize 60000 quit; register; start; repeat 2 {store_64_mib}; \
+                 on ALRM heartbeat; timer ALRM 500 500; called 0 99999; \
+                 repeat 10 {store_64_mib}; called 50 99999; exit 0"
+            ))
             .libsam_rs(Exit(0), "instance 1"),
-        row("data in pages that a handler of SIGSEGV makes accessible")
-            .program("store_faults")
-            .corosync_misbehaves() // the kernel refuses to write such pages to a pipe
+        // Corosync's libsam fails because the kernel refuses to write such pages to a pipe.
+        row("data in pages that a SIGSEGV handler makes accessible")
+            .c_program("store_faults")
+            .corosync_misbehaves()
             .libsam_rs(Exit(0), "3 pages whole, 256 pages whole"),
-        row("fork while another thread is in a sam call")
-            .steps(&[&format!("initialize 0 quit; {forks}; register; {forks}; exit 0")])
-            .libsam_rs(Exit(0), "instance 1"),
         row("handlers that store growing data on a small alternate stack")
-            .program("handler_stack")
+            .c_program("handler_stack")
             .needs(Ability::Optimised)
             .libsam_rs(Exit(0), "little stack"),
-        row("heartbeats of one thread during a store of another thread")
-            .steps(&["initialize 60000 quit; register; start; thread repeat 1000000000 heartbeat; \
-                      repeat 50 fill 1000000; whole; exit 0"])
-            .libsam_rs(Exit(0), "instance 1"), // theirs mixes the heartbeats into the data on its pipe
-        row("every call from any thread").program("threads").libsam_rs(Exit(0), "0 unexpected results"),
-        row("calls of a thread that stays in the supervisor")
-            .steps(&[
-                "initialize 0; store kept; thread { await A; refused getsize; refused restore 8; \
-                 refused store x; refused warn_signal USR1; refused heartbeat; refused start; refused stop; \
-                 refused mark_failed; refused callback; refused register; refused initialize 0 quit; \
-                 say refused; set B }; register",
-                "set A; await B; start; raise KILL",
-                "restore 8",
-            ])
+    ]
+}
+
+fn threads() -> Vec<Row> {
+    vec![
+        // Corosync's libsam mixes the heartbeats into the data on its pipe.
+        row("heartbeats from one thread during a store by another")
+            .script(format!(
+                "initialize 60000 quit; register; start; \
+                 thread repeat {FOREVER} heartbeat; \
+                 repeat 50 fill 1000000; whole; exit 0"
+            ))
+            .libsam_rs(Exit(0), "instance 1"),
+        row("every call from any thread")
+            .c_program("threads")
+            .libsam_rs(Exit(0), "0 unexpected results"),
+        // R: the program has registered. D: the thread is done.
+        row("calls from a thread that stays in the supervisor are refused")
+            .script(
+                "initialize 0; store kept; \
+                 thread { \
+                     await R; \
+                     refused getsize; refused restore 8; refused store x; \
+                     refused warn_signal USR1; refused heartbeat; refused start; refused stop; \
+                     refused mark_failed; refused callback; \
+                     refused register; refused initialize 0 quit; \
+                     say refused; set D \
+                 }; \
+                 register",
+            )
+            .instance(1, "set R; await D; start; raise KILL")
+            .instance(2, "restore 8")
             .libsam_rs(Exit(0), "instance 1, refused, instance 2, kept----"),
-        row("pthread_cancel of threads inside calls")
-            .steps(&[&deferred])
-            .libsam_rs(Exit(3), "instance 1, sam_data_store: 9"),
-        row("asynchronous cancellation of threads inside calls")
-            .steps(&[&asynchronous])
-            .libsam_rs(Exit(3), "instance 1, sam_data_store: 9"),
-        row("handlers of pthread_atfork(3) that call the library")
-            .steps(&[
-                &format!("on USR1 {{ who; set A }}; {handlers}; initialize 0; store s; register"),
-                "start; raise SEGV",
-                "restore 8; start; settle; send USR1; await A; stop",
-            ])
-            .corosync_misbehaves() // it carries the calls out in the supervisor, too
+    ]
+}
+
+fn cancellation() -> Vec<Row> {
+    vec![
+        survives_cancellation("pthread_cancel of threads inside calls", cancel_deferred),
+        survives_cancellation(
+            "asynchronous cancellation of threads inside calls",
+            cancel_asynchronously,
+        ),
+    ]
+}
+
+/// Returns a script that makes `call` in a thread with a pending cancellation request. The call
+/// must return, or the event `D` is never set.
+fn cancel_deferred(call: &str) -> String {
+    format!("thread {{ cancel; any {call}; set D }}; await D")
+}
+
+/// Returns a script that makes `call` in a loop, in a thread that is cancelled at an arbitrary
+/// point. The event `R` means that the thread is running.
+fn cancel_asynchronously(call: &str) -> String {
+    format!(
+        "repeat 40 {{ \
+             thread {{ asynchronous; set R; repeat {FOREVER} any {call} }}; \
+             await R; cancel_other \
+         }}"
+    )
+}
+
+/// Goes through a whole session, and makes each call with the script that `cancel` returns. The
+/// final store shows that the library still responds and has been finalized.
+fn survives_cancellation(name: &str, cancel: fn(&str) -> String) -> Row {
+    let script = [
+        cancel("initialize 0 quit"),
+        "any initialize 0 quit; register".to_owned(),
+        // In this order, each call finds the state in which it has work to do.
+        cancel("callback"),
+        cancel("start"),
+        cancel("heartbeat"),
+        cancel("store_size 200000"),
+        cancel("getsize"),
+        cancel("restore 8"),
+        cancel("warn_signal 10"),
+        cancel("stop"),
+        cancel("finalize"),
+        "try store x; exit 3".to_owned(),
+    ];
+
+    row(name).script(script.join("; ")).libsam_rs(
+        Exit(3),
+        format!("instance 1, sam_data_store: {CS_ERR_BAD_HANDLE}"),
+    )
+}
+
+/// The program's fork handlers run when the supervisor forks an instance. They hold the program's
+/// mutex, call the library, and unblock all signals.
+fn fork_handlers() -> Vec<Row> {
+    let install_handlers =
+        "atfork { refused store x; refused warn_signal USR1; refused stop; block }";
+    vec![
+        // Corosync's libsam carries the calls out in the supervisor too. S: SIGUSR1 was handled.
+        row("pthread_atfork(3) handlers that call the library")
+            .script(format!(
+                "on USR1 {{ who; set S }}; {install_handlers}; initialize 0; store s; register"
+            ))
+            .instance(1, "start; raise SEGV")
+            .instance(2, "restore 8; start; settle; send USR1; await S; stop")
+            .corosync_misbehaves()
             .libsam_rs(Exit(0), "instance 1, instance 2, s-------, in the instance"),
-        row("a thread that calls the library with a lock of its fork handlers")
-            .steps(&[
-                &format!("initialize 0; {handlers}; thread {locks}; await A; register"),
-                "start; raise SEGV",
-                "",
-            ])
+        // R: the thread is running.
+        row("a thread calls the library while it holds the lock of the fork handlers")
+            .script(format!(
+                "initialize 0; {install_handlers}; \
+                 thread repeat {FOREVER} with_lock {{ any warn_signal TERM; set R }}; \
+                 await R; register"
+            ))
+            .instance(1, "start; raise SEGV")
+            .instance(2, "exit 0")
             .libsam_rs(Exit(0), "instance 1, instance 2"),
+    ]
+}
+
+/// One thread forks while another is inside the library. The child must be able to call it too.
+fn concurrent_forks() -> Vec<Row> {
+    let fork_during_calls = format!(
+        "thread repeat {FOREVER} any {{ store_size 300000; warn_signal TERM }}; \
+         repeat 100 {{ fork {{ warn_signal TERM; store_size 300000 }}; wait }}"
+    );
+    vec![
+        row("a fork while another thread is inside a call")
+            .script(format!(
+                "initialize 0 quit; {fork_during_calls}; register; {fork_during_calls}; exit 0"
+            ))
+            .libsam_rs(Exit(0), "instance 1"),
+        // I: the main thread is inside sam_register. F: the other thread has forked. R: its child
+        // has registered.
         row("a fork by another thread during sam_register")
-            .steps(&["initialize 0 quit; next_fork { set A; await B }; \
-                      thread { await A; fork { store x; register; set C }; set B }; register; await C"])
+            .script(
+                "initialize 0 quit; next_fork { set I; await F }; \
+                 thread { await I; fork { store x; register; set R }; set F }; \
+                 register; await R",
+            )
             .libsam_rs(Exit(0), "instance 1, instance 1"),
     ]
 }

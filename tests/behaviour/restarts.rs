@@ -1,104 +1,133 @@
 //! Restarts after a crash or an exit.
 
 use crate::common::Status::Exit;
+use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
-    [after_any_exit(), without_resources(), crash_loops()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [after_any_exit(), without_resources(), crash_loops()].concat()
 }
 
+/// A started instance is restarted however it terminates, with or without an interval.
 fn after_any_exit() -> Vec<Row> {
-    let restarted = |interval: &str, end: &str| {
-        let instance = format!("start; {end}");
-        row(format!(
-            "end_of_started_instance_restarts_it by {end}, interval {interval}"
-        ))
-        .steps(&[
-            &format!("initialize {interval}; register"),
-            &instance,
-            &instance,
-            "exit 5",
-        ])
-        .both(Exit(5), "instance 1, instance 2, instance 3")
-    };
     vec![
-        restarted("0", "exit 0"),
-        restarted("0", "raise SEGV"),
-        restarted("10000", "exit 7"),
-        restarted("10000", "raise KILL"),
+        restarted_after("exit 0", 0),
+        restarted_after("raise SEGV", 0),
+        restarted_after("exit 7", 10_000),
+        restarted_after("raise KILL", 10_000),
     ]
 }
 
-/// The supervisor lacks what it may need for a restart.
+/// Two instances terminate with `statement`. The third never starts, so its exit is final.
+fn restarted_after(statement: &str, interval_ms: u32) -> Row {
+    let name = format!("a started instance is restarted after {statement}, interval {interval_ms}");
+    row(name)
+        .script(format!("initialize {interval_ms}; register"))
+        .instance(1, format!("start; {statement}"))
+        .instance(2, format!("start; {statement}"))
+        .instance(3, "exit 5")
+        .both(Exit(5), "instance 1, instance 2, instance 3")
+}
+
+/// The supervisor lacks a resource that it may need for a restart.
 fn without_resources() -> Vec<Row> {
-    let refused = |name: &str, resource: &str, fault: &str, before: &str| {
-        let program = format!("user 65534; {before}; initialize 1500; register");
-        let instance = format!("start; settle; limit supervisor {resource} 0; set A; {fault}");
-        row(name)
-            .steps(&[&program, &instance, ""])
-            .envs(&[("SAM_STANDBY", "0")])
-    };
-    let lifts = "fork { await A; sleep 2000; say lifted; limit supervisor NPROC max }";
-    let after = |ms: u32| format!("fork {{ await A; sleep {ms}; say time is up }}");
-    let at_once = "instance 1, instance 2, time is up";
+    let restarted_at_once = "instance 1, instance 2, time is up";
     vec![
-        refused(
-            "fork refused for 2 s at a restart",
-            "NPROC",
-            "raise KILL",
-            lifts,
-        )
+        limited_supervisor(Shortage {
+            name: "fork is refused for 2 s at a restart",
+            resource: "NPROC",
+            failure: "raise KILL",
+            bystander: "sleep 2000; say lifted; limit supervisor NPROC max",
+        })
         .corosync(
             Exit(1),
             "instance 1, the program's code runs in the supervisor, lifted",
         )
         .libsam_rs(Exit(0), "instance 1, lifted, instance 2"),
-        refused(
-            "no descriptor available at a restart",
-            "NOFILE",
-            "raise KILL",
-            &after(2000),
-        )
+        limited_supervisor(Shortage {
+            name: "no descriptor is available at a restart",
+            resource: "NOFILE",
+            failure: "raise KILL",
+            bystander: "sleep 2000; say time is up",
+        })
         .corosync(
             Exit(1),
             "instance 1, the program's code runs in the supervisor, time is up",
         )
-        .libsam_rs(Exit(0), at_once),
-        refused(
-            "no descriptor available while an instance hangs",
-            "NOFILE",
-            "hang",
-            &after(5000),
-        )
-        .corosync_misbehaves() // it leaves the hung instance behind
-        .libsam_rs(Exit(0), at_once),
-        refused(
-            "no memory available at a restart",
-            "AS",
-            "raise KILL",
-            &after(2000),
-        )
-        .both(Exit(0), at_once),
-        row("heap full, then a crash and a hang")
-            .steps(&[
-                "note; initialize 1500; limit self AS more 65536; fill_heap; register; start",
-                "raise KILL",
-                "hang",
-                "stop",
-            ])
-            .both(Exit(0), "instance 1, instance 2, warned, instance 3"),
+        .libsam_rs(Exit(0), restarted_at_once),
+        // Corosync's supervisor leaves the hung instance behind.
+        limited_supervisor(Shortage {
+            name: "no descriptor is available while an instance hangs",
+            resource: "NOFILE",
+            failure: "hang",
+            bystander: "sleep 5000; say time is up",
+        })
+        .corosync_misbehaves()
+        .libsam_rs(Exit(0), restarted_at_once),
+        limited_supervisor(Shortage {
+            name: "no memory is available at a restart",
+            resource: "AS",
+            failure: "raise KILL",
+            bystander: "sleep 2000; say time is up",
+        })
+        .both(Exit(0), restarted_at_once),
+        full_heap(),
     ]
+}
+
+/// The parameters of [`limited_supervisor`].
+struct Shortage {
+    name: &'static str,
+    /// The resource limit that is set to 0.
+    resource: &'static str,
+    /// The statement with which instance 1 then fails.
+    failure: &'static str,
+    /// What a separate process does once the limit is set.
+    bystander: &'static str,
+}
+
+/// Instance 1 sets a resource limit of the supervisor to 0 (event `L`), and then fails.
+fn limited_supervisor(shortage: Shortage) -> Row {
+    let Shortage {
+        name,
+        resource,
+        failure,
+        bystander,
+    } = shortage;
+
+    row(name)
+        .script(format!(
+            "user {NOBODY}; fork {{ await L; {bystander} }}; initialize 1500; register"
+        ))
+        .instance(
+            1,
+            format!("start; settle; limit supervisor {resource} 0; set L; {failure}"),
+        )
+        .instance(2, "exit 0")
+        // A spare would make the fork unnecessary.
+        .env("SAM_STANDBY", "0")
+}
+
+/// The supervisor inherits a heap in which malloc(3) fails.
+fn full_heap() -> Row {
+    row("a full heap, then a crash and a hang")
+        .script(
+            "on TERM say warned; initialize 1500; \
+             limit self AS more 65536; fill_heap; register; start",
+        )
+        .instance(1, "raise KILL")
+        .instance(2, "hang")
+        .instance(3, "stop")
+        .both(Exit(0), "instance 1, instance 2, warned, instance 3")
 }
 
 fn crash_loops() -> Vec<Row> {
     vec![
-        row("an instance that crashes at once, every time")
-            .steps(&["initialize 0; register; start; sleep 30; exit 1"])
-            .envs(&[("SAM_RESTART_LIMIT", "3/3600")])
-            .corosync_misbehaves() // it restarts the instance without end
+        // Corosync's libsam restarts the instance forever.
+        row("SAM_RESTART_LIMIT stops an instance that crashes at once, every time")
+            .script("initialize 0; register; start; sleep 30; exit 1")
+            .env("SAM_RESTART_LIMIT", "3/3600")
+            .corosync_misbehaves()
             .libsam_rs(Exit(1), "instance 1, instance 2, instance 3, instance 4"),
     ]
 }

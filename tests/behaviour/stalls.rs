@@ -1,77 +1,132 @@
 //! Stopped processes, debuggers and clock changes. Silence counts only while the supervisor could
 //! have seen a heartbeat.
+//!
+//! `hold` stops a process without a signal, as if it got no CPU time.
 
 use crate::common::Status::Exit;
 use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 
+/// The output of an instance that is neither warned nor killed.
+const LEFT_RUNNING: &str = "instance 1, alive";
+
 pub fn rows() -> Vec<Row> {
-    // Another process does something to the healthy instance or to its supervisor.
-    let disturbed = |name: &str, disturbance: &str| {
-        let instance =
-            format!("start; fork {{ {disturbance}; set A }}; beat; await A; say alive; stop");
-        row(name)
-            .steps(&["note; initialize 2400; register", &instance])
-            .libsam_rs(Exit(0), "instance 1, alive")
-    };
-    let alive = "instance 1, alive";
-    let stop_both = "repeat 2 { kill instance STOP; sleep 200; kill supervisor STOP; sleep 7200; \
-                     kill supervisor CONT; sleep 600; kill instance CONT; sleep 2400 }";
-    let stop_supervisor =
-        "repeat 2 { kill supervisor STOP; sleep 7200; kill supervisor CONT; sleep 2400 }";
-    let stop_instance =
-        "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }";
-    let attach = "repeat 10 { attach instance 200; sleep 200 }; attach supervisor 7200";
-    let hangs = |name: &str, fault: &str| {
-        let instance = format!("start; beat; sleep 1500; silence; mark; heartbeat; {fault}; hang");
-        let says = "instance 1, warned, instance 2, in time";
-        row(name)
-            .steps(&["note; initialize 1500; register", &instance, "elapsed 2990"])
-            .libsam_rs(Exit(0), says)
-    };
+    [
+        stop_signals(),
+        stalled_supervisor(),
+        debuggers(),
+        clock_steps(),
+        vec![instance_stalls_twice()],
+    ]
+    .concat()
+}
+
+/// A child runs `disturbance` while the instance sends heartbeats, and sets `D` when it is done.
+/// The instance must not be warned.
+fn healthy_instance_survives(name: &str, disturbance: &str) -> Row {
+    row(name)
+        .script("on TERM say warned; initialize 2400; register")
+        .instance(
+            1,
+            format!("start; fork {{ {disturbance}; set D }}; beat; await D; say alive; stop"),
+        )
+        .libsam_rs(Exit(0), LEFT_RUNNING)
+}
+
+/// The instance runs `disturbance` after its last heartbeat. It must still be warned and restarted,
+/// and not sooner than two intervals after that heartbeat.
+fn hang_is_detected(name: &str, disturbance: &str) -> Row {
+    row(name)
+        .script("on TERM say warned; initialize 1500; register")
+        .instance(
+            1,
+            format!("start; beat; sleep 1500; silence; mark; heartbeat; {disturbance}; hang"),
+        )
+        .instance(2, "elapsed 2990")
+        .libsam_rs(Exit(0), "instance 1, warned, instance 2, in time")
+}
+
+fn stop_signals() -> Vec<Row> {
     vec![
-        disturbed(
+        healthy_instance_survives(
             "SIGSTOP, then SIGCONT, of supervisor and instance",
-            stop_both,
+            "repeat 2 { \
+                 kill instance STOP; sleep 200; kill supervisor STOP; sleep 7200; \
+                 kill supervisor CONT; sleep 600; kill instance CONT; sleep 2400 \
+             }",
         ),
-        disturbed("SIGSTOP, then SIGCONT, of the supervisor", stop_supervisor)
-            .corosync(Exit(0), alive),
-        disturbed("SIGSTOP, then SIGCONT, of the instance", stop_instance).corosync(Exit(0), alive),
+        healthy_instance_survives(
+            "SIGSTOP, then SIGCONT, of the supervisor",
+            "repeat 2 { kill supervisor STOP; sleep 7200; kill supervisor CONT; sleep 2400 }",
+        )
+        .corosync(Exit(0), LEFT_RUNNING),
+        healthy_instance_survives(
+            "SIGSTOP, then SIGCONT, of the instance",
+            "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }",
+        )
+        .corosync(Exit(0), LEFT_RUNNING),
         row("SIGSTOP of the instance without SIGCONT")
-            .steps(&["note; initialize 2400; register", "start; raise STOP", ""])
+            .script("on TERM say warned; initialize 2400; register")
+            .instance(1, "start; raise STOP")
+            .instance(2, "exit 0")
             .both(Exit(0), "instance 1, instance 2"),
-        disturbed(
-            "a supervisor without a processor for 2.5 s, three times",
+    ]
+}
+
+fn stalled_supervisor() -> Vec<Row> {
+    vec![
+        healthy_instance_survives(
+            "the supervisor gets no CPU time for 4 s, three times",
             "repeat 3 { hold supervisor 4000; sleep 1200 }",
         ),
-        hangs(
-            "a supervisor without a processor for 2.5 s, while the instance hangs",
+        hang_is_detected(
+            "the supervisor gets no CPU time for 2.5 s while the instance hangs",
             "fork hold supervisor 2500",
         ),
-        disturbed("a debugger attaches to both processes and detaches", attach),
-        disturbed(
-            "the wall clock steps while the instance is healthy",
-            "clock 5; sleep 500; clock -5",
+    ]
+}
+
+fn debuggers() -> Vec<Row> {
+    vec![
+        healthy_instance_survives(
+            "a debugger attaches to both processes and detaches",
+            "repeat 10 { attach instance 200; sleep 200 }; attach supervisor 7200",
         ),
-        hangs(
-            "the wall clock steps while the instance hangs",
-            "sleep 700; clock -3",
-        ),
-        row("a second silence after a late heartbeat")
-            .steps(&[
-                "on TERM { say warned; set A }; initialize 1500; register",
-                "start; await A; heartbeat; hang",
-                "",
-            ])
-            .corosync(Exit(0), "instance 1, warned, instance 2")
-            .libsam_rs(Exit(0), "instance 1, warned, warned, instance 2"),
+        // The supervisor cannot reap the instance until the debugger lets go, and must not spin
+        // meanwhile. R: the debugger is running. D: it is done.
         row("a debugger holds an instance that was killed")
-            .steps(&[
-                "initialize 500; register",
-                "fork { mark; set A; hold instance 5000; idle; set B }; await A; sleep 500; start; hang",
-                "await B",
-            ])
+            .script("initialize 500; register")
+            .instance(
+                1,
+                "fork { mark; set R; hold instance 5000; idle; set D }; \
+                 await R; sleep 500; start; hang",
+            )
+            .instance(2, "await D")
             .needs(Ability::Tracing)
             .libsam_rs(Exit(0), "instance 1, the supervisor is idle, instance 2"),
     ]
+}
+
+fn clock_steps() -> Vec<Row> {
+    vec![
+        healthy_instance_survives(
+            "the wall clock steps while the instance is healthy",
+            "clock 5; sleep 500; clock -5",
+        ),
+        hang_is_detected(
+            "the wall clock steps while the instance hangs",
+            "sleep 700; clock -3",
+        ),
+    ]
+}
+
+/// A heartbeat after the warning (event `W`) resets the escalation, so the next silence starts with
+/// another warning. Corosync's supervisor kills the instance without one.
+fn instance_stalls_twice() -> Row {
+    row("a second silence after a late heartbeat")
+        .script("on TERM { say warned; set W }; initialize 1500; register")
+        .instance(1, "start; await W; heartbeat; hang")
+        .instance(2, "exit 0")
+        .corosync(Exit(0), "instance 1, warned, instance 2")
+        .libsam_rs(Exit(0), "instance 1, warned, warned, instance 2")
 }

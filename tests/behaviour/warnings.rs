@@ -3,51 +3,80 @@
 use crate::common::Status::Exit;
 use crate::common::rows::{Row, row};
 
+/// Prints which of the possible warning signals arrives.
+const HANDLERS: &str = "on TERM say TERM; on USR1 say USR1";
+
 pub fn rows() -> Vec<Row> {
-    let warned_by = |signal: &str, says: &str, before: &str, by_instance: &str| {
-        let program =
-            format!("on TERM say TERM; on USR1 say USR1; initialize 1200; {before}; register");
-        let by = if before.is_empty() {
-            "instance"
-        } else {
-            "program"
-        };
-        row(format!(
-            "warning_signal_{signal}_of_the_{by}_is_kept_for_all_instances"
-        ))
-        .steps(&[
-            &program,
-            &format!("{by_instance}; start; hang"),
-            "start; hang",
-            "",
-        ])
-        .both(Exit(0), says)
-    };
-    let killed = |name: &str, how: &str| {
-        row(name)
-            .steps(&["initialize 300; register", &format!("start; {how}"), ""])
-            .both(Exit(0), "instance 1, instance 2")
-    };
-    let silent = "instance 1, instance 2, instance 3";
-    let loud = "instance 1, USR1, instance 2, USR1, instance 3";
+    [
+        choice_of_signal(),
+        unhandled_warnings(),
+        cancelled_recovery(),
+    ]
+    .concat()
+}
+
+/// The signal that `sam_warn_signal_set` selects also applies to later instances.
+fn choice_of_signal() -> Vec<Row> {
+    let warned_by_usr1 = "instance 1, USR1, instance 2, USR1, instance 3";
+    let no_handler_runs = "instance 1, instance 2, instance 3";
     vec![
-        warned_by("USR1", loud, "warn_signal USR1", ""),
-        warned_by("USR1", loud, "", "warn_signal USR1"),
-        warned_by("0", silent, "warn_signal 0", ""),
-        warned_by("KILL", silent, "", "warn_signal KILL"),
-        killed("instance_killed_by_its_warning_is_restarted", "hang"),
-        killed("stopped_instance_is_killed_and_restarted", "raise STOP"),
-        row("heartbeat_after_warning_cancels_kill")
-            .steps(&[
-                "on TERM { say warned; set A }; initialize 1500; register; start",
-                "await A; beat; sleep 4500; stop",
-            ])
+        set_before_register("USR1").both(Exit(0), warned_by_usr1),
+        set_by_first_instance("USR1").both(Exit(0), warned_by_usr1),
+        set_before_register("0").both(Exit(0), no_handler_runs),
+        set_by_first_instance("KILL").both(Exit(0), no_handler_runs),
+    ]
+}
+
+/// The program selects `signal` before `sam_register`, and two instances hang.
+fn set_before_register(signal: &str) -> Row {
+    let name = format!("warning signal {signal}, set before sam_register, is kept");
+    row(name)
+        .script(format!(
+            "{HANDLERS}; initialize 1200; warn_signal {signal}; register"
+        ))
+        .instance(1, "start; hang")
+        .instance(2, "start; hang")
+        .instance(3, "exit 0")
+}
+
+/// Instance 1 selects `signal`, and two instances hang.
+fn set_by_first_instance(signal: &str) -> Row {
+    let name = format!("warning signal {signal}, set by an instance, is kept");
+    row(name)
+        .script(format!("{HANDLERS}; initialize 1200; register"))
+        .instance(1, format!("warn_signal {signal}; start; hang"))
+        .instance(2, "start; hang")
+        .instance(3, "exit 0")
+}
+
+/// The instance has no handler for the warning.
+fn unhandled_warnings() -> Vec<Row> {
+    vec![
+        row("an instance that its warning kills is restarted")
+            .script("initialize 300; register")
+            .instance(1, "start; hang")
+            .instance(2, "exit 0")
+            .both(Exit(0), "instance 1, instance 2"),
+        row("a stopped instance is killed and restarted")
+            .script("initialize 300; register")
+            .instance(1, "start; raise STOP")
+            .instance(2, "exit 0")
+            .both(Exit(0), "instance 1, instance 2"),
+    ]
+}
+
+/// The instance reacts to the warning (event `W`), and is still alive three intervals later.
+fn cancelled_recovery() -> Vec<Row> {
+    vec![
+        row("a heartbeat after the warning cancels the kill")
+            .script("on TERM { say warned; set W }; initialize 1500; register; start")
+            .instance(1, "await W; beat; sleep 4500; stop")
             .both(Exit(0), "instance 1, warned"),
-        row("stop_in_warning_handler_cancels_recovery")
-            .steps(&[
-                "on TERM { say warned; stop; set A }; initialize 1500; register; start; \
-                      within 6000 await A; sleep 4500; exit 3",
-            ])
+        row("sam_stop in the warning handler cancels the recovery")
+            .script(
+                "on TERM { say warned; stop; set W }; initialize 1500; register; start; \
+                 within 6000 await W; sleep 4500; exit 3",
+            )
             .both(Exit(3), "instance 1, warned"),
     ]
 }

@@ -1,7 +1,10 @@
-//! The lines of the library's log on standard error. These phrases are the only place where the tests depend on the wording;
-//! docs/log.md lists the steps.
+//! Maps the lines of the library's log to the events that docs/log.md lists.
+//!
+//! The Rust system tests use this table to assert on events instead of on wording. It is not the
+//! only place that depends on the wording: some Rust tests (here and in `libsam/tests`), the Python
+//! tests and `tests/systemd` match log text directly. Search for a phrase before you change it.
 
-/// A phrase and the step of the lines that have it. The first phrase that fits counts.
+/// A phrase, and the event of the lines that contain it. The first match wins.
 const PHRASES: [(&str, &str); 37] = [
     (" was stuck: ", "diagnosis"),
     ("supervising instance", "started"),
@@ -42,10 +45,16 @@ const PHRASES: [(&str, &str); 37] = [
     ("SAM_", "setting"),
 ];
 
-/// Returns the step of a log line.
+/// Returns the event of a log line.
+///
+/// # Panics
+///
+/// Panics if the line contains none of the known phrases.
 pub fn event_of(line: &str) -> &'static str {
-    let phrase = PHRASES.iter().find(|(phrase, _)| line.contains(phrase));
-    phrase
-        .unwrap_or_else(|| panic!("a log line of no known step: {line:?}"))
-        .1
+    for (phrase, event) in PHRASES {
+        if line.contains(phrase) {
+            return event;
+        }
+    }
+    panic!("the log line matches no known event: {line:?}");
 }

@@ -1,43 +1,52 @@
-//! The abilities of this machine that tests require. Each ability is probed once in a test program, by an attempt at
-//! the very operation that a test needs. A program of `c-tests/` that needs more than a test can probe in advance
-//! prints a line `left out: REASON` itself.
+//! What the tests require of the host, so that they can be skipped where they cannot run.
+//!
+//! Each ability is probed once per test program, by trying the very operation that the tests need.
+//! If a program of `c-tests/` needs something that cannot be probed in advance, it prints
+//! `left out: REASON` itself.
 
+use std::collections::BTreeMap;
+use std::env;
 use std::net::{TcpListener, TcpStream};
-use std::{
-    collections::BTreeMap, env, os::unix::process::CommandExt, process::Command, sync::Mutex,
-};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
 
 use nix::{fcntl::OFlag, pty::posix_openpt, unistd::Uid};
 
+use super::compile::SANITIZERS;
+use super::lock;
+use super::runner::skip;
 use super::tools::{Scratch, command_of};
-use super::{SANITIZERS, lock, runner::skip};
 
-/// The user and the group without rights.
-const NOBODY: u32 = 65534;
-/// The options of unshare(1) that run a program as process 1 of a PID namespace.
+/// The id of the unprivileged user and group.
+pub const NOBODY: u32 = 65534;
+/// The options of unshare(1) that run a program as process 1 of a new PID namespace.
 pub const PID_NAMESPACE: &str = "--pid --fork --kill-child";
-/// The same with a /proc of its own.
+/// Like [`PID_NAMESPACE`], with a private /proc.
 pub const CONTAINER: &str = "--pid --fork --kill-child --mount-proc";
+/// The options of unshare(1) that run a program in a new time namespace.
+const TIME_NAMESPACE: &str = "--time --fork --monotonic 1";
 
-/// An operation or a tool that not every machine, container or user has.
+/// An operation or a tool that is not available on every host or to every user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ability {
-    /// Becoming another user, as root can.
+    /// Switching to another user, which needs root.
     OtherUser,
-    /// Changing the root folder of a program, as root or in a user namespace.
+    /// Calling chroot(2), as root or in a user namespace.
     Chroot,
-    /// Making a PID namespace, as root or in a user namespace.
+    /// Creating a PID namespace, as root or in a user namespace.
     PidNamespace,
-    /// Making a time namespace, as root or in a user namespace.
+    /// Creating a time namespace, as root or in a user namespace.
     TimeNamespace,
-    /// Making a PID namespace with a /proc of its own, as a container has. In a plain chroot, whose root folder is no
-    /// mount point, the mounts cannot be made private.
+    /// Creating a PID namespace with a private /proc, like a container. This fails in a plain
+    /// chroot: its root is not a mount point, so the mounts cannot be made private.
     Container,
-    /// Making an isolated machine for corosync, from namespaces of mounts, processes and the network.
+    /// Running corosync in its own mount, PID and network namespaces.
     Cluster,
-    /// Tracing a process that the tracer did not start, as a debugger does.
+    /// Attaching to a process that is not a child of the tracer, like a debugger.
     Tracing,
-    /// Finding a core file in the working folder of the process that crashed.
+    /// Getting a core file in the working directory of a crashed process.
     CoreFiles,
     /// Running a program under Valgrind.
     Valgrind,
@@ -47,9 +56,9 @@ pub enum Ability {
     StaticLinking,
     /// Running Python 3.
     Python,
-    /// Protecting a process from the kernel when memory runs out.
+    /// Lowering `oom_score_adj`, to protect a process from the OOM killer.
     OomScore,
-    /// Connecting to 127.0.0.1, which is down in a network namespace of its own, as package builds have.
+    /// Connecting to 127.0.0.1. Package builds run in a network namespace where it is down.
     Loopback,
     /// Opening a pseudoterminal, which needs /dev/pts.
     Terminal,
@@ -57,7 +66,7 @@ pub enum Ability {
     CorosyncLibsam,
     /// Compiling with the headers of corosync's other libraries, and linking with libcpg.
     CorosyncClients,
-    /// Measuring the size and the costs of the library, which `make try` builds without optimisation.
+    /// Measuring the size and cost of the library. `make try` builds it without optimisation.
     Optimised,
 }
 
@@ -89,189 +98,226 @@ const OPTIONAL_PROGRAMS: [(&str, &str); 19] = [
 /// [`command`](super::tools::command) calls this for its program. A test has to call it only for
 /// the programs that a shell script starts.
 pub fn require_programs(programs: &[&str]) {
-    let path = env::var_os("PATH").unwrap_or_default();
     for (program, package) in OPTIONAL_PROGRAMS {
-        if programs.contains(&program)
-            && !env::split_paths(&path).any(|directory| directory.join(program).exists())
-        {
+        if programs.contains(&program) && !is_installed(program) {
             skip(format!("{program} is missing: install {package}"));
         }
     }
 }
 
-/// Ends the calling test as skipped unless this machine has all of `abilities`.
+fn is_installed(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|directory| directory.join(program).exists())
+}
+
+/// Skips the calling test unless the host has all of `abilities`.
 pub fn require(abilities: &[Ability]) {
     for &ability in abilities {
-        probe(ability).unwrap_or_else(|reason| skip(reason));
-    }
-}
-
-/// Returns whether this machine has the ability. Each ability is attempted only once.
-pub fn probe(ability: Ability) -> Answer {
-    static ANSWERS: Mutex<BTreeMap<Ability, Answer>> = Mutex::new(BTreeMap::new());
-    lock(&ANSWERS)
-        .entry(ability)
-        .or_insert_with(|| ability.attempt())
-        .clone()
-}
-
-/// The result of a probe. `Err` holds the skip reason: which operation failed, and why.
-pub type Answer = Result<(), String>;
-
-const CLUSTER: &str = "unshare --mount --net --pid --fork sh -ec '
-    mount -t tmpfs tmpfs /run; ip link set lo up; ip link add type veth' && corosync -v";
-const TRACING: &str = "sleep 1000 & target=$!
-    strace -qq -o /dev/null -p $target &
-    while kill -0 $! && ! grep -q TracerPid:.$! /proc/$target/status; do sleep 0.01; done
-    kill $target; wait $target; wait $!";
-const CORE_FILE: &str = "echo core_pattern is $(cat /proc/sys/kernel/core_pattern) >&2
-    ulimit -c unlimited && sh -c 'kill -SEGV $$'; ls core*";
-const EMPTY_PROGRAM: &str =
-    r#"echo 'int main(void) { return 0; }' | "${CC:-cc}" "$@" -x c - && ./a.out"#;
-/// An installed libsam-rs does not count. Unlike corosync's libsam, it is not linked with libcmap.
-const COROSYNC_LIBSAM: &str = r#"unset LD_LIBRARY_PATH
-    printf '#include <corosync/sam.h>\nint main(void) { return sam_stop(); }' |
-        "${CC:-cc}" -x c - -lsam && LD_TRACE_LOADED_OBJECTS=1 ./a.out | grep -q libcmap"#;
-const COROSYNC_CLIENTS: &str = r#"
-    { printf '#include <corosync/%s.h>\n' cpg cmap quorum votequorum cfg; echo 'int main(void) { }'; } |
-        "${CC:-cc}" -x c - -lcpg"#;
-
-impl Ability {
-    /// Tries the operation.
-    fn attempt(self) -> Answer {
-        let shell = |script| command_of(&["sh", "-c", script, "sh"]);
-        let unshared = |options| command_of(&unshare(options));
-        match self {
-            // nobody becomes nobody without a right to it.
-            Ability::OtherUser if Uid::effective() == NOBODY.into() => {
-                Err("cannot become another user: this is nobody".into())
-            }
-            Ability::OtherUser => attempt(
-                "become another user",
-                as_nobody(Command::new("true").current_dir("/")),
-            ),
-            Ability::Chroot => attempt(
-                "change the root folder",
-                command_of(&chroot("/")).arg("true"),
-            ),
-            Ability::PidNamespace => {
-                attempt("make a PID namespace", unshared(PID_NAMESPACE).arg("true"))
-            }
-            Ability::TimeNamespace => attempt(
-                "make a time namespace",
-                unshared("--time --fork --monotonic 1").arg("true"),
-            ),
-            Ability::Container => attempt("start a container", unshared(CONTAINER).arg("true")),
-            Ability::Cluster => attempt(
-                "run corosync in namespaces",
-                with_corosync(&mut shell(CLUSTER)),
-            ),
-            Ability::Tracing => {
-                require_programs(&["strace"]);
-                attempt("trace a process", &mut shell(TRACING))
-            }
-            Ability::CoreFiles => attempt(
-                "get a core file into the working folder",
-                &mut shell(CORE_FILE),
-            ),
-            Ability::Valgrind => attempt(
-                "run valgrind",
-                &mut command_of(&["valgrind", "--quiet", "true"]),
-            ),
-            Ability::Sanitizers => attempt("use sanitizers", shell(EMPTY_PROGRAM).args(SANITIZERS)),
-            Ability::StaticLinking => attempt("link", shell(EMPTY_PROGRAM).arg("-static")).or(Err(
-                "the static C library is missing: install libc6-dev".into(),
-            )),
-            Ability::Python => attempt("run python3", &mut command_of(&["python3", "-c", ""])),
-            Ability::OomScore => attempt(
-                "lower an OOM score",
-                &mut shell("echo -999 >/proc/self/oom_score_adj"),
-            ),
-            Ability::Terminal => posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
-                .map(drop)
-                .map_err(|error| format!("cannot open a pseudoterminal: {error}")),
-            Ability::CorosyncLibsam => attempt("link", &mut shell(COROSYNC_LIBSAM)).or(Err(
-                "corosync's libsam is missing: install libsam-dev".into(),
-            )),
-            Ability::CorosyncClients => attempt("link", &mut shell(COROSYNC_CLIENTS)).or(Err(
-                "corosync's client libraries are missing: install libcpg-dev, libcmap-dev, \
-                 libquorum-dev, libvotequorum-dev and libcfg-dev"
-                    .into(),
-            )),
-            Ability::Optimised => match env::var("SAM_PROFILE").as_deref() {
-                Ok("dev") => Err("the library is not optimised: run `make test`".into()),
-                _ => Ok(()),
-            },
-            Ability::Loopback => TcpListener::bind("127.0.0.1:0")
-                .and_then(|listener| TcpStream::connect(listener.local_addr()?))
-                .map(drop)
-                .map_err(|error| format!("cannot connect to 127.0.0.1: {error}")),
+        if let Err(reason) = probe(ability) {
+            skip(reason);
         }
     }
 }
 
-/// Runs a command, by default in an empty folder, to find out whether this machine can do `what`.
-fn attempt(what: &str, command: &mut Command) -> Answer {
-    let scratch = Scratch::new("attempt");
+/// The result of a probe. The error is the reason for skipping: which operation failed, and why.
+pub type ProbeResult = Result<(), String>;
+
+/// Checks whether the host has `ability`. The result is cached.
+pub fn probe(ability: Ability) -> ProbeResult {
+    static RESULTS: Mutex<BTreeMap<Ability, ProbeResult>> = Mutex::new(BTreeMap::new());
+
+    lock(&RESULTS)
+        .entry(ability)
+        .or_insert_with(|| probe_uncached(ability))
+        .clone()
+}
+
+fn probe_uncached(ability: Ability) -> ProbeResult {
+    match ability {
+        Ability::OtherUser => probe_other_user(),
+        Ability::Chroot => probe_chroot(),
+        Ability::PidNamespace => try_unshare("make a PID namespace", PID_NAMESPACE),
+        Ability::TimeNamespace => try_unshare("make a time namespace", TIME_NAMESPACE),
+        Ability::Container => try_unshare("start a container", CONTAINER),
+        Ability::Cluster => probe_cluster(),
+        Ability::Tracing => probe_tracing(),
+        Ability::CoreFiles => probe_core_files(),
+        Ability::Valgrind => try_words("run valgrind", &["valgrind", "--quiet", "true"]),
+        Ability::Sanitizers => try_compiler("use sanitizers", &SANITIZERS),
+        Ability::StaticLinking => probe_static_linking(),
+        Ability::Python => try_words("run python3", &["python3", "-c", ""]),
+        Ability::OomScore => {
+            try_script("lower an OOM score", "echo -999 >/proc/self/oom_score_adj")
+        }
+        Ability::Loopback => probe_loopback(),
+        Ability::Terminal => probe_terminal(),
+        Ability::CorosyncLibsam => probe_corosync_libsam(),
+        Ability::CorosyncClients => probe_corosync_clients(),
+        Ability::Optimised => probe_optimised(),
+    }
+}
+
+fn probe_other_user() -> ProbeResult {
+    // Switching to one's own user always succeeds, and so would prove nothing.
+    if Uid::effective() == NOBODY.into() {
+        return Err("cannot become another user: this is nobody".into());
+    }
+
+    let mut command = Command::new("true");
+    try_command("become another user", as_nobody(command.current_dir("/")))
+}
+
+fn probe_chroot() -> ProbeResult {
+    let mut command = command_of(&chroot("/"));
+    try_command("change the root directory", command.arg("true"))
+}
+
+fn probe_cluster() -> ProbeResult {
+    let script = "unshare --mount --net --pid --fork sh -ec '
+        mount -t tmpfs tmpfs /run; ip link set lo up; ip link add type veth' && corosync -v";
+    try_command(
+        "run corosync in namespaces",
+        with_corosync(&mut shell(script)),
+    )
+}
+
+fn probe_tracing() -> ProbeResult {
+    require_programs(&["strace"]);
+
+    // Wait until strace has either attached or failed, and exit with its status.
+    let script = "sleep 1000 & target=$!
+        strace -qq -o /dev/null -p $target &
+        while kill -0 $! && ! grep -q TracerPid:.$! /proc/$target/status; do sleep 0.01; done
+        kill $target; wait $target; wait $!";
+    try_script("trace a process", script)
+}
+
+fn probe_core_files() -> ProbeResult {
+    let script = "echo core_pattern is $(cat /proc/sys/kernel/core_pattern) >&2
+        ulimit -c unlimited && sh -c 'kill -SEGV $$'; ls core*";
+    try_script("get a core file in the working directory", script)
+}
+
+fn probe_static_linking() -> ProbeResult {
+    try_compiler("link", &["-static"])
+        .map_err(|_| "the static C library is missing: install libc6-dev".into())
+}
+
+fn probe_loopback() -> ProbeResult {
+    TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| TcpStream::connect(listener.local_addr()?))
+        .map(drop)
+        .map_err(|error| format!("cannot connect to 127.0.0.1: {error}"))
+}
+
+fn probe_terminal() -> ProbeResult {
+    posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
+        .map(drop)
+        .map_err(|error| format!("cannot open a pseudoterminal: {error}"))
+}
+
+fn probe_corosync_libsam() -> ProbeResult {
+    // An installed libsam-rs must not count. Unlike corosync's libsam, it does not link libcmap.
+    let script = r#"unset LD_LIBRARY_PATH
+        printf '#include <corosync/sam.h>\nint main(void) { return sam_stop(); }' |
+            "${CC:-cc}" -x c - -lsam && LD_TRACE_LOADED_OBJECTS=1 ./a.out | grep -q libcmap"#;
+    try_script("link", script)
+        .map_err(|_| "corosync's libsam is missing: install libsam-dev".into())
+}
+
+fn probe_corosync_clients() -> ProbeResult {
+    let script = r#"{
+            printf '#include <corosync/%s.h>\n' cpg cmap quorum votequorum cfg
+            echo 'int main(void) { }'
+        } | "${CC:-cc}" -x c - -lcpg"#;
+    let reason = "corosync's client libraries are missing: install libcpg-dev, libcmap-dev, \
+                  libquorum-dev, libvotequorum-dev and libcfg-dev";
+    try_script("link", script).map_err(|_| reason.into())
+}
+
+fn probe_optimised() -> ProbeResult {
+    match env::var("SAM_PROFILE").as_deref() {
+        Ok("dev") => Err("the library is not optimised: run `make test`".into()),
+        _ => Ok(()),
+    }
+}
+
+/// Compiles an empty C program with `options`, and runs it.
+fn try_compiler(what: &str, options: &[&str]) -> ProbeResult {
+    let script = r#"echo 'int main(void) { return 0; }' | "${CC:-cc}" "$@" -x c - && ./a.out"#;
+    try_command(what, shell(script).args(options))
+}
+
+fn try_unshare(what: &str, options: &str) -> ProbeResult {
+    try_command(what, command_of(&unshare(options)).arg("true"))
+}
+
+fn try_script(what: &str, script: &str) -> ProbeResult {
+    try_command(what, &mut shell(script))
+}
+
+fn try_words(what: &str, words: &[&str]) -> ProbeResult {
+    try_command(what, &mut command_of(words))
+}
+
+fn shell(script: &str) -> Command {
+    command_of(&["sh", "-c", script, "sh"])
+}
+
+/// Runs a command, by default in an empty directory, to find out whether the host can do `what`.
+fn try_command(what: &str, command: &mut Command) -> ProbeResult {
+    let scratch = Scratch::new("probe");
     if command.get_current_dir().is_none() {
         command.current_dir(&scratch.0);
     }
+
     let output = command
         .output()
         .map_err(|error| format!("cannot {what}: {error}"))?;
-    let errors = format!(
-        "{}\n{}",
-        String::from_utf8_lossy(&output.stderr),
-        output.status
-    );
-    let reason = errors.trim().lines().next().unwrap_or_default();
     if output.status.success() {
-        Ok(())
-    } else {
-        Err(format!("cannot {what}: {reason}"))
+        return Ok(());
+    }
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    match stderr.trim_start().lines().next() {
+        Some(first_line) => Err(format!("cannot {what}: {first_line}")),
+        None => Err(format!("cannot {what}: {}", output.status)),
     }
 }
 
-/// Returns the words of an unshare(1) with these arguments that an ordinary user may run, too.
+/// Returns an unshare(1) command line with these arguments that also works for ordinary users.
 pub fn unshare(arguments: &str) -> Vec<&str> {
-    ["unshare"]
-        .iter()
-        .chain(as_root())
-        .copied()
-        .chain(arguments.split(' '))
-        .collect()
+    let mut words = vec!["unshare"];
+    if !Uid::effective().is_root() {
+        words.extend(["--user", "--map-root-user"]);
+    }
+    words.extend(arguments.split(' '));
+    words
 }
 
-/// Returns the words of a chroot(1) that an ordinary user may run, too. Root in a container often may not call unshare(2).
+/// Returns a chroot(1) command line that also works for ordinary users.
 pub fn chroot(root: &str) -> Vec<&str> {
-    if as_root().is_empty() {
-        vec!["chroot", root]
-    } else {
-        [unshare("chroot"), vec![root]].concat()
-    }
-}
-
-/// Returns the options of unshare(1) that let an ordinary user do what otherwise only root may do.
-pub fn as_root() -> &'static [&'static str] {
+    // Root in a container often may not call unshare(2), and does not need to.
     if Uid::effective().is_root() {
-        &[]
-    } else {
-        &["--user", "--map-root-user"]
+        return vec!["chroot", root];
     }
+
+    let mut words = unshare("chroot");
+    words.push(root);
+    words
 }
 
-/// Makes a command run as another user, without supplementary groups. The caller must be root.
+/// Makes a command run as nobody, without supplementary groups. The caller must be root.
 pub fn as_nobody(command: &mut Command) -> &mut Command {
     command.uid(NOBODY).gid(NOBODY)
 }
 
-/// Makes a command find corosync and its tools: the installed ones, or those that scripts/ci/install-packages unpacked.
+/// Adds corosync and its tools to the `PATH` of a command. Those that scripts/ci/install-packages
+/// unpacked take precedence over installed ones.
 pub fn with_corosync(command: &mut Command) -> &mut Command {
-    let unpacked =
-        std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");
-    let path = env::var("PATH").unwrap_or_default();
-    command.env(
-        "PATH",
-        format!("{}:{path}:/usr/sbin:/sbin", unpacked.display()),
-    )
+    let unpacked = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");
+    let inherited = env::var("PATH").unwrap_or_default();
+
+    let path = format!("{}:{inherited}:/usr/sbin:/sbin", unpacked.display());
+    command.env("PATH", path)
 }

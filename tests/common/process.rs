@@ -1,10 +1,21 @@
-//! A process as /proc shows it.
+//! Inspecting a process through /proc, and signalling it.
 
-use std::{fmt::Display, fs, path::PathBuf};
+use std::fmt::Display;
+use std::fs;
+use std::path::PathBuf;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::eventually;
 
-/// The folder of a process in /proc.
+/// Sends a signal to a process. The pid may be a number or a string.
+pub fn signal(pid: impl ToString, signal: Signal) {
+    let pid = pid.to_string().parse().expect("a pid");
+    kill(Pid::from_raw(pid), signal).expect("send a signal");
+}
+
+/// The directory of a process in /proc.
 pub struct Process(pub String);
 
 impl Process {
@@ -12,57 +23,50 @@ impl Process {
         Process(format!("/proc/{pid}"))
     }
 
-    /// Returns the text of a file, which is empty if the process is gone.
+    /// Returns the contents of a file in the directory, or an empty string if the process is gone.
     pub fn read(&self, file: &str) -> String {
-        String::from_utf8_lossy(&fs::read(format!("{}/{file}", self.0)).unwrap_or_default())
-            .into_owned()
+        let bytes = fs::read(format!("{}/{file}", self.0)).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Returns a field of the file `status`.
-    pub fn status(&self, name: &str) -> String {
-        let (status, start) = (self.read("status"), format!("{name}:\t"));
-        status
+    /// Returns a field of the `status` file, or an empty string if the process is gone.
+    pub fn status(&self, field: &str) -> String {
+        let label = format!("{field}:\t");
+        self.read("status")
             .lines()
-            .find_map(|line| line.strip_prefix(&start))
+            .find_map(|line| line.strip_prefix(&label))
             .unwrap_or_default()
             .to_owned()
     }
 
     /// Returns `true` if the process exists and is not a zombie.
     pub fn is_alive(&self) -> bool {
-        self.status("State")
-            .starts_with(|state| state != 'Z' && state != 'X')
+        let state = self.status("State");
+        !state.is_empty() && !state.starts_with(['Z', 'X'])
     }
 
-    /// Returns the children of the first thread, the oldest first.
+    /// Returns the children of the main thread, oldest first.
     pub fn children(&self) -> Vec<i32> {
-        let (_, pid) = self.0.rsplit_once('/').expect("a folder in /proc");
+        let (_, pid) = self.0.rsplit_once('/').expect("a directory in /proc");
         self.read(&format!("task/{pid}/children"))
             .split_whitespace()
             .flat_map(str::parse)
             .collect()
     }
 
-    /// Waits until the process has a child, and returns the oldest.
+    /// Waits until the process has a child, and returns the oldest one.
     pub fn first_child(&self) -> i32 {
         eventually("a child process", || self.children().first().copied())
     }
 
-    /// Returns the path of each descriptor, and the name of its file.
+    /// Returns each link in the `fd` directory together with its target.
     pub fn descriptors(&self) -> Vec<(PathBuf, String)> {
-        let paths = fs::read_dir(format!("{}/fd", self.0))
-            .unwrap()
-            .map(|entry| entry.unwrap().path());
-        paths
-            .map(|path| {
-                (
-                    path.clone(),
-                    fs::read_link(path)
-                        .unwrap_or_default()
-                        .display()
-                        .to_string(),
-                )
-            })
-            .collect()
+        let mut descriptors = Vec::new();
+        for entry in fs::read_dir(format!("{}/fd", self.0)).unwrap() {
+            let link = entry.unwrap().path();
+            let target = fs::read_link(&link).unwrap_or_default();
+            descriptors.push((link, target.display().to_string()));
+        }
+        descriptors
     }
 }

@@ -1,5 +1,7 @@
-//! The test runner of a test program. Unlike Rust's own test harness, it can skip a test that has already begun, and it
-//! runs a test about a time again that failed while the machine was late.
+//! The test runner.
+//!
+//! It differs from Rust's own harness in two ways: a test can be skipped after it has started, and
+//! a timing-sensitive test is repeated if it failed while the host stalled.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -10,25 +12,26 @@ use std::{env, process::ExitCode};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
 use super::canary;
+use super::inherited_state::reset_process_state;
 
-/// A test: its name and its body, which fails by a panic.
+/// A test: its name, and a function that panics on failure.
 pub type Test = (String, Box<dyn Fn() + Send>);
 
-/// The number of times that a test may run, if the machine is late each time.
-const ATTEMPTS: u32 = 4;
+/// How often a test may run if the host stalls every time.
+const MAX_ATTEMPTS: u32 = 4;
 
-/// A module of tests, which run at the same time as each other, but not as those of other modules.
+/// A group of tests that run in parallel. Modules run one after the other.
 pub struct Module {
     pub name: &'static str,
     pub tests: Vec<Test>,
-    /// The number of tests that run at a time, by default the number of processors.
+    /// The number of tests that run at a time, by default the number of CPUs.
     pub threads: Option<usize>,
     /// Runs after the tests.
     pub at_end: fn(),
 }
 
 impl Module {
-    /// Makes a module from the result of `module_path!`.
+    /// Creates a module from the result of `module_path!`.
     pub fn new(path: &'static str, tests: Vec<Test>) -> Module {
         let name = path.split_once("::").map_or(path, |(_crate, name)| name);
         Module {
@@ -40,13 +43,24 @@ impl Module {
     }
 }
 
-/// Defines the function `tests` of a module from the paths of its tests. `threads` is for tests that wait more than they
-/// compute.
+/// Turns a list of test functions into a `Vec<Test>`. Each test is named after its function.
+macro_rules! test_list {
+    ($($test:path),+ $(,)?) => {
+        Vec::<$crate::common::runner::Test>::from([
+            $((stringify!($test).replace(' ', ""), Box::new($test) as Box<dyn Fn() + Send>)),+
+        ])
+    };
+}
+pub(crate) use test_list;
+
+/// Defines the `tests` function of a module from a list of test functions. Tests that mostly wait
+/// can ask for more parallelism by starting the list with `threads: Some(N)`.
 macro_rules! tests {
     (threads: $threads:expr, $($test:path),+ $(,)?) => {
         pub fn tests() -> $crate::common::runner::Module {
-            use $crate::common::runner::{Module, Test};
-            let tests: Vec<Test> = vec![$((stringify!($test).replace(' ', ""), Box::new($test))),+];
+            use $crate::common::runner::{Module, test_list};
+
+            let tests = test_list![$($test),+];
             Module { threads: $threads, ..Module::new(module_path!(), tests) }
         }
     };
@@ -56,28 +70,29 @@ macro_rules! tests {
 }
 pub(crate) use tests;
 
-/// The panic payload of a test that is skipped on this machine.
+/// The panic payload of a skipped test, with the reason.
 struct Skipped(String);
 
 thread_local! {
-    /// True in the threads that run tests, false in the threads that a test starts.
-    static RUNS_TESTS: Cell<bool> = const { Cell::new(false) };
-    /// The lateness of the machine that the running test allows, if the test is about a time.
-    static LATENESS: Cell<Option<Duration>> = const { Cell::new(None) };
-    /// The message of the last panic of such a thread.
-    static MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
+    /// True in the threads that run tests, and false in the threads that a test starts.
+    static IS_TEST_THREAD: Cell<bool> = const { Cell::new(false) };
+    /// What the current test passed to `allow_lateness`.
+    static ALLOWED_LATENESS: Cell<Option<Duration>> = const { Cell::new(None) };
+    /// The panic message of the current test.
+    static FAILURE_MESSAGE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Ends the calling test as skipped. Call it in the thread that runs the test.
+/// Skips the rest of the calling test. Must be called in the thread that runs the test.
 pub fn skip(reason: impl Into<String>) -> ! {
     resume_unwind(Box::new(Skipped(reason.into())))
 }
 
-/// For tests whose subject is a time: names the lateness of the machine up to which the calling test gives the right
-/// answer. If the test fails while the machine is later than that, it runs again. Call it at the beginning, in the thread
-/// that runs the test. A failure of any other test stands, because a race can look like a late machine.
-pub fn allow_lateness(most: Duration) {
-    LATENESS.set(Some(most));
+/// Declares that the calling test is reliable only if no stall of the host exceeds `limit`.
+///
+/// If the test fails during a longer stall, it is repeated. Other tests are never repeated, because
+/// that could hide a race. Call this at the start, in the thread that runs the test.
+pub fn allow_lateness(limit: Duration) {
+    ALLOWED_LATENESS.set(Some(limit));
 }
 
 /// Returns `true` if a test is in the directory or file that a word of SAM_TESTS names, such as
@@ -98,22 +113,23 @@ fn is_selected_by(word: &str, module: &str, test: &str) -> bool {
 ///
 /// Panics if a word selects nothing, so that a misspelt name does not pass as a success.
 fn select(modules: &mut [Module], wanted: &str) {
-    let mut unused: BTreeSet<&str> = wanted.split_whitespace().collect();
-    assert!(!unused.is_empty(), "SAM_TESTS is empty");
+    let words: BTreeSet<&str> = wanted.split_whitespace().collect();
+    assert!(!words.is_empty(), "SAM_TESTS is empty");
 
-    for module in modules {
-        for word in wanted.split_whitespace() {
-            let mut names = module.tests.iter().map(|(name, _)| name);
-            if names.any(|test| is_selected_by(word, module.name, test)) {
-                unused.remove(word);
-            }
-        }
-        module.tests.retain(|(test, _)| {
-            let mut words = wanted.split_whitespace();
-            words.any(|word| is_selected_by(word, module.name, test))
-        });
+    let unknown: Vec<_> = words
+        .iter()
+        .filter(|word| !modules.iter().any(|module| selects_any_test(word, module)))
+        .collect();
+    assert!(unknown.is_empty(), "SAM_TESTS: no such module: {unknown:?}");
+
+    for Module { name, tests, .. } in modules {
+        tests.retain(|(test, _)| words.iter().any(|word| is_selected_by(word, name, test)));
     }
-    assert!(unused.is_empty(), "SAM_TESTS: no such module: {unused:?}");
+}
+
+fn selects_any_test(word: &str, module: &Module) -> bool {
+    let mut tests = module.tests.iter();
+    tests.any(|(test, _)| is_selected_by(word, module.name, test))
 }
 
 /// Runs the tests that SAM_TESTS selects, by default all, one module after the other.
@@ -121,29 +137,45 @@ pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
     if let Ok(wanted) = env::var("SAM_TESTS") {
         select(&mut modules, &wanted);
     }
-    super::reset_process_state();
+
+    reset_process_state();
     canary::start();
-    keep_messages();
-    let mut code = ExitCode::SUCCESS;
+    capture_panic_messages();
+
+    let mut exit_code = ExitCode::SUCCESS;
     for module in modules {
-        let mut arguments = Arguments::from_args();
-        arguments.test_threads = arguments.test_threads.or(module.threads);
-        let trial = |(test, body): Test| {
-            let name = format!("{}::{test}", module.name);
-            Trial::ignorable_test(name.clone(), move || run(&name, &body, 1))
-        };
-        let trials: Vec<Trial> = module.tests.into_iter().map(trial).collect();
-        if trials.iter().any(|trial| !arguments.is_filtered_out(trial)) {
-            let conclusion = libtest_mimic::run(&arguments, trials);
-            if conclusion.has_failed() {
-                code = conclusion.exit_code();
-            }
-            if !arguments.list {
-                (module.at_end)();
-            }
+        if let Err(failure_code) = run_module(module) {
+            exit_code = failure_code;
         }
     }
-    code
+    exit_code
+}
+
+/// Runs the tests of a module that match the command line. Returns an exit code if any failed.
+fn run_module(module: Module) -> Result<(), ExitCode> {
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads = arguments.test_threads.or(module.threads);
+
+    let mut trials = Vec::new();
+    for (test, body) in module.tests {
+        let name = format!("{}::{test}", module.name);
+        trials.push(Trial::ignorable_test(name.clone(), move || {
+            run_test(&name, &body)
+        }));
+    }
+    if trials.iter().all(|trial| arguments.is_filtered_out(trial)) {
+        return Ok(());
+    }
+
+    let conclusion = libtest_mimic::run(&arguments, trials);
+    if !arguments.list {
+        (module.at_end)();
+    }
+
+    if conclusion.has_failed() {
+        return Err(conclusion.exit_code());
+    }
+    Ok(())
 }
 
 /// Reports every test as ignored. A test that is run anyway, with `--ignored`, fails with `reason`.
@@ -164,68 +196,82 @@ pub fn ignore_modules(modules: Vec<Module>, reason: &'static str) -> ExitCode {
     conclusion.exit_code()
 }
 
-/// Keeps the panic message of a test for the report at the end. Other panics are printed at once.
-fn keep_messages() {
-    let print = panic::take_hook();
+/// Saves the panic messages of tests for the final report. Other panics are printed at once.
+fn capture_panic_messages() {
+    let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        if RUNS_TESTS.get() {
-            MESSAGE.set(panic.to_string());
+        if IS_TEST_THREAD.get() {
+            FAILURE_MESSAGE.set(panic.to_string());
         } else {
-            print(panic);
+            default_hook(panic);
         }
     }));
 }
 
-/// Adds text to the message of a test that is failing.
+/// Appends text to the message of a test that is failing.
 pub fn explain_failure(text: &str) {
-    if RUNS_TESTS.get() {
-        MESSAGE.set(MESSAGE.take() + "\n" + text)
+    if IS_TEST_THREAD.get() {
+        FAILURE_MESSAGE.set(FAILURE_MESSAGE.take() + "\n" + text)
     } else {
         eprint!("{text}")
     }
 }
 
-/// Runs a test until it gives an answer that the lateness of the machine does not explain.
-fn run(name: &str, body: &dyn Fn(), attempt: u32) -> Result<Completion, Failed> {
-    RUNS_TESTS.set(true);
-    LATENESS.set(None);
-    let begin = Instant::now();
-    let Err(payload) = catch_unwind(AssertUnwindSafe(body)) else {
-        return Ok(Completion::Completed);
-    };
-    let message = MESSAGE.take();
-    match payload.downcast_ref() {
-        Some(Skipped(reason))
-            if env::var("SAM_TESTS_REQUIRE").is_ok_and(|required| required == "all") =>
-        {
-            Err(
-                format!("SAM_TESTS_REQUIRE=all is set, but the test cannot run here: {reason}")
-                    .into(),
-            )
+/// Runs a test, and repeats it as long as a stall of the host may explain its failure.
+fn run_test(name: &str, body: &dyn Fn()) -> Result<Completion, Failed> {
+    IS_TEST_THREAD.set(true);
+
+    let mut attempt = 1;
+    loop {
+        ALLOWED_LATENESS.set(None);
+        let begin = Instant::now();
+        let Err(payload) = catch_unwind(AssertUnwindSafe(body)) else {
+            return Ok(Completion::Completed);
+        };
+
+        let message = FAILURE_MESSAGE.take();
+        if let Some(Skipped(reason)) = payload.downcast_ref() {
+            return result_of_skip(reason);
         }
-        Some(Skipped(reason)) => Ok(Completion::ignored_with(reason)),
-        None if LATENESS
-            .get()
-            .is_some_and(|allowed| is_repeated(name, begin, allowed, attempt)) =>
-        {
-            println!("{message}");
-            run(name, body, attempt + 1)
+
+        let repeat = match ALLOWED_LATENESS.get() {
+            Some(allowed) => is_repeated(name, begin, allowed, attempt),
+            None => false,
+        };
+        if !repeat {
+            return Err(message.into());
         }
-        None => Err(message.into()),
+
+        println!("{message}");
+        attempt += 1;
     }
 }
 
-/// Returns `true` if a test that has failed is run again: it has not been run too often, and between `begin` and now the
-/// machine was later than the test allows. Then prints a line for scripts/ci/run-tests.
+/// Reports a skipped test as ignored, or as failed if `SAM_TESTS_REQUIRE=all` is set.
+fn result_of_skip(reason: &str) -> Result<Completion, Failed> {
+    if env::var("SAM_TESTS_REQUIRE").is_ok_and(|required| required == "all") {
+        let message =
+            format!("SAM_TESTS_REQUIRE=all is set, but the test cannot run here: {reason}");
+        return Err(message.into());
+    }
+    Ok(Completion::ignored_with(reason))
+}
+
+/// Decides whether to repeat a failed test, and if so prints a line for scripts/ci/run-tests.
+///
+/// A test is repeated if it has attempts left, and the host has stalled for longer than `allowed`
+/// since `begin`.
 pub fn is_repeated(name: &str, begin: Instant, allowed: Duration, attempt: u32) -> bool {
     let lateness = canary::lateness_since(begin);
-    let is_repeated = attempt < ATTEMPTS && lateness > allowed;
-    if is_repeated {
-        println!(
-            "repeated {name}: the machine was late by {} ms, the test allows {} ms (attempt {attempt} of {ATTEMPTS})",
-            lateness.as_millis(),
-            allowed.as_millis()
-        );
+    if attempt >= MAX_ATTEMPTS || lateness <= allowed {
+        return false;
     }
-    is_repeated
+
+    println!(
+        "repeated {name}: the machine was late by {} ms, the test allows {} ms \
+         (attempt {attempt} of {MAX_ATTEMPTS})",
+        lateness.as_millis(),
+        allowed.as_millis()
+    );
+    true
 }

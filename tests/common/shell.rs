@@ -1,8 +1,9 @@
-//! Command lines, and what they print.
+//! Shorthands for running commands and reading files.
 
 use std::{fs, path::Path, process::Command};
 
-/// Returns a [`command`](super::tools::command) with its arguments. A list of more arguments may follow a semicolon.
+/// Builds a [`command`](super::tools::command) from a program and its arguments. An iterable of
+/// further arguments may follow a semicolon: `cmd!("cc", source, "-o", program; options)`.
 macro_rules! cmd {
     ($program:expr $(, $argument:expr)* $(; $more:expr)?) => {{
         let mut command = $crate::common::tools::command(&$program);
@@ -12,19 +13,26 @@ macro_rules! cmd {
 }
 pub(crate) use cmd;
 
-/// Runs a command, which must succeed, and returns its output.
+/// Runs a command, asserts that it succeeds, and returns its standard output and standard error.
 pub fn output(command: Command) -> String {
     exits(0, command)
 }
 
-/// Runs a command, which must exit with `code`, and returns its output.
+/// Runs a command, asserts that it exits with `code`, and returns its standard output and standard
+/// error.
 pub fn exits(code: i32, command: Command) -> String {
-    let name = format!("{command:?}");
-    let (status, said) = super::tools::run(command);
-    assert_eq!(status.code(), Some(code), "{name}: {status}\n{said}");
-    said
+    let command_line = format!("{command:?}");
+    let (status, text) = super::tools::run(command);
+
+    assert_eq!(
+        status.code(),
+        Some(code),
+        "{command_line}: {status}\n{text}"
+    );
+    text
 }
 
+/// Asserts that `text` contains each of `parts`.
 #[track_caller]
 pub fn assert_contains(text: &str, parts: &[&str]) {
     assert!(
@@ -33,19 +41,21 @@ pub fn assert_contains(text: &str, parts: &[&str]) {
     );
 }
 
-/// Returns the folder of the sources.
+/// Returns the root of the source tree.
 pub fn source_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns the text of a file. A relative path begins at the sources.
+/// Returns the contents of a file. A relative path starts at the root of the source tree.
 pub fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(source_dir().join(path)).unwrap()
 }
 
-/// Returns the files and links below a folder, sorted, and relative to it.
-pub fn files(folder: &Path) -> Vec<String> {
-    let found = output(cmd!("find", folder, "!", "-type", "d", "-printf", "%P\n"));
+/// Returns the sorted relative paths of all files and links under `directory`.
+pub fn files(directory: &Path) -> Vec<String> {
+    let found = output(cmd!(
+        "find", directory, "!", "-type", "d", "-printf", "%P\n"
+    ));
     let mut files: Vec<String> = found.lines().map(str::to_owned).collect();
     files.sort();
     files
