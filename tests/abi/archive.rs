@@ -1,6 +1,7 @@
-//! libsam.a, and programs that contain the library.
+//! `libsam.a`, and programs that are linked with it.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require};
@@ -8,108 +9,128 @@ use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, exits, output, source_dir};
 use crate::common::tools::{Scratch, command, example, static_flags};
 
-/// Compiles a program. The linker must not warn of anything either.
+/// Compiles and links a program, and asserts that neither the compiler nor the linker warns.
 fn compile(scratch: &Scratch, source: &Path, options: &[impl AsRef<OsStr>]) -> PathBuf {
     let program = scratch.path("program");
-    let cc =
-        cmd!("cc", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", source, "-o", program; options);
+    let mut cc = cmd!("cc", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror");
+    cc.arg(source).arg("-o").arg(&program).args(options);
+
     assert_eq!(output(cc), "");
     program
 }
 
-fn static_program_is_supervised_as_others_are() {
+/// Compiles a program with the installed headers, and links it with `archives` in that order.
+fn link_with(scratch: &Scratch, source: &Path, archives: &[&Path]) -> PathBuf {
+    let include = prefix().join("include");
+    let mut options = vec![OsStr::new("-I"), include.as_os_str()];
+    options.extend(archives.iter().map(|archive| archive.as_os_str()));
+    compile(scratch, source, &options)
+}
+
+/// Builds an example as a fully static program.
+fn build_static_example(scratch: &Scratch, file: &str) -> PathBuf {
+    let mut options = vec![OsString::from("-static")];
+    options.extend(static_flags());
+    compile(scratch, &example(file), &options)
+}
+
+fn static_program_is_supervised_but_cannot_use_the_quorum() {
     // Without optimisation, the archive refers to functions that the linker warns about.
     require(&[Ability::StaticLinking, Ability::Optimised]);
     let scratch = Scratch::new("archive");
-    let options = [vec!["-static".into()], static_flags()].concat();
-    let program = compile(&scratch, &example("daemon.c"), &options);
-    let segments = output(cmd!("readelf", "-ldW", program));
-    assert!(
-        !segments.contains("INTERP") && !segments.contains("NEEDED"),
-        "{segments}"
-    );
+
+    let daemon = build_static_example(&scratch, "daemon.c");
+    let segments = output(cmd!("readelf", "-ldW", daemon));
+    assert!(!segments.contains("INTERP"), "{segments}");
+    assert!(!segments.contains("NEEDED"), "{segments}");
     assert_eq!(
-        output(cmd!(program, "3")),
+        output(cmd!(daemon, "3")),
         "instance 1 works\ninstance 2 works\ninstance 2 is done\n"
     );
 
-    let gated = cmd!(
-        "env",
-        "SAM_LOG=stderr",
-        compile(&scratch, &example("quorum.c"), &options)
-    );
-    assert_contains(
-        &exits(1, gated),
-        &["link with libsam.so in place of libsam.a"],
-    );
+    let quorum = build_static_example(&scratch, "quorum.c");
+    let log = exits(1, cmd!("env", "SAM_LOG=stderr", quorum));
+    assert_contains(&log, &["link with libsam.so in place of libsam.a"]);
 }
 
-fn archive_defines_the_functions_of_the_interface_and_no_other_name() {
-    let names = |file, option| -> Vec<String> {
-        let options = [option, "--extern-only", "--format=posix"];
-        let symbols = output(cmd!("nm", prefix().join(file); options));
-        symbols
-            .lines()
-            .filter_map(|line| line.split_once(" T "))
-            // Since binutils 2.35, a dynamic symbol is printed with its version.
-            .map(|(name, _)| name.split('@').next().unwrap().to_owned())
-            .collect()
-    };
-    let archive = names("lib/libsam.a", "--defined-only");
-    assert_eq!(archive, names("lib/libsam.so.4", "--dynamic"));
+/// Returns the global functions that an installed file defines, according to nm(1).
+fn global_functions(file: &str, nm_option: &str) -> Vec<String> {
+    let options = [nm_option, "--extern-only", "--format=posix"];
+    let symbols = output(cmd!("nm", prefix().join(file); options));
+
+    symbols
+        .lines()
+        .filter_map(|line| line.split_once(" T "))
+        // Since binutils 2.35, a dynamic symbol is printed with its version.
+        .map(|(name, _)| name.split('@').next().unwrap().to_owned())
+        .collect()
+}
+
+fn archive_exports_the_same_functions_as_the_shared_library() {
+    let archive = global_functions("lib/libsam.a", "--defined-only");
+    let shared = global_functions("lib/libsam.so.4", "--dynamic");
+
+    assert_eq!(archive, shared);
     assert_eq!(archive.len(), 12, "{archive:?}");
 }
 
-fn two_copies_of_the_library_in_one_process_supervise_beside_each_other() {
+fn two_copies_of_the_library_in_one_process_supervise_independently() {
     let scratch = Scratch::new("copies");
-    let options = [
-        "-I".into(),
-        prefix().join("include"),
-        prefix().join("lib/libsam.a"),
-    ];
-    let said = output(command(compile(
-        &scratch,
-        &source_dir().join("c-tests/two_copies.c"),
-        &options,
-    )));
-    let lines =
-        [1, 2].map(|second| format!("instance 1 of the first copy, {second} of the second"));
-    assert!(said.lines().eq(lines), "{said}");
+    let source = source_dir().join("c-tests/two_copies.c");
+    let program = link_with(&scratch, &source, &[&prefix().join("lib/libsam.a")]);
+
+    let text = output(command(program));
+
+    assert_eq!(
+        text.lines().collect::<Vec<_>>(),
+        [
+            "instance 1 of the first copy, 1 of the second",
+            "instance 1 of the first copy, 2 of the second",
+        ]
+    );
 }
 
-fn library_goes_beside_another_one_in_rust_that_catches_panics() {
-    let scratch = Scratch::new("beside");
-    let [rust, other, source] = ["other.rs", "libother.a", "main.c"].map(|name| scratch.path(name));
-    let catches = "#[unsafe(no_mangle)] extern \"C\" fn catches() -> bool {
-        std::panic::set_hook(Box::new(|_| {}));
-        std::panic::catch_unwind(|| panic!()).is_err()
-    }";
-    std::fs::write(&rust, catches).unwrap();
-    let calls = "#include <corosync/sam.h>
+/// Builds a static Rust library whose function `catches` returns whether it could catch a panic.
+fn build_archive_that_catches_panics(scratch: &Scratch) -> PathBuf {
+    const SOURCE: &str = r#"
+        #[unsafe(no_mangle)]
+        extern "C" fn catches() -> bool {
+            std::panic::set_hook(Box::new(|_| {}));
+            std::panic::catch_unwind(|| panic!()).is_err()
+        }"#;
+    let source = scratch.path("other.rs");
+    fs::write(&source, SOURCE).unwrap();
+
+    let archive = scratch.path("libother.a");
+    let mut rustc = cmd!("rustc", "--edition=2024", "--crate-type=staticlib");
+    rustc.arg("-o").arg(&archive).arg(source);
+    output(rustc);
+    archive
+}
+
+fn archive_links_with_another_rust_library_that_catches_panics() {
+    const MAIN: &str = "
+        #include <corosync/sam.h>
         _Bool catches(void);
-        int main(void) { return !catches() || sam_initialize(0, SAM_RECOVERY_POLICY_QUIT) != CS_OK || !catches(); }";
-    std::fs::write(&source, calls).unwrap();
-    output(cmd!(
-        "rustc",
-        "--edition=2024",
-        "--crate-type=staticlib",
-        "-o",
-        other,
-        rust
-    ));
-    let ours = prefix().join("lib/libsam.a");
-    for [first, second] in [[&ours, &other], [&other, &ours]] {
-        output(command(compile(
-            &scratch,
-            &source,
-            &[&"-I".into(), &prefix().join("include"), first, second],
-        )));
+        int main(void)
+        {
+            return !catches() || sam_initialize(0, SAM_RECOVERY_POLICY_QUIT) != CS_OK || !catches();
+        }";
+    let scratch = Scratch::new("beside");
+    let source = scratch.path("main.c");
+    fs::write(&source, MAIN).unwrap();
+    let other = build_archive_that_catches_panics(&scratch);
+    let libsam = prefix().join("lib/libsam.a");
+
+    for [first, second] in [[&libsam, &other], [&other, &libsam]] {
+        let program = link_with(&scratch, &source, &[first, second]);
+        output(command(program));
     }
 }
 
 crate::common::runner::tests![
-    library_goes_beside_another_one_in_rust_that_catches_panics,
-    static_program_is_supervised_as_others_are,
-    archive_defines_the_functions_of_the_interface_and_no_other_name,
-    two_copies_of_the_library_in_one_process_supervise_beside_each_other,
+    archive_links_with_another_rust_library_that_catches_panics,
+    static_program_is_supervised_but_cannot_use_the_quorum,
+    archive_exports_the_same_functions_as_the_shared_library,
+    two_copies_of_the_library_in_one_process_supervise_independently,
 ];

@@ -1,7 +1,8 @@
-//! The installed library file. A program that runs does not prove that it is right: a library without symbol versions runs,
-//! too.
+//! The installed shared library as an ELF file. Running a program is not enough to check it,
+//! because a library without symbol versions would run too.
 
-use std::{fs, path::PathBuf};
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require};
 use crate::common::prefix;
@@ -11,41 +12,37 @@ fn library() -> PathBuf {
     prefix().join("lib/libsam.so.4.4.0")
 }
 
-/// Names, versions, soname, needed libraries and flags.
+/// The script checks the symbols, their versions, the soname, the needed libraries and the flags.
 fn library_passes_the_check_of_each_build() {
-    assert_eq!(
-        output(cmd!(
-            "env",
-            "-C",
-            source_dir(),
-            "scripts/build/check-library",
-            library()
-        )),
-        ""
-    );
+    let script = "scripts/build/check-library";
+
+    let complaints = output(cmd!("env", "-C", source_dir(), script, library()));
+
+    assert_eq!(complaints, "");
 }
 
-/// Most of it are std's own panic hook and its reader of debug information, which no process ever touches.
-fn library_is_small() {
-    require(&[Ability::Optimised]);
+/// Returns the file size in a line of `readelf -lW`, if the line describes a loadable segment.
+fn size_of_load_segment(line: &str) -> Option<u64> {
+    // The columns after the type are Offset, VirtAddr, PhysAddr and FileSiz.
+    let columns = line.trim().strip_prefix("LOAD ")?;
+    let size = columns.split_whitespace().nth(3)?;
+    u64::from_str_radix(size.trim_start_matches("0x"), 16).ok()
+}
 
-    const LIMIT: u64 = if cfg!(target_arch = "x86_64") {
+/// Most of the size is std's panic hook and its debug information reader, which are never paged in.
+fn library_is_small() {
+    const MAX_BYTES: u64 = if cfg!(target_arch = "x86_64") {
         700 * 1024
     } else {
         900 * 1024
     };
+    require(&[Ability::Optimised]);
+
     let segments = output(cmd!("readelf", "-lW", library()));
-    let sizes = segments.lines().filter_map(|line| {
-        let size = line
-            .trim()
-            .strip_prefix("LOAD ")?
-            .split_whitespace()
-            .nth(3)?;
-        u64::from_str_radix(size.trim_start_matches("0x"), 16).ok()
-    });
-    let mapped: u64 = sizes.sum();
+    let mapped: u64 = segments.lines().filter_map(size_of_load_segment).sum();
+
     assert!(
-        (1..=LIMIT).contains(&mapped),
+        (1..=MAX_BYTES).contains(&mapped),
         "{mapped} bytes are mapped:\n{segments}"
     );
 }
@@ -55,29 +52,30 @@ fn dlopen_note_lists_libraries_opened_at_run_time() {
     let section = sections
         .lines()
         .find(|line| line.contains(" .note.dlopen "))
-        .expect("the section of the note");
-    // The flag A keeps the section when the library is stripped.
-    assert!(
-        section
-            .split_whitespace()
-            .any(|word| ["A", "Ao"].contains(&word)),
-        "{section}"
-    );
-    let file = fs::read(library()).unwrap();
-    for library in ["libquorum.so.5", "libcmap.so.4"] {
-        let note = format!(r#""priority":"recommended","soname":["{library}"]"#);
-        assert!(
-            file.windows(note.len())
-                .any(|bytes| bytes == note.as_bytes()),
-            "no {note}"
-        );
+        .expect("a .note.dlopen section");
+
+    // The flag A (SHF_ALLOC) keeps the section when the library is stripped.
+    let is_allocated = section
+        .split_whitespace()
+        .any(|word| word == "A" || word == "Ao");
+    assert!(is_allocated, "{section}");
+
+    let bytes = fs::read(library()).unwrap();
+    let contents = String::from_utf8_lossy(&bytes);
+    for soname in ["libquorum.so.5", "libcmap.so.4"] {
+        let note = format!(r#""priority":"recommended","soname":["{soname}"]"#);
+        assert!(contents.contains(&note), "no {note}");
     }
 }
 
 fn links_lead_to_the_real_file() {
-    let link = |name: &str| fs::read_link(library().with_file_name(name)).unwrap();
-    assert_eq!(link("libsam.so"), PathBuf::from("libsam.so.4"));
-    assert_eq!(link("libsam.so.4"), PathBuf::from("libsam.so.4.4.0"));
+    let directory = prefix().join("lib");
+
+    let development_link = fs::read_link(directory.join("libsam.so")).unwrap();
+    let soname_link = fs::read_link(directory.join("libsam.so.4")).unwrap();
+
+    assert_eq!(development_link, Path::new("libsam.so.4"));
+    assert_eq!(soname_link, Path::new("libsam.so.4.4.0"));
 }
 
 crate::common::runner::tests![

@@ -4,58 +4,30 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require, require_programs};
-use crate::common::shell::{cmd, output};
+use crate::common::prefix;
+use crate::common::shell::{assert_contains, cmd, output};
 use crate::common::tools::{Scratch, command};
 
-const GNU: [&str; 4] = ["gnu99", "gnu17", "gnu++11", "gnu++20"];
-const C: [&str; 10] = [
+/// An old and a new GNU dialect of each language.
+const GNU_STANDARDS: [&str; 4] = ["gnu99", "gnu17", "gnu++11", "gnu++20"];
+const C_STANDARDS: [&str; 10] = [
     "c89", "c99", "c11", "c17", "c2x", "gnu89", "gnu99", "gnu11", "gnu17", "gnu2x",
 ];
-const CXX: [&str; 10] = [
+const CXX_STANDARDS: [&str; 10] = [
     "c++98", "c++11", "c++14", "c++17", "c++20", "gnu++98", "gnu++11", "gnu++14", "gnu++17",
     "gnu++20",
 ];
 
-/// Headers of corosync that include <corosync/corotypes.h>.
-const NEIGHBOURS: [&str; 5] = ["cpg", "cmap", "quorum", "votequorum", "cfg"];
+const INCLUDE_SAM_H: &str = "#include <corosync/sam.h>\n";
+/// ISO C forbids an empty translation unit.
+const DUMMY_DECLARATION: &str = "extern int nothing_else;\n";
 
-fn include_directory() -> PathBuf {
-    crate::common::prefix().join("include")
-}
+/// C code that uses all functions of sam.h, and the main types and macros of corotypes.h.
+const USES_THE_API: &str = "
+static int healthy(void) { return 0; }
 
-/// Compiles `source` with these options, every warning being an error. Panics with the compiler's output if that fails.
-fn compile(compiler: &str, standard: &str, include: &Path, options: &[&str], source: &str) {
-    require_programs(&[compiler]);
-
-    let language = if standard.contains("++") { "c++" } else { "c" };
-    let script = r#"printf %s "$0" | "$@" -Wall -Wextra -Wpedantic -Werror -pedantic-errors -"#;
-    let standard = format!("-std={standard}");
-    output(
-        cmd!("sh", "-c", script, source, compiler, "-x", language, standard, "-I", include; options),
-    );
-}
-
-/// Checks that `source` compiles with gcc and clang in these standards.
-fn compiles(standards: &[&str], include: &Path, source: &str) {
-    for standard in standards {
-        let compilers = if standard.contains("++") {
-            ["g++", "clang++"]
-        } else {
-            ["gcc", "clang"]
-        };
-        for compiler in compilers {
-            compile(compiler, standard, include, &["-fsyntax-only"], source);
-        }
-    }
-}
-
-/// Returns a program that uses every name which the two headers define.
-fn user(includes: &str) -> String {
-    format!(
-        "{includes}
-static int healthy(void) {{ return 0; }}
 int main(void)
-{{
+{
   unsigned int id = 0;
   size_t size = 0;
   char data[4];
@@ -64,134 +36,221 @@ int main(void)
   cs_time_t time = 0;
   sam_hc_callback_t callback = healthy;
   cs_error_t result = sam_initialize(0, SAM_RECOVERY_POLICY_QUORUM_RESTART);
+
   name.length = CS_MAX_NAME_LENGTH - 1;
   name.value[name.length] = 0;
   version.releaseCode = 'A';
   version.majorVersion = version.minorVersion = 1;
   (void)name; (void)version; (void)time; (void)result;
-  sam_warn_signal_set(0); sam_register(&id); sam_hc_callback_register(callback); sam_start(); sam_hc_send();
-  sam_data_store(data, sizeof data); sam_data_getsize(&size); sam_data_restore(data, size);
-  sam_stop(); sam_mark_failed();
+
+  sam_warn_signal_set(0);
+  sam_register(&id);
+  sam_hc_callback_register(callback);
+  sam_start();
+  sam_hc_send();
+  sam_data_store(data, sizeof data);
+  sam_data_getsize(&size);
+  sam_data_restore(data, size);
+  sam_stop();
+  sam_mark_failed();
   if (cs_timestamp_get() == 0) return 1;
   return CS_MAX(sam_finalize() == CS_OK ? CS_FALSE : CS_TRUE, 0);
-}}
-"
-    )
+}
+";
+
+/// A compiler, a language standard and a directory with headers.
+struct Compiler<'a> {
+    program: &'static str,
+    standard: &'a str,
+    include_dir: PathBuf,
+}
+
+impl<'a> Compiler<'a> {
+    /// Returns a compiler that uses the installed headers of libsam-rs.
+    fn new(program: &'static str, standard: &'a str) -> Self {
+        Compiler {
+            program,
+            standard,
+            include_dir: prefix().join("include"),
+        }
+    }
+
+    /// Returns the compilers of GCC and of Clang for `standard`.
+    fn all_for(standard: &'a str) -> [Self; 2] {
+        let programs = if is_cxx(standard) {
+            ["g++", "clang++"]
+        } else {
+            ["gcc", "clang"]
+        };
+        programs.map(|program| Compiler::new(program, standard))
+    }
+
+    /// Uses the headers in `directory` instead of the installed ones.
+    fn with_headers_in(mut self, directory: &Path) -> Self {
+        self.include_dir = directory.to_owned();
+        self
+    }
+
+    /// Compiles `source`, and fails the test on any error or warning.
+    fn compile(&self, source: &str, options: &[&str]) {
+        const PIPE_INTO_COMPILER: &str =
+            r#"printf %s "$0" | "$@" -Wall -Wextra -Wpedantic -Werror -pedantic-errors -"#;
+        require_programs(&[self.program]);
+
+        let language = if is_cxx(self.standard) { "c++" } else { "c" };
+        let mut command = cmd!("sh", "-c", PIPE_INTO_COMPILER, source, self.program);
+        command.args(["-x", language, &format!("-std={}", self.standard)]);
+        command.arg("-I").arg(&self.include_dir).args(options);
+        output(command);
+    }
+
+    /// Like [`Compiler::compile`], without generating code.
+    fn check(&self, source: &str) {
+        self.compile(source, &["-fsyntax-only"]);
+    }
+}
+
+fn is_cxx(standard: &str) -> bool {
+    standard.contains("++")
+}
+
+fn all_standards() -> Vec<&'static str> {
+    [C_STANDARDS, CXX_STANDARDS].concat()
+}
+
+/// Asserts that GCC and Clang accept `source` in each of `standards`.
+fn assert_compiles(standards: &[&str], source: &str) {
+    for standard in standards {
+        for compiler in Compiler::all_for(standard) {
+            compiler.check(source);
+        }
+    }
 }
 
 fn each_header_compiles_alone_in_every_standard() {
-    for standards in [C, CXX] {
-        for header in ["sam", "corotypes"] {
-            let twice = format!("#include <corosync/{header}.h>\n").repeat(2);
-            compiles(
-                &standards,
-                &include_directory(),
-                &format!("{twice}extern int nothing_else;\n"),
-            );
-        }
-        compiles(
-            &standards,
-            &include_directory(),
-            &user("#include <corosync/sam.h>"),
-        );
+    let standards = all_standards();
+
+    for header in ["sam", "corotypes"] {
+        let included_twice = format!("#include <corosync/{header}.h>\n").repeat(2);
+        assert_compiles(&standards, &(included_twice + DUMMY_DECLARATION));
     }
+
+    assert_compiles(&standards, &[INCLUDE_SAM_H, USES_THE_API].concat());
+}
+
+/// Asserts that a program compiles with `includes` before sam.h, and with `includes` after it.
+fn assert_compiles_in_both_orders(standards: &[&str], includes: &str) {
+    assert_compiles(standards, &[includes, INCLUDE_SAM_H, USES_THE_API].concat());
+    assert_compiles(standards, &[INCLUDE_SAM_H, includes, USES_THE_API].concat());
 }
 
 fn our_corotypes_compiles_with_corosyncs_headers() {
     require(&[Ability::CorosyncClients]);
-    let sam = "#include <corosync/sam.h>\n";
-    let in_both_orders = |standards: &[&str], others: &str| {
-        compiles(
-            standards,
-            &include_directory(),
-            &user(&format!("{others}{sam}")),
-        );
-        compiles(
-            standards,
-            &include_directory(),
-            &user(&format!("{sam}{others}")),
-        );
-    };
-    let neighbours = NEIGHBOURS.map(|neighbour| format!("#include <corosync/{neighbour}.h>\n"));
-    neighbours
-        .iter()
-        .for_each(|neighbour| in_both_orders(&GNU, neighbour));
-    in_both_orders(&[C, CXX].concat(), &neighbours.concat());
+    // Each of these headers includes <corosync/corotypes.h>.
+    let includes = ["cpg", "cmap", "quorum", "votequorum", "cfg"]
+        .map(|header| format!("#include <corosync/{header}.h>\n"));
+
+    for include in &includes {
+        assert_compiles_in_both_orders(&GNU_STANDARDS, include);
+    }
+    assert_compiles_in_both_orders(&all_standards(), &includes.concat());
 }
 
 fn sam_h_compiles_with_corosyncs_corotypes() {
     require(&[Ability::CorosyncLibsam]);
+
+    // With sam.h alone in the include directory, corotypes.h comes from the system.
     let scratch = Scratch::new("headers");
+    let sam_h = prefix().join("include/corosync/sam.h");
     fs::create_dir(scratch.path("corosync")).unwrap();
-    fs::copy(
-        include_directory().join("corosync/sam.h"),
-        scratch.path("corosync/sam.h"),
-    )
-    .unwrap();
-    compiles(&GNU, &scratch.path(""), &user("#include <corosync/sam.h>"));
+    fs::copy(sam_h, scratch.path("corosync/sam.h")).unwrap();
+
+    let source = [INCLUDE_SAM_H, USES_THE_API].concat();
+    for standard in GNU_STANDARDS {
+        for compiler in Compiler::all_for(standard) {
+            compiler.with_headers_in(&scratch.path("")).check(&source);
+        }
+    }
 }
 
-/// Returns every name that has a value, with its value, printed by a program built with these headers.
-fn values(include: &Path) -> String {
-    let errors = "CS_OK CS_ERR_LIBRARY CS_ERR_VERSION CS_ERR_INIT CS_ERR_TIMEOUT CS_ERR_TRY_AGAIN \
-        CS_ERR_INVALID_PARAM CS_ERR_NO_MEMORY CS_ERR_BAD_HANDLE CS_ERR_BUSY CS_ERR_ACCESS CS_ERR_NOT_EXIST \
-        CS_ERR_NAME_TOO_LONG CS_ERR_EXIST CS_ERR_NO_SPACE CS_ERR_INTERRUPT CS_ERR_NAME_NOT_FOUND \
-        CS_ERR_NO_RESOURCES CS_ERR_NOT_SUPPORTED CS_ERR_BAD_OPERATION CS_ERR_FAILED_OPERATION \
-        CS_ERR_MESSAGE_ERROR CS_ERR_QUEUE_FULL CS_ERR_QUEUE_NOT_AVAILABLE CS_ERR_BAD_FLAGS CS_ERR_TOO_BIG \
-        CS_ERR_NO_SECTIONS CS_ERR_CONTEXT_NOT_FOUND CS_ERR_TOO_MANY_GROUPS CS_ERR_SECURITY";
-    let others = "SAM_RECOVERY_POLICY_QUIT SAM_RECOVERY_POLICY_RESTART SAM_RECOVERY_POLICY_QUORUM \
-        SAM_RECOVERY_POLICY_QUORUM_QUIT SAM_RECOVERY_POLICY_QUORUM_RESTART SAM_RECOVERY_POLICY_CMAP \
-        SAM_RECOVERY_POLICY_CONFDB CS_DISPATCH_ONE CS_DISPATCH_ALL CS_DISPATCH_BLOCKING \
-        CS_DISPATCH_ONE_NONBLOCKING CS_TRACK_CURRENT CS_TRACK_CHANGES CS_TRACK_CHANGES_ONLY CS_IPC_TIMEOUT_MS \
-        CS_FALSE CS_TRUE CS_MAX_NAME_LENGTH CS_TIME_END CS_TIME_MS_IN_SEC CS_TIME_US_IN_SEC CS_TIME_NS_IN_SEC \
-        CS_TIME_US_IN_MSEC CS_TIME_NS_IN_MSEC CS_TIME_NS_IN_USEC \
-        sizeof(cs_error_t) sizeof(sam_recovery_policy_t) sizeof(cs_dispatch_flags_t) sizeof(cs_time_t) \
-        sizeof(cs_name_t) sizeof(cs_version_t) offsetof(cs_name_t,value) offsetof(cs_version_t,majorVersion) \
-        offsetof(cs_version_t,minorVersion) CS_MAX(3,4)";
-    let print: String = format!("{errors} {others}")
-        .split_whitespace()
-        .map(|name| format!("  printf(\"%s %lld\\n\", \"{name}\", (long long)({name}));\n"))
-        .collect();
-    let texts = [
-        "CS_PRI_NODE_ID",
-        "CS_PRI_NODE_ID_PADDED",
-        "CS_PRI_RING_ID_SEQ",
-        "CS_PRI_RING_ID",
-    ];
-    let texts = texts
-        .map(|name| format!("  puts(\"{name}\" {name});\n"))
-        .concat();
-    let source = format!(
-        "#include <inttypes.h>\n#include <stddef.h>\n#include <stdio.h>\n#include <corosync/sam.h>\nint main(void)\n{{\n{print}{texts}\
-         \n  return cs_timestamp_get() == 0;\n}}\n"
-    );
+/// The integer constants, sizes and offsets that the headers define, separated by whitespace.
+const INTEGER_EXPRESSIONS: &str = "
+    CS_OK CS_ERR_LIBRARY CS_ERR_VERSION CS_ERR_INIT CS_ERR_TIMEOUT CS_ERR_TRY_AGAIN
+    CS_ERR_INVALID_PARAM CS_ERR_NO_MEMORY CS_ERR_BAD_HANDLE CS_ERR_BUSY CS_ERR_ACCESS
+    CS_ERR_NOT_EXIST CS_ERR_NAME_TOO_LONG CS_ERR_EXIST CS_ERR_NO_SPACE CS_ERR_INTERRUPT
+    CS_ERR_NAME_NOT_FOUND CS_ERR_NO_RESOURCES CS_ERR_NOT_SUPPORTED CS_ERR_BAD_OPERATION
+    CS_ERR_FAILED_OPERATION CS_ERR_MESSAGE_ERROR CS_ERR_QUEUE_FULL CS_ERR_QUEUE_NOT_AVAILABLE
+    CS_ERR_BAD_FLAGS CS_ERR_TOO_BIG CS_ERR_NO_SECTIONS CS_ERR_CONTEXT_NOT_FOUND
+    CS_ERR_TOO_MANY_GROUPS CS_ERR_SECURITY
+
+    SAM_RECOVERY_POLICY_QUIT SAM_RECOVERY_POLICY_RESTART SAM_RECOVERY_POLICY_QUORUM
+    SAM_RECOVERY_POLICY_QUORUM_QUIT SAM_RECOVERY_POLICY_QUORUM_RESTART SAM_RECOVERY_POLICY_CMAP
+    SAM_RECOVERY_POLICY_CONFDB
+
+    CS_DISPATCH_ONE CS_DISPATCH_ALL CS_DISPATCH_BLOCKING CS_DISPATCH_ONE_NONBLOCKING
+    CS_TRACK_CURRENT CS_TRACK_CHANGES CS_TRACK_CHANGES_ONLY CS_IPC_TIMEOUT_MS CS_FALSE CS_TRUE
+    CS_MAX_NAME_LENGTH CS_TIME_END CS_TIME_MS_IN_SEC CS_TIME_US_IN_SEC CS_TIME_NS_IN_SEC
+    CS_TIME_US_IN_MSEC CS_TIME_NS_IN_MSEC CS_TIME_NS_IN_USEC
+
+    sizeof(cs_error_t) sizeof(sam_recovery_policy_t) sizeof(cs_dispatch_flags_t) sizeof(cs_time_t)
+    sizeof(cs_name_t) sizeof(cs_version_t) offsetof(cs_name_t,value)
+    offsetof(cs_version_t,majorVersion) offsetof(cs_version_t,minorVersion) CS_MAX(3,4)";
+
+/// The macros that expand to strings.
+const STRING_MACROS: [&str; 4] = [
+    "CS_PRI_NODE_ID",
+    "CS_PRI_NODE_ID_PADDED",
+    "CS_PRI_RING_ID_SEQ",
+    "CS_PRI_RING_ID",
+];
+
+/// Returns a C program that prints each constant with its value.
+fn source_that_prints_constants() -> String {
+    let mut statements = String::new();
+    for name in INTEGER_EXPRESSIONS.split_whitespace() {
+        statements += &format!(r#"printf("%s %lld\n", "{name}", (long long)({name}));"#);
+        statements += "\n";
+    }
+    for name in STRING_MACROS {
+        statements += &format!(r#"puts("{name}" {name});"#);
+        statements += "\n";
+    }
+
+    format!(
+        "#include <inttypes.h>
+        #include <stddef.h>
+        #include <stdio.h>
+        #include <corosync/sam.h>
+        int main(void)
+        {{
+            {statements}
+            return cs_timestamp_get() == 0;
+        }}\n"
+    )
+}
+
+/// Returns one line for each constant, with the value that the headers in `include_dir` define.
+fn constants_defined_in(include_dir: &Path) -> String {
     let scratch = Scratch::new("values");
-    let program = scratch.path("program");
-    compile(
-        "gcc",
-        "gnu99",
-        include,
-        &["-o", program.to_str().unwrap()],
-        &source,
-    );
+    let program = scratch.path("program").display().to_string();
+
+    let gcc = Compiler::new("gcc", "gnu99").with_headers_in(include_dir);
+    gcc.compile(&source_that_prints_constants(), &["-o", &program]);
     output(command(program))
 }
 
 fn values_and_sizes_equal_corosyncs() {
     require(&[Ability::CorosyncLibsam]);
-    let ours = values(&include_directory());
-    let theirs = values(Path::new("/usr/include"));
-    assert_eq!(ours, theirs);
-    assert!(
-        ours.contains("CS_ERR_SECURITY 100\n") && ours.contains("CONFDB 16\n"),
-        "{ours}"
-    );
+
+    let libsam_rs = constants_defined_in(&prefix().join("include"));
+    let corosync = constants_defined_in(Path::new("/usr/include"));
+
+    assert_eq!(libsam_rs, corosync);
+    assert_contains(&libsam_rs, &["CS_ERR_SECURITY 100\n", "CONFDB 16\n"]);
 }
 
-fn timestamp_is_the_monotonic_clock_in_every_standard() {
-    let scratch = Scratch::new("timestamp");
-    let path = |name: &str| scratch.path(name).display().to_string();
-    let main = r#"
+/// Succeeds if `stamp` returns a time between two readings of CLOCK_MONOTONIC.
+const TIMESTAMP_MAIN: &str = "
 #include <inttypes.h>
 #include <time.h>
 uint64_t stamp(void);
@@ -206,63 +265,70 @@ int main(void)
   uint64_t before = monotonic(), between = stamp(), after = monotonic();
   return before > between || between > after;
 }
+";
+
+/// Defines `stamp` with `cs_timestamp_get`, which is an inline function of corotypes.h.
+const TIMESTAMP_FUNCTION: &str = r#"
+#ifdef __cplusplus
+extern "C"
+#endif
+uint64_t stamp(void);
+uint64_t stamp(void) { return cs_timestamp_get(); }
 "#;
-    compile(
-        "gcc",
-        "gnu99",
-        &include_directory(),
-        &["-D_GNU_SOURCE", "-c", "-o", &path("main.o")],
-        main,
-    );
-    let check = |compiler: &str, standard: &str, options: &str, before: &str, after: &str| {
-        let stamp = "#ifdef __cplusplus\nextern \"C\"\n#endif\nuint64_t stamp(void);\n\
-            uint64_t stamp(void) { return cs_timestamp_get(); }\n";
-        let (object, program) = (
-            path(&format!("{compiler}.o")),
-            path(&format!("{compiler}-{standard}")),
-        );
-        let options: Vec<&str> = options
-            .split_whitespace()
-            .chain(["-c", "-o", &object])
-            .collect();
-        let source = format!("{before}#include <corosync/corotypes.h>\n{after}{stamp}");
-        compile(compiler, standard, &include_directory(), &options, &source);
-        output(cmd!("cc", path("main.o"), object, "-o", program));
-        output(command(program));
-    };
-    // The timestamp must not depend on the other headers of the program, nor on its feature test macros.
-    let time = "#include <time.h>\n#include <sys/time.h>\n";
-    for (standards, compilers) in [(&C, ["gcc", "clang"]), (&CXX, ["g++", "clang++"])] {
-        for compiler in compilers {
-            for standard in standards {
-                check(compiler, standard, "", "", time);
-            }
-            check(compiler, standards[1], "", time, "");
-            check(
-                compiler,
-                standards[1],
-                "-D_POSIX_C_SOURCE=200809L -O2",
-                "",
-                time,
-            );
-            let late = "#define _GNU_SOURCE\n#include <time.h>\n#include <pthread.h>\n";
-            check(compiler, standards[1], "-U_GNU_SOURCE -O2", "", late);
-        }
+
+/// Compiles [`TIMESTAMP_FUNCTION`] after `preamble`, links it with the `main.o` in `scratch`, and
+/// asserts that the program succeeds.
+fn assert_timestamp_is_monotonic(
+    scratch: &Scratch,
+    compiler: &Compiler,
+    preamble: &[&str],
+    options: &[&str],
+) {
+    let source = preamble.concat() + TIMESTAMP_FUNCTION;
+    let object = scratch.path("stamp.o").display().to_string();
+    compiler.compile(&source, &[options, &["-c", "-o", &object]].concat());
+
+    let program = scratch.path(&format!("{}-{}", compiler.program, compiler.standard));
+    output(cmd!("cc", scratch.path("main.o"), object, "-o", program));
+    output(command(program));
+}
+
+fn timestamp_is_the_monotonic_clock_in_every_standard() {
+    const COROTYPES: &str = "#include <corosync/corotypes.h>\n";
+    const TIME: &str = "#include <time.h>\n#include <sys/time.h>\n";
+    const GNU_SOURCE: &str = "#define _GNU_SOURCE\n#include <time.h>\n#include <pthread.h>\n";
+
+    let scratch = Scratch::new("timestamp");
+    let main = scratch.path("main.o").display().to_string();
+    Compiler::new("gcc", "gnu99").compile(TIMESTAMP_MAIN, &["-D_GNU_SOURCE", "-c", "-o", &main]);
+
+    for compiler in all_standards().into_iter().flat_map(Compiler::all_for) {
+        assert_timestamp_is_monotonic(&scratch, &compiler, &[COROTYPES, TIME], &[]);
+    }
+
+    // Neither the order of the headers nor the feature test macros may matter.
+    let posix = ["-D_POSIX_C_SOURCE=200809L", "-O2"];
+    let not_gnu = ["-U_GNU_SOURCE", "-O2"];
+    for compiler in ["c99", "c++11"].into_iter().flat_map(Compiler::all_for) {
+        assert_timestamp_is_monotonic(&scratch, &compiler, &[TIME, COROTYPES], &[]);
+        assert_timestamp_is_monotonic(&scratch, &compiler, &[COROTYPES, TIME], &posix);
+        assert_timestamp_is_monotonic(&scratch, &compiler, &[COROTYPES, GNU_SOURCE], &not_gnu);
     }
 }
 
+/// A compiler warns when a macro is redefined differently, even if the value is the same.
 fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
     require(&[Ability::CorosyncLibsam]);
-    let macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
-    let is_public =
-        |line: &&str| line.starts_with("#define CS_") || line.starts_with("#define SAM_");
-    let theirs: Vec<&str> = macros.lines().filter(is_public).collect();
-    assert!(theirs.contains(&"#define CS_TRUE !CS_FALSE"), "{theirs:#?}");
-    let source = format!(
-        "#include <corosync/sam.h>\n{}\nextern int nothing_else;\n",
-        theirs.join("\n")
-    );
-    compiles(&["gnu99", "c2x", "gnu++17"], &include_directory(), &source);
+
+    let all_macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
+    let macros: Vec<&str> = all_macros
+        .lines()
+        .filter(|line| line.starts_with("#define CS_") || line.starts_with("#define SAM_"))
+        .collect();
+    assert!(macros.contains(&"#define CS_TRUE !CS_FALSE"), "{macros:#?}");
+
+    let source = format!("{INCLUDE_SAM_H}{}\n{DUMMY_DECLARATION}", macros.join("\n"));
+    assert_compiles(&["gnu99", "c2x", "gnu++17"], &source);
 }
 
 crate::common::runner::tests![

@@ -1,6 +1,4 @@
-//! The results of `make install` and `make uninstall`: a `libsam.pc` that can be relocated, modes that let every user
-//! in, a stripped library whose symbols debuggers find, a word on what the dynamic loader finds, and files of a package
-//! that are left alone. In a checkout of another user, make says which variable to set.
+//! `make install` and `make uninstall`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,19 +8,30 @@ use crate::common::machine::{Ability, require, require_programs};
 use crate::common::shell::{assert_contains, cmd, exits, files, output, read, source_dir};
 use crate::common::tools::{Scratch, write_script};
 
-/// Returns a make with umask 077 whose DESTDIR is the private folder `root`. It builds nothing, but installs the files that
-/// the tests use. Programs in the private folder come first in its PATH.
+/// The exit code of make(1) when a recipe fails.
+const MAKE_FAILED: i32 = 2;
+
+/// Returns a make command with umask 077, whose DESTDIR is `root` in `scratch`.
+///
+/// It builds nothing, and installs the files that are under test. Programs in `scratch` take
+/// precedence in its PATH.
 fn make(scratch: &Scratch, arguments: &str) -> Command {
-    // The variables come from a make that runs the tests. Installing needs no cargo, also where the sources have changed.
-    let script = r#"cd "$0"; umask 077; unset MAKEFLAGS MFLAGS MAKELEVEL FORCE; PATH=$1:$PATH
-        exec make -o "${CARGO_TARGET_DIR:-target}/release/libsam.stamp" CARGO=false DESTDIR="$2" $3"#;
+    // The unset variables come from an outer make that runs the tests. `-o` keeps make from
+    // rebuilding even if the sources have changed, and CARGO=false makes sure of that.
+    const SCRIPT: &str = r#"
+        cd "$0"; umask 077; unset MAKEFLAGS MFLAGS MAKELEVEL FORCE; PATH=$1:$PATH
+        exec make -o "${CARGO_TARGET_DIR:-target}/release/libsam.stamp" \
+            CARGO=false DESTDIR="$2" $3"#;
+
+    let programs = scratch.path("");
+    let destdir = scratch.path("root");
     cmd!(
         "sh",
         "-ec",
-        script,
+        SCRIPT,
         source_dir(),
-        scratch.path(""),
-        scratch.path("root"),
+        programs,
+        destdir,
         arguments
     )
 }
@@ -33,110 +42,161 @@ fn install(scratch: &Scratch, variables: &str) -> PathBuf {
     scratch.path("root")
 }
 
-/// Returns what pkg-config prints for the libsam.pc below a folder of libraries.
+/// Returns what pkg-config prints for the `libsam.pc` that is installed under `libdir`.
 fn pkg_config(libdir: &Path, arguments: &str) -> String {
     let mut command = cmd!("pkg-config", "libsam"; arguments.split_whitespace());
-    command.env("PKG_CONFIG_LIBDIR", libdir.join("pkgconfig"));
     command
+        .env("PKG_CONFIG_LIBDIR", libdir.join("pkgconfig"))
         .env_remove("PKG_CONFIG_PATH")
         .env_remove("PKG_CONFIG_SYSROOT_DIR");
     output(command).trim().to_owned()
 }
 
+/// This happens in a checkout that belongs to another user.
 fn goals_say_which_variable_to_set_where_they_cannot_write() {
     let scratch = Scratch::new("unwritable");
-    let goals = "all library static demo test-packages explore models miri lint dist check-fresh check-builds";
+    let goals = "all library static demo test-packages explore models miri lint dist \
+                 check-fresh check-builds";
+
     for goal in goals.split(' ') {
-        // Root cannot write there either.
-        let said = exits(
-            2,
-            make(&scratch, &format!("{goal} CARGO_TARGET_DIR=/proc/nothing")),
-        );
-        assert!(said.contains("set CARGO_TARGET_DIR"), "make {goal}: {said}");
+        // Not even root can write to /proc.
+        let arguments = format!("{goal} CARGO_TARGET_DIR=/proc/nothing");
+        let text = exits(MAKE_FAILED, make(&scratch, &arguments));
+        assert!(text.contains("set CARGO_TARGET_DIR"), "make {goal}: {text}");
     }
 }
 
 fn pkg_config_relocates_the_library_with_its_prefix() {
     let scratch = Scratch::new("relocate");
     let moved = install(&scratch, "prefix=/opt/libsam").join("opt/libsam");
-    let flags = |option| pkg_config(&moved.join("lib"), &format!("{option} --cflags --libs"));
-    assert_eq!(flags(""), "-I/opt/libsam/include -L/opt/libsam/lib -lsam");
-    assert_eq!(
-        flags("--define-prefix"),
-        format!("-I{0}/include -L{0}/lib -lsam", moved.display())
-    );
-    assert_eq!(
-        flags("--define-variable=prefix=/else"),
-        "-I/else/include -L/else/lib -lsam"
-    );
-    assert_eq!(
-        flags("--define-variable=exec_prefix=/else"),
-        "-I/opt/libsam/include -L/else/lib -lsam"
-    );
+    let moved_flags = format!("-I{0}/include -L{0}/lib -lsam", moved.display());
+    let cases = [
+        ("", "-I/opt/libsam/include -L/opt/libsam/lib -lsam"),
+        ("--define-prefix", &moved_flags),
+        (
+            "--define-variable=prefix=/else",
+            "-I/else/include -L/else/lib -lsam",
+        ),
+        (
+            "--define-variable=exec_prefix=/else",
+            "-I/opt/libsam/include -L/else/lib -lsam",
+        ),
+    ];
+
+    for (option, expected) in cases {
+        let flags = pkg_config(&moved.join("lib"), &format!("{option} --cflags --libs"));
+        assert_eq!(flags, expected, "{option}");
+    }
+}
+
+/// The arguments of `make install`, and the directories that `libsam.pc` must then report. In
+/// those, `~` stands for the prefix, and moves with it.
+struct Layout {
+    prefix: &'static str,
+    overrides: &'static str,
+    exec_prefix: &'static str,
+    libdir: &'static str,
+    includedir: &'static str,
+}
+
+const LAYOUTS: [Layout; 5] = [
+    Layout {
+        prefix: "/usr",
+        overrides: "libdir=/usr/lib/x86_64-linux-gnu",
+        exec_prefix: "~",
+        libdir: "~/lib/x86_64-linux-gnu",
+        includedir: "~/include",
+    },
+    Layout {
+        prefix: "/usr",
+        overrides: "libdir=/usrlib includedir=/srv/include",
+        exec_prefix: "~",
+        libdir: "/usrlib",
+        includedir: "/srv/include",
+    },
+    Layout {
+        prefix: "/usr",
+        overrides: "exec_prefix=/usr/arch",
+        exec_prefix: "~/arch",
+        libdir: "~/arch/lib",
+        includedir: "~/include",
+    },
+    Layout {
+        prefix: "/usr",
+        overrides: "exec_prefix=/arch",
+        exec_prefix: "/arch",
+        libdir: "/arch/lib",
+        includedir: "~/include",
+    },
+    Layout {
+        prefix: "",
+        overrides: "",
+        exec_prefix: "~",
+        libdir: "~/lib",
+        includedir: "~/include",
+    },
+];
+
+/// Asserts that pkg-config, called with `option`, reports the directories of `layout` relative to
+/// `prefix`.
+fn assert_reports_layout(libdir: &Path, option: &str, layout: &Layout, prefix: &str) {
+    let variables = [
+        ("prefix", "~"),
+        ("exec_prefix", layout.exec_prefix),
+        ("libdir", layout.libdir),
+        ("includedir", layout.includedir),
+    ];
+
+    for (name, pattern) in variables {
+        let value = pkg_config(libdir, &format!("{option} --variable={name}"));
+        let expected = pattern.replace('~', prefix);
+        assert_eq!(value, expected, "{name} with {} {option}", layout.overrides);
+    }
 }
 
 fn pkg_config_reports_overridden_variables() {
-    // The values of exec_prefix, libdir and includedir. `~` is the prefix, and moves with it.
-    for (prefix, variables, values) in [
-        (
-            "/usr",
-            "libdir=/usr/lib/x86_64-linux-gnu",
-            ["~", "~/lib/x86_64-linux-gnu", "~/include"],
-        ),
-        (
-            "/usr",
-            "libdir=/usrlib includedir=/srv/include",
-            ["~", "/usrlib", "/srv/include"],
-        ),
-        (
-            "/usr",
-            "exec_prefix=/usr/arch",
-            ["~/arch", "~/arch/lib", "~/include"],
-        ),
-        (
-            "/usr",
-            "exec_prefix=/arch",
-            ["/arch", "/arch/lib", "~/include"],
-        ),
-        ("", "", ["~", "~/lib", "~/include"]),
-    ] {
+    for layout in &LAYOUTS {
         let scratch = Scratch::new("override");
-        let root = install(&scratch, &format!("prefix={prefix} {variables}"));
-        let libdir = root.join(&values[1].replace('~', prefix)[1..]);
-        for (option, prefix) in [("", prefix), ("--define-variable=prefix=/else", "/else")] {
-            let value = |name| pkg_config(&libdir, &format!("{option} --variable={name}"));
-            assert_eq!(value("prefix"), prefix);
-            let expected = values.map(|value| value.replace('~', prefix));
-            assert_eq!(
-                ["exec_prefix", "libdir", "includedir"].map(value),
-                expected,
-                "{variables} {option}"
-            );
-        }
+        let variables = format!("prefix={} {}", layout.prefix, layout.overrides);
+
+        let root = install(&scratch, &variables);
+
+        let libdir = layout.libdir.replace('~', layout.prefix);
+        let libdir = root.join(libdir.trim_start_matches('/'));
+        assert_reports_layout(&libdir, "", layout, layout.prefix);
+        assert_reports_layout(&libdir, "--define-variable=prefix=/else", layout, "/else");
     }
 }
 
+/// Runs find(1) with an expression whose words are separated by spaces.
+fn find(directory: &Path, expression: &str) -> String {
+    output(cmd!("find", directory; expression.split(' ')))
+}
+
 fn installed_files_are_readable_by_every_user_under_umask_077() {
+    let is_program = "( -path */bin/* -o -name libsam.so.4.4.0 )";
+    let is_correct_file = format!("-type f ( {is_program} -perm 755 -o ! {is_program} -perm 644 )");
+    let is_correct = format!("( -type l -o -type d -perm 755 -o {is_correct_file} )");
+
     for strip in ["yes", "no"] {
         let scratch = Scratch::new("modes");
         let root = install(&scratch, &format!("prefix=/opt/libsam STRIP={strip}"));
-        let find = |test: &str| output(cmd!("find", root; test.split(' ')));
-        let programs = "( -path */bin/* -o -name libsam.so.4.4.0 )";
-        assert!(
-            find(programs).lines().count() > 2 && files(&root).len() > 10,
-            "{:?}",
-            files(&root)
-        );
-        let right_file = format!("-type f ( {programs} -perm 755 -o ! {programs} -perm 644 )");
-        assert_eq!(
-            find(&format!(
-                "! ( -type l -o -type d -perm 755 -o {right_file} ) -ls"
-            )),
-            ""
-        );
+
+        // Make sure that there is something to check.
+        let installed = files(&root);
+        assert!(installed.len() > 10, "{installed:?}");
+        assert!(find(&root, is_program).lines().count() > 2, "{installed:?}");
+
+        assert_eq!(find(&root, &format!("! {is_correct} -ls")), "");
         let link = fs::read_link(root.join("opt/libsam/lib/libsam.so.4")).unwrap();
         assert_eq!(link, Path::new("libsam.so.4.4.0"));
     }
+}
+
+/// Returns the source location of an address in `library`.
+fn addr2line(library: &Path, address: &str) -> String {
+    // After link-time optimisation, addr2line of binutils 2.44 may fail for its first address.
+    output(cmd!("addr2line", "-e", library, address, address))
 }
 
 fn addr2line_finds_source_of_stripped_library_in_debug_file() {
@@ -150,79 +210,99 @@ fn addr2line_finds_source_of_stripped_library_in_debug_file() {
         .lines()
         .find_map(|line| line.split_once(" T sam_hc_send"))
         .expect(&symbols);
-    // After link-time optimisation, the addr2line of binutils 2.44 may fail for its first address.
-    let source = || output(cmd!("addr2line", "-e", library, address, address));
-    assert_contains(&source(), &["src/capi.rs:"]);
+    assert_contains(&addr2line(&library, address), &["src/capi.rs:"]);
 
+    // An unstripped library replaces both files.
     install(&scratch, "prefix=/opt/libsam STRIP=no");
-    assert!(
-        !library.with_file_name("libsam.so.4.4.0.debug").exists(),
-        "the earlier debug file is left"
+    let debug_file = library.with_file_name("libsam.so.4.4.0.debug");
+    assert!(!debug_file.exists(), "the stale debug file was kept");
+    assert_contains(&addr2line(&library, address), &["src/capi.rs:"]);
+}
+
+/// A stand-in for ldconfig(8). With `-p` it prints a prepared cache, and otherwise it records that
+/// it was asked to update the cache.
+const FAKE_LDCONFIG: &str = r#"#!/bin/sh
+[ "$*" = -p ] && cat $0.cache || touch $0.updated
+"#;
+
+/// The result of [`install_with_loader_cache`].
+struct Installation {
+    output: String,
+    updated_cache: bool,
+}
+
+/// Runs `make install` with the prefix `root` in `scratch`, while the cache of the dynamic loader
+/// lists the libraries in `cached`.
+fn install_with_loader_cache(scratch: &Scratch, cached: &[&str], destdir: &str) -> Installation {
+    let ldconfig = scratch.path("ldconfig");
+    write_script(&ldconfig, FAKE_LDCONFIG);
+    let cache: String = cached
+        .iter()
+        .map(|path| format!("\tlibsam.so.4 (libc6,x86-64) => {path}\n"))
+        .collect();
+    fs::write(scratch.path("ldconfig.cache"), cache).unwrap();
+
+    let arguments = format!(
+        "install prefix={} LDCONFIG={} DESTDIR={destdir}",
+        scratch.path("root").display(),
+        ldconfig.display()
     );
-    assert_contains(&source(), &["src/capi.rs:"]);
+    Installation {
+        output: output(make(scratch, &arguments)),
+        updated_cache: fs::remove_file(scratch.path("ldconfig.updated")).is_ok(),
+    }
 }
 
 fn make_install_says_how_programs_find_library_unless_loader_does() {
     let scratch = Scratch::new("loader");
-    let path = |name| scratch.path(name).display().to_string();
-    let [prefix, ours, other] = ["root", "root/lib/libsam.so.4", "libsam.so.4"].map(path);
+    let installed = format!("{}/root/lib/libsam.so.4", scratch.0);
+    let other = format!("{}/libsam.so.4", scratch.0);
     fs::write(&other, "").unwrap();
-    let ldconfig = path("ldconfig");
-    write_script(
-        ldconfig.as_ref(),
-        "#!/bin/sh\n[ \"$*\" = -p ] && cat $0.cache || touch $0.updated\n",
-    );
-    // Returns what make says if the loader finds these libraries, and `true` if make has updated the cache.
-    let installs = |libraries: &[&str], destination: &str| {
-        let cache = libraries
-            .iter()
-            .map(|path| format!("\tlibsam.so.4 (libc6,x86-64) => {path}\n"));
-        fs::write(path("ldconfig.cache"), cache.collect::<String>()).unwrap();
-        let arguments =
-            format!("install prefix={prefix} LDCONFIG={ldconfig} DESTDIR={destination}");
-        (
-            output(make(&scratch, &arguments)),
-            fs::remove_file(path("ldconfig.updated")).is_ok(),
-        )
-    };
-    let advice = format!("LD_LIBRARY_PATH={prefix}/lib");
-    let (said, is_updated) = installs(&[], "");
-    assert_contains(&said, &["does not find libsam.so.4", &advice]);
-    assert_eq!(
-        is_updated,
-        nix::unistd::geteuid().is_root(),
-        "the cache is updated if the user may do that"
-    );
-    assert_contains(
-        &installs(&[&other, &ours], "").0,
-        &[&format!("finds {other}"), &advice],
-    );
-    let (said, _) = installs(&[&ours, &other], "");
-    assert!(!said.contains("dynamic loader"), "{said}");
-    let (said, is_updated) = installs(&[], &path("package"));
+    let advice = format!("LD_LIBRARY_PATH={}/root/lib", scratch.0);
+
+    // The loader finds no libsam. Only root may update its cache.
+    let result = install_with_loader_cache(&scratch, &[], "");
+    assert_contains(&result.output, &["does not find libsam.so.4", &advice]);
+    assert_eq!(result.updated_cache, nix::unistd::geteuid().is_root());
+
+    // The loader finds another libsam first.
+    let result = install_with_loader_cache(&scratch, &[&other, &installed], "");
+    assert_contains(&result.output, &[&format!("finds {other}"), &advice]);
+
+    // The loader finds the new library first.
+    let result = install_with_loader_cache(&scratch, &[&installed, &other], "");
     assert!(
-        !said.contains("dynamic loader") && !is_updated,
-        "with DESTDIR: {said}"
+        !result.output.contains("dynamic loader"),
+        "{}",
+        result.output
     );
+
+    // With DESTDIR, the loader of this host is irrelevant.
+    let result = install_with_loader_cache(&scratch, &[], &format!("{}/package", scratch.0));
+    assert!(
+        !result.output.contains("dynamic loader"),
+        "{}",
+        result.output
+    );
+    assert!(!result.updated_cache, "{}", result.output);
 }
 
-fn make_uninstall_removes_its_empty_folders_but_no_other_file() {
+fn make_uninstall_removes_its_empty_directories_but_no_other_file() {
     let scratch = Scratch::new("uninstall");
     let root = install(&scratch, "prefix=/opt/libsam");
-    let theirs = "opt/libsam/share/man/man3/theirs.3";
-    fs::write(root.join(theirs), "").unwrap();
+    let foreign_file = "opt/libsam/share/man/man3/theirs.3";
+    fs::write(root.join(foreign_file), "").unwrap();
+
     output(make(&scratch, "uninstall prefix=/opt/libsam"));
-    assert_eq!(files(&root), [theirs]);
+    assert_eq!(files(&root), [foreign_file]);
     assert!(!root.join("opt/libsam/lib").exists());
 
-    fs::remove_file(root.join(theirs)).unwrap();
+    // Without a foreign file the prefix itself is removed, but its parent is not.
+    fs::remove_file(root.join(foreign_file)).unwrap();
     install(&scratch, "prefix=/opt/libsam");
     output(make(&scratch, "uninstall prefix=/opt/libsam"));
     assert!(!root.join("opt/libsam").exists(), "{:?}", files(&root));
-    assert!(
-        root.join("opt").exists(),
-        "the folder around the prefix is not ours"
-    );
+    assert!(root.join("opt").exists());
 }
 
 fn default_prefix_has_completions_where_zsh_and_fish_look() {
@@ -230,17 +310,15 @@ fn default_prefix_has_completions_where_zsh_and_fish_look() {
     let fish = scratch.path("root/etc/fish/completions");
     fs::create_dir_all(&fish).unwrap();
     fs::write(fish.join("sam-status.fish"), "theirs").unwrap();
-    let root = install(&scratch, "");
-    assert!(
-        root.join("usr/local/share/zsh/site-functions/_sam-run")
-            .is_file()
-    );
-    let linked = fs::read_link(fish.join("sam-run.fish")).unwrap();
-    assert!(
-        root.join(linked.strip_prefix("/").unwrap()).is_file(),
-        "{linked:?}"
-    );
 
+    let root = install(&scratch, "");
+    let zsh = root.join("usr/local/share/zsh/site-functions");
+    assert!(zsh.join("_sam-run").is_file());
+    let link = fs::read_link(fish.join("sam-run.fish")).unwrap();
+    let target = root.join(link.strip_prefix("/").unwrap());
+    assert!(target.is_file(), "{link:?}");
+
+    // The file that was there before is neither overwritten nor removed.
     output(make(&scratch, "uninstall"));
     assert_eq!(read(fish.join("sam-status.fish")), "theirs");
     assert_eq!(files(&root), ["etc/fish/completions/sam-status.fish"]);
@@ -262,60 +340,86 @@ fn make_uninstall_removes_zsh_completions_from_their_earlier_directory() {
     );
 }
 
-fn files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced() {
-    for (manager, package, suffix, file) in [
-        ("dpkg", "libsam4:amd64", ": $file", "lib/libsam.so.4"),
-        ("rpm", "corosynclib-devel", "", "include/corosync/sam.h"),
-    ] {
-        let scratch = Scratch::new(manager);
-        let root = install(&scratch, "prefix=/opt/libsam");
-        let before = files(&root);
-        // The changed content shows whether the file is overwritten.
-        let theirs = root.join("opt/libsam/include/corosync/corotypes.h");
-        fs::write(&theirs, "theirs").unwrap();
-        // The package manager knows one file.
-        let answer = format!("case $file in */{file}) echo {package}{suffix}; exit 0 ;; esac");
-        write_script(
-            &scratch.path(manager),
-            &format!("#!/bin/sh\nfor file; do {answer}; done\nexit 1\n"),
-        );
+/// A package that owns one of the files that `make install` writes.
+struct Package {
+    /// The program that is asked for the owner of a file.
+    manager: &'static str,
+    name: &'static str,
+    /// What the package manager prints for `$file` if the package owns it.
+    answer: &'static str,
+    /// The file that the package owns, relative to the prefix.
+    file: &'static str,
+}
 
-        for goal in ["install", "uninstall"] {
-            let said = exits(2, make(&scratch, &format!("{goal} prefix=/opt/libsam")));
-            assert_contains(
-                &said,
-                &[
-                    package,
-                    &format!("{}/opt/libsam/{file}", root.display()),
-                    "FORCE=1",
-                ],
-            );
-            assert_eq!(files(&root), before, "{goal}: {said}");
-            assert_eq!(read(&theirs), "theirs", "{goal}");
-        }
-        for (goal, left) in [("install", &before[..]), ("uninstall", &[])] {
-            let said = output(make(
-                &scratch,
-                &format!("{goal} prefix=/opt/libsam FORCE=1"),
-            ));
-            assert_eq!(files(&root), left, "{goal}: {said}");
-        }
+/// Puts a stand-in for the package manager into the PATH of [`make`].
+fn fake_package_manager(scratch: &Scratch, package: &Package) {
+    let Package { answer, file, .. } = package;
+    let script = format!(
+        "#!/bin/sh
+        for file; do
+            case $file in */{file}) echo {answer}; exit 0 ;; esac
+        done
+        exit 1\n"
+    );
+    write_script(&scratch.path(package.manager), &script);
+}
+
+/// Asserts that `make install` and `make uninstall` change nothing while `package` owns a file,
+/// unless FORCE=1 is set.
+fn assert_package_is_protected(package: &Package) {
+    let scratch = Scratch::new(package.manager);
+    let root = install(&scratch, "prefix=/opt/libsam");
+    let installed = files(&root);
+    fake_package_manager(&scratch, package);
+    let owned_file = format!("{}/opt/libsam/{}", root.display(), package.file);
+
+    // The changed contents show whether make overwrites any file.
+    let changed_file = root.join("opt/libsam/include/corosync/corotypes.h");
+    fs::write(&changed_file, "theirs").unwrap();
+
+    for goal in ["install", "uninstall"] {
+        let text = exits(
+            MAKE_FAILED,
+            make(&scratch, &format!("{goal} prefix=/opt/libsam")),
+        );
+        assert_contains(&text, &[package.name, &owned_file, "FORCE=1"]);
+        assert_eq!(files(&root), installed, "{goal}: {text}");
+        assert_eq!(read(&changed_file), "theirs", "{goal}");
     }
+
+    let text = output(make(&scratch, "install prefix=/opt/libsam FORCE=1"));
+    assert_eq!(files(&root), installed, "{text}");
+
+    let text = output(make(&scratch, "uninstall prefix=/opt/libsam FORCE=1"));
+    assert_eq!(files(&root), Vec::<String>::new(), "{text}");
+}
+
+fn files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced() {
+    assert_package_is_protected(&Package {
+        manager: "dpkg",
+        name: "libsam4:amd64",
+        answer: "libsam4:amd64: $file",
+        file: "lib/libsam.so.4",
+    });
+    assert_package_is_protected(&Package {
+        manager: "rpm",
+        name: "corosynclib-devel",
+        answer: "corosynclib-devel",
+        file: "include/corosync/sam.h",
+    });
 }
 
 fn dpkg_names_the_owner_of_an_installed_file() {
     require_programs(&["dpkg"]);
     require(&[Ability::CorosyncLibsam]);
-
-    // Run the script alone. If `make uninstall` were run and the script were wrong, it would delete this file.
+    let guard = source_dir().join("scripts/build/install-guard");
+    let unowned = "/nonexistent/libsam.so.4";
     let owned = "/usr/include/corosync/sam.h";
-    let guard = cmd!(
-        source_dir().join("scripts/build/install-guard"),
-        "refuse_owned",
-        "/nonexistent/libsam.so.4",
-        owned
-    );
-    assert_contains(&exits(1, guard), &[&format!(": {owned}\n")]);
+
+    // Run only the guard. If it were broken, `make uninstall` would delete the system's header.
+    let text = exits(1, cmd!(guard, "refuse_owned", unowned, owned));
+
+    assert_contains(&text, &[&format!(": {owned}\n")]);
 }
 
 crate::common::runner::tests![
@@ -325,7 +429,7 @@ crate::common::runner::tests![
     installed_files_are_readable_by_every_user_under_umask_077,
     addr2line_finds_source_of_stripped_library_in_debug_file,
     make_install_says_how_programs_find_library_unless_loader_does,
-    make_uninstall_removes_its_empty_folders_but_no_other_file,
+    make_uninstall_removes_its_empty_directories_but_no_other_file,
     default_prefix_has_completions_where_zsh_and_fish_look,
     make_uninstall_removes_zsh_completions_from_their_earlier_directory,
     files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced,

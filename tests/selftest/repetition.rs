@@ -1,152 +1,164 @@
-//! The runner of the tests: it runs a test again only if the machine was late, and never forgives a fault for good. The
-//! tests here run this program again with an inner test, and stop processes of it.
+//! The runner repeats a failed test only if the host stalled, and never hides a real failure.
+//!
+//! These tests start the test program again with a single inner test, and simulate stalls by
+//! stopping some of its processes.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, iter, process::Command, thread};
+use std::{env, thread};
 
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP, SIGTERM};
 
-use crate::common::runner::{Module, Test, allow_lateness};
+use crate::common::runner::{Module, allow_lateness, test_list};
 use crate::common::{
     Process, Program, Running, Status, Status::Exit, TEST_TIMEOUT, canary, signal, wait_until,
 };
 
-/// The variable that names the inner test.
-const INNER: &str = "LIBSAM_TEST_INNER";
-/// The lateness that a test with a healthy program allows, which is warned after an interval of 6 s. Beside busy sessions
-/// a process may get no processor for seconds.
-const ALLOWED: Duration = Duration::from_secs(4);
-/// The lateness that the test without a program allows.
-const ALLOWED_WITHOUT: Duration = Duration::from_millis(500);
+/// The environment variable that selects an inner test.
+const INNER_TEST_VARIABLE: &str = "LIBSAM_TEST_INNER";
+/// The lateness that [`inner_healthy`] allows. It is below the interval of 6 s, but high because a
+/// process may get no CPU time for seconds while other sessions are busy.
+const HEALTHY_LATENESS: Duration = Duration::from_secs(4);
+/// The lateness that [`inner_faulty`] allows.
+const FAULTY_LATENESS: Duration = Duration::from_millis(500);
 
-/// Expects a healthy program to be left alone until it is told to end.
-fn healthy_program_is_left_alone() {
-    allow_lateness(ALLOWED);
-    let script = "on TERM set A; initialize 6000; register; start; pid; beat; await A; exit 0";
+const PASSED: Status = Exit(0);
+const FAILED: Status = Exit(101);
+
+/// An inner test that passes unless its instance is restarted before it receives SIGTERM.
+fn inner_healthy() {
+    allow_lateness(HEALTHY_LATENESS);
+
+    let script = "on TERM set T; initialize 6000; register; start; pid; beat; await T; exit 0";
     let program = Program::steps(&[script]).start();
     program.instance(1);
     println!("supervisor {}", program.pid());
+
     program.expect_instances(1);
 }
 
-/// Finds a fault each time, and waits until the machine was late.
-fn fault_is_there() {
-    allow_lateness(ALLOWED_WITHOUT);
+/// An inner test that always fails, but only after the host has stalled.
+fn inner_faulty() {
+    allow_lateness(FAULTY_LATENESS);
+
     let begin = Instant::now();
     println!("attempt");
-    wait_until("a late machine", || {
-        canary::lateness_since(begin) > ALLOWED_WITHOUT
+    wait_until("a stall", || {
+        canary::lateness_since(begin) > FAULTY_LATENESS
     });
+
     panic!("a fault");
 }
 
-/// Starts this program with an inner test.
-fn start(inner: &str) -> Running {
+/// Starts this test program with the inner test `healthy` or `faulty`.
+fn start_inner_test(name: &str) -> Running {
     let mut command = Command::new(env::current_exe().expect("the path of this program"));
-    command.env(INNER, inner).env("SAM_TESTS", "repetition");
+    command.env(INNER_TEST_VARIABLE, name);
+    command.env("SAM_TESTS", "repetition");
     Running::start_with_one_pipe(command)
 }
 
-/// Waits for a line that begins with `start`, and returns the rest.
-fn next(inner: &mut Running, start: &str) -> String {
-    let rest = iter::from_fn(|| inner.next_line())
-        .find_map(|line| Some(line.strip_prefix(start)?.to_owned()));
-    rest.unwrap_or_else(|| panic!("the inner test ended without a line {start:?}"))
+/// Waits for the next line that begins with `start`, and returns the rest of it.
+fn next_line_with(inner: &mut Running, start: &str) -> String {
+    while let Some(line) = inner.next_line() {
+        if let Some(rest) = line.strip_prefix(start) {
+            return rest.to_owned();
+        }
+    }
+    panic!("the inner test exited without printing {start:?}");
 }
 
-/// Stops an instance until its supervisor has killed it.
+/// Stops the instance of a supervisor, and waits until the supervisor has killed it.
 fn stall_instance(supervisor: &str) {
-    // The process that writes the log is younger.
+    // The other child, the log writer, is younger.
     let instance = Process::of(supervisor).first_child();
+
     signal(instance, SIGSTOP);
-    wait_until("the kill of the stopped instance", || {
+    wait_until("the stopped instance to be killed", || {
         Process::of(instance).read("stat").is_empty()
     });
 }
 
-/// Fails unless the inner test ended like this, after so many repetitions.
-fn expect(inner: Running, ended: Status, repeated: usize) {
+/// Waits for the inner test, and checks its status and how often it was repeated.
+fn assert_result(inner: Running, status: Status, repetitions: usize) {
     let outcome = inner.finish(TEST_TIMEOUT);
-    let seen = outcome
-        .stdout_lines()
-        .iter()
-        .filter(|line| line.starts_with("repeated "))
-        .count();
-    assert_eq!((outcome.ended, seen), (ended, repeated), "{outcome}");
-}
 
-/// The exit status of a test program with a test that failed.
-const FAILED: Status = Exit(101);
+    let lines = outcome.stdout_lines();
+    let repeated = lines.iter().filter(|line| line.starts_with("repeated "));
+    assert_eq!(outcome.ended, status, "{outcome}");
+    assert_eq!(repeated.count(), repetitions, "{outcome}");
+}
 
 fn stall_of_instance_alone_is_a_failure() {
-    allow_lateness(ALLOWED);
-    let mut inner = start("healthy");
-    let supervisor = next(&mut inner, "supervisor ");
+    allow_lateness(HEALTHY_LATENESS);
+    let mut inner = start_inner_test("healthy");
+    let supervisor = next_line_with(&mut inner, "supervisor ");
+
     stall_instance(&supervisor);
     signal(supervisor, SIGTERM);
-    expect(inner, FAILED, 0);
+
+    assert_result(inner, FAILED, 0);
 }
 
-/// Stalls an instance together with the canaries in a process.
-fn stall_with(canaries: fn(&Running) -> u32) {
-    let mut inner = start("healthy");
-    let supervisor = next(&mut inner, "supervisor ");
-    let canaries = canaries(&inner);
+/// Stalls the instance together with the process that `find_canaries` returns, and asserts that the
+/// inner test is repeated once and then passes.
+fn assert_stall_repeats_the_test(find_canaries: fn(&Running) -> u32) {
+    let mut inner = start_inner_test("healthy");
+    let supervisor = next_line_with(&mut inner, "supervisor ");
+    let canaries = find_canaries(&inner);
+
     signal(canaries, SIGSTOP);
     stall_instance(&supervisor);
     signal(canaries, SIGCONT);
     signal(supervisor, SIGTERM);
-    signal(next(&mut inner, "supervisor "), SIGTERM);
-    expect(inner, Exit(0), 1);
+
+    let second_supervisor = next_line_with(&mut inner, "supervisor ");
+    signal(second_supervisor, SIGTERM);
+    assert_result(inner, PASSED, 1);
 }
 
 fn stall_of_the_session_repeats_the_test() {
-    stall_with(Running::pid);
+    assert_stall_repeats_the_test(Running::pid);
 }
 
 fn stall_of_another_session_repeats_the_test() {
-    stall_with(|inner| Process::of(inner.pid()).first_child() as u32);
+    // The first child of a test program is the canary helper.
+    assert_stall_repeats_the_test(|inner| Process::of(inner.pid()).first_child() as u32);
 }
 
-fn fault_is_found_on_a_late_machine() {
-    let mut inner = start("fault");
-    for _ in 0..4 {
-        next(&mut inner, "attempt");
+fn fault_is_reported_even_if_the_host_always_stalls() {
+    const ATTEMPTS: usize = 4;
+    let mut inner = start_inner_test("faulty");
+
+    for _ in 0..ATTEMPTS {
+        next_line_with(&mut inner, "attempt");
         signal(inner.pid(), SIGSTOP);
-        thread::sleep(ALLOWED_WITHOUT + Duration::from_millis(100));
+        thread::sleep(FAULTY_LATENESS + Duration::from_millis(100));
         signal(inner.pid(), SIGCONT);
     }
-    expect(inner, FAILED, 3);
+
+    assert_result(inner, FAILED, ATTEMPTS - 1);
 }
 
+/// Returns the inner test if the environment selects one, and otherwise the outer tests.
 pub fn tests() -> Module {
-    let tests: &[(&str, fn())] = match env::var(INNER).as_deref() {
-        Ok("healthy") => &[(
-            "healthy_program_is_left_alone",
-            healthy_program_is_left_alone,
-        )],
-        Ok(_) => &[("fault_is_there", fault_is_there)],
-        Err(_) => &[
-            (
-                "stall_of_instance_alone_is_a_failure",
-                stall_of_instance_alone_is_a_failure,
-            ),
-            (
-                "stall_of_the_session_repeats_the_test",
-                stall_of_the_session_repeats_the_test,
-            ),
-            (
-                "stall_of_another_session_repeats_the_test",
-                stall_of_another_session_repeats_the_test,
-            ),
-            (
-                "fault_is_found_on_a_late_machine",
-                fault_is_found_on_a_late_machine,
-            ),
-        ],
+    let inner_test: fn() = match env::var(INNER_TEST_VARIABLE).as_deref() {
+        Ok("healthy") => inner_healthy,
+        Ok(_) => inner_faulty,
+        Err(_) => return outer_tests(),
     };
-    let tests = tests
-        .iter()
-        .map(|(name, body)| -> Test { ((*name).to_owned(), Box::new(body)) });
-    Module::new(module_path!(), tests.collect())
+    Module::new(
+        module_path!(),
+        vec![("inner".to_owned(), Box::new(inner_test))],
+    )
+}
+
+fn outer_tests() -> Module {
+    let tests = test_list![
+        stall_of_instance_alone_is_a_failure,
+        stall_of_the_session_repeats_the_test,
+        stall_of_another_session_repeats_the_test,
+        fault_is_reported_even_if_the_host_always_stalls,
+    ];
+    Module::new(module_path!(), tests)
 }

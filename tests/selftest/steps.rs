@@ -6,7 +6,10 @@ use std::process::Stdio;
 use crate::common::shell::read;
 use crate::common::{Library, Program, Running, Status::Exit, TEST_TIMEOUT};
 
+/// The exit code after a mistake in a script.
 const BAD_SCRIPT: i32 = 97;
+/// The exit code after a failed call or check.
+const CHECK_FAILED: i32 = 99;
 
 fn mistake_is_rejected_before_any_script_runs() {
     let mistakes = [
@@ -30,20 +33,22 @@ fn mistake_is_rejected_before_any_script_runs() {
         ("fork { say child } wait", "unexpected word"),
         ("say parent }; exit 1", "unmatched brace"),
     ];
+
     for (script, problem) in mistakes {
         let outcome = Program::steps(&["say ran", "", script]).run();
-        let message = format!("bad script: {problem} at ");
 
+        let lines = outcome.stdout_lines();
+        let message = format!("bad script: {problem} at ");
         assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{script}: {outcome}");
-        assert!(
-            matches!(outcome.stdout_lines()[..], [line] if line.starts_with(&message)),
-            "{script}: {outcome}"
-        );
+        assert_eq!(lines.len(), 1, "{script}: {outcome}");
+        assert!(lines[0].starts_with(&message), "{script}: {outcome}");
     }
 }
 
 fn mistake_on_standard_input_is_rejected() {
-    for line in ["kill supervsor KILL", "say one; say two", &"x".repeat(200)] {
+    let too_long = "x".repeat(200);
+
+    for line in ["kill supervsor KILL", "say one; say two", &too_long] {
         let mut command = Program::steps(&[]).command(Library::LibsamRs);
         command.stdin(Stdio::piped());
         let mut program = Running::start(command);
@@ -54,17 +59,22 @@ fn mistake_on_standard_input_is_rejected() {
     }
 }
 
+/// prlimit(2) would take a pid of 0 to mean the caller.
 fn absent_process_does_not_stand_for_the_caller() {
     let outcome = Program::steps(&["limit spare NOFILE 0"]).run();
-    outcome.expect(Exit(99), &["no such process: spare NOFILE 0"]);
+
+    outcome.expect(Exit(CHECK_FAILED), &["no such process: spare NOFILE 0"]);
+}
+
+/// Returns the syntax in a line of the form ``- `SYNTAX`: description``.
+fn syntax_in_list_item(line: &str) -> Option<&str> {
+    let (syntax, _description) = line.strip_prefix("- `")?.split_once('`')?;
+    Some(syntax)
 }
 
 fn reference_lists_every_command_with_its_syntax() {
     let reference = read("c-tests/steps/README.md");
-    let listed: BTreeSet<&str> = reference
-        .lines()
-        .filter_map(|line| Some(line.strip_prefix("- `")?.split_once('`')?.0))
-        .collect();
+    let listed: BTreeSet<&str> = reference.lines().filter_map(syntax_in_list_item).collect();
 
     let outcome = Program::named("steps --commands").run();
     let defined: BTreeSet<&str> = outcome.stdout_lines().into_iter().collect();
