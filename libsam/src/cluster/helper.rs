@@ -1,8 +1,8 @@
 //! The cluster helper: the process that calls corosync's libraries. They may block it indefinitely,
 //! so no other process waits for it.
 //!
-//! The helper exits after its supervisor has. With CMAP, it first publishes the program's final
-//! state, if corosync is still there. It cannot notice the supervisor's exit while it is blocked.
+//! The helper exits when it finds that its supervisor has exited, which it cannot do while it is
+//! blocked. With CMAP, it first publishes the program's final state, if corosync is still running.
 
 use std::os::fd::AsFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,41 +18,42 @@ use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
 use crate::sys::{priority, process};
 
-/// The longest sleep of the cluster helper, in ms. After each sleep the helper stores a sign of life. The supervisor
-/// kills a helper that has given none for five seconds.
+/// The longest time that the helper sleeps before it records that it is still responsive. The
+/// supervisor kills a helper that has not done so for five seconds.
 const SIGN_OF_LIFE_PERIOD_MS: u16 = 1000;
 
-/// The pause, in ms, before the cluster helper tries again to reach a corosync that was busy or not running.
+/// The delay before the next attempt to reach a corosync that was busy or not running.
 const RETRY_PAUSE_MS: u16 = 100;
 
-/// Connects to corosync's quorum service once, and stores the result in the mailbox. Runs in a process of its own,
-/// because corosync may block the call.
+/// Connects to corosync's quorum service once, and stores the result in the mailbox. Runs in a
+/// process of its own, because corosync may block the call.
 pub fn probe(mailbox: &Mailbox) {
     process::signal_on_death_of_parent(Some(Signal::KILL));
     mailbox.set_connection_result(Quorum::connect().map(drop));
 }
 
-/// Runs the cluster helper, and exits when the supervisor has. The process exits at once with code 1
-/// if the helper panics or cannot start its second thread.
+/// Runs the cluster helper until the supervisor has exited, and then exits the process. The exit
+/// code is 1 if the helper panics or cannot start its second thread.
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
-        let listener = thread::Builder::new().spawn_scoped(scope, || listen(mailbox));
+        let listener = thread::Builder::new().spawn_scoped(scope, || relay_doorbell(mailbox));
+
         // If the supervisor has raised our priority meanwhile, it may have missed the new thread.
         if let Some(raised) = priority::raised() {
             priority::set_all_threads(process::own_pid(), raised);
         }
 
-        let talk = || talk(mailbox, supervisor, rules);
-        let succeeded = listener.is_ok() && catch_unwind(AssertUnwindSafe(talk)).is_ok();
+        let run = AssertUnwindSafe(|| main_loop(mailbox, supervisor, rules));
+        let succeeded = listener.is_ok() && catch_unwind(run).is_ok();
 
         // Leaving the scope would wait for the listener, which never returns.
         process::exit_now(if succeeded { 0 } else { 1 });
     });
 }
 
-/// Wakes the supervisor when an instance has incremented the counter that all instances share. Even a hostile instance
-/// can wake the supervisor only a thousand times per second.
-fn listen(mailbox: &Mailbox) {
+/// Wakes the supervisor whenever an instance rings the doorbell. The sleep limits a hostile
+/// instance to a thousand wake-ups per second.
+fn relay_doorbell(mailbox: &Mailbox) {
     loop {
         let seen = mailbox.doorbell.rings().count();
         mailbox.supervisor_waker.wake();
@@ -61,9 +62,9 @@ fn listen(mailbox: &Mailbox) {
     }
 }
 
-/// Stores the state of quorum in the mailbox, and writes to cmap what the supervisor requests in the mailbox. Returns
-/// after the supervisor has exited.
-fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
+/// Reports quorum through the mailbox, and publishes the supervisor's requests in cmap. Returns
+/// once the supervisor has exited.
+fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     let mut quorum = None;
     let mut cmap = None;
     let mut keys = CmapKeys::new(rules, supervisor, mailbox);
@@ -72,12 +73,13 @@ fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         mailbox.record_sign_of_life();
         let mut must_retry = false;
         if rules.policy.quorum {
-            must_retry |= !update_quorum(&mut quorum, mailbox);
+            let is_up_to_date = update_quorum(&mut quorum, mailbox);
+            must_retry |= !is_up_to_date;
         }
 
         let mut can_publish = false;
         if rules.policy.cmap {
-            let connection = connected(&mut cmap, Cmap::connect);
+            let connection = get_or_connect(&mut cmap, Cmap::connect);
             // If corosync refuses us, nobody can read cmap, so the final state is not worth a wait.
             can_publish = matches!(connection, Ok(_) | Err(TRY_AGAIN));
 
@@ -105,14 +107,15 @@ fn talk(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         } else {
             SIGN_OF_LIFE_PERIOD_MS
         };
-        if sleep(mailbox, quorum.as_ref(), cmap.as_ref(), timeout_ms) == Wakeup::CmapHungUp {
+        let wakeup = sleep(mailbox, quorum.as_ref(), cmap.as_ref(), timeout_ms);
+        if wakeup == Wakeup::CmapHungUp {
             disconnect(&mut cmap, &mut keys, mailbox);
         }
     }
 }
 
-/// Returns the connection in `connection`. If there is none, makes one by `connect` and keeps it there.
-fn connected<C>(
+/// Returns the existing connection, or opens one with `connect` and keeps it in `connection`.
+fn get_or_connect<C>(
     connection: &mut Option<C>,
     connect: fn() -> Result<C, Refusal>,
 ) -> Result<&C, Refusal> {
@@ -122,10 +125,11 @@ fn connected<C>(
     }
 }
 
-/// Stores in the mailbox whether the cluster partition is quorate. Returns `false` if corosync has to be asked again
-/// soon, because it was busy or could not be reached.
+/// Reports through the mailbox whether the cluster partition is quorate. Returns `false` if
+/// corosync was busy or unreachable, so that the caller should retry soon.
 fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
-    let quorum = match connected(connection, Quorum::connect).and_then(Quorum::is_quorate) {
+    let is_quorate = get_or_connect(connection, Quorum::connect).and_then(Quorum::is_quorate);
+    let quorum = match is_quorate {
         Ok(Some(true)) => QuorumState::Yes,
         Ok(Some(false)) => QuorumState::No,
         Ok(None) => return true,
@@ -135,6 +139,7 @@ fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
             QuorumState::Gone
         }
     };
+
     mailbox.set_quorum(quorum);
     connection.is_some()
 }
@@ -152,17 +157,15 @@ enum Wakeup {
     Other,
 }
 
-/// Sleeps until the supervisor or corosync has news, or the timeout expires.
+/// Sleeps until the supervisor or corosync wakes the helper, or the timeout expires.
 fn sleep(
     mailbox: &Mailbox,
     quorum: Option<&Quorum>,
     cmap: Option<&Cmap>,
     timeout_ms: u16,
 ) -> Wakeup {
-    let mut fds = vec![PollFd::new(
-        mailbox.helper_waker.0.as_fd(),
-        PollFlags::POLLIN,
-    )];
+    let waker = mailbox.helper_waker.0.as_fd();
+    let mut fds = vec![PollFd::new(waker, PollFlags::POLLIN)];
     if let Some(quorum) = quorum {
         fds.push(PollFd::new(quorum.0.as_fd(), PollFlags::POLLIN));
     }

@@ -1,8 +1,8 @@
-//! The keys of a supervisor in cmap, the key-value store of corosync.
+//! A supervisor's keys in cmap, corosync's key-value store.
 //!
-//! corosync's watchdog service watches a process from the moment when its key `state` is created. So the helper writes
-//! `state` last and deletes it first. The watchdog takes every state but "stopped" for running, and may reset the
-//! machine if `last_updated` is missing or old.
+//! corosync's watchdog service starts to watch a process as soon as its `state` key is created, so
+//! the helper writes that key last and deletes it first. The watchdog service treats every state
+//! except "stopped" as running, and may reset the machine if `last_updated` is missing or stale.
 
 use std::ffi::CString;
 
@@ -13,17 +13,19 @@ use crate::settings::Rules;
 use crate::signal::Pid;
 use crate::sys::corosync::{Cmap, Refusal};
 
-/// The keys of one supervisor in cmap, and the values that they have there.
+/// One supervisor's keys in cmap, and the values last written to them.
 #[derive(Debug)]
 pub struct CmapKeys {
     rules: Rules,
-    /// The pid of the supervisor, which is in the names of the keys.
+    /// The supervisor's pid, which is part of every key name.
     pid: Pid,
-    /// The facts that the keys show. `None` if keys are missing or may be: before the first write, after the end of
-    /// corosync, and when a deletion was cut off. No other process changes the keys.
+    /// What the keys currently hold, given that no other process changes them. `None` if keys may
+    /// be missing: before the first write, after corosync has exited, and after a write or deletion
+    /// that failed halfway.
     pub written: Option<CmapRecord>,
-    /// `true` if cmap may have keys of an earlier process with the same pid. They are deleted before the first write.
-    may_be_foreign: bool,
+    /// `true` if an earlier process with the same pid may have left keys behind. They are deleted
+    /// before the first write.
+    may_have_stale_keys: bool,
 }
 
 impl CmapKeys {
@@ -32,27 +34,28 @@ impl CmapKeys {
             rules,
             pid,
             written: None,
-            may_be_foreign: mailbox.report().published.is_none(),
+            may_have_stale_keys: mailbox.report().published.is_none(),
         }
     }
 
-    /// Writes to cmap the state that the supervisor has requested, and then notes in the mailbox that cmap shows this
-    /// state.
+    /// Writes the record that the supervisor has requested to cmap, and reports through the mailbox
+    /// that its state is published.
     ///
     /// # Errors
-    /// The error of corosync's client library. In this case some keys may be written and others not.
+    /// The error from corosync's client library. Only some of the keys may have been written.
     pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), Refusal> {
         let Some(requested) = mailbox.requested() else {
             return Ok(());
         };
-        let is_published = mailbox.report().published == Some(requested.state);
-        if is_published
-            && self
-                .written
-                .is_some_and(|written| written.state == requested.state)
-        {
+
+        // If at most the heartbeat has changed, the state in the mailbox remains correct.
+        let published_state = mailbox.report().published;
+        let written_state = self.written.map(|written| written.state);
+        if published_state == Some(requested.state) && written_state == Some(requested.state) {
             return self.write(cmap, requested);
         }
+
+        // The request must be read again after this, see `Mailbox::set_published`.
         mailbox.set_published(None);
         let Some(requested) = mailbox.requested() else {
             return Ok(());
@@ -62,54 +65,69 @@ impl CmapKeys {
         Ok(())
     }
 
-    /// Writes the keys that are missing or have changed, or deletes all for [`CmapState::Gone`].
+    /// Brings cmap in line with `requested`. For [`CmapState::Gone`], that means deleting all keys.
     fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
-        let (
-            pid,
-            Rules {
-                policy, interval, ..
-            },
-        ) = (self.pid, self.rules);
-        let key = |name: &str| {
-            CString::new(format!("resources.process.{pid}.{name}")).unwrap_or_default()
-        };
         if self.written == Some(requested) {
             return Ok(());
         }
-        // After an error, the next call writes everything.
-        let written = self.written.take();
-        if self.may_be_foreign || requested.state == CmapState::Gone {
+        // If anything below fails, `written` stays `None` and the next call writes all keys.
+        let previous = self.written.take();
+
+        if self.may_have_stale_keys || requested.state == CmapState::Gone {
             for name in ["state", "last_updated", "poll_period", "recovery"] {
-                cmap.delete(&key(name))?;
+                cmap.delete(&self.key(name))?;
             }
-            self.may_be_foreign = false;
+            self.may_have_stale_keys = false;
         }
-        if let Some(state) = requested.state.name() {
-            let mut is_shown = written.is_some_and(|written| written.state == requested.state);
-            if written.is_none() {
-                is_shown = cmap.has_string(&key("state"), state)?;
-                let recovery = if policy.recovery == Recovery::Quit {
-                    c"quit"
-                } else {
-                    c"restart"
-                };
-                cmap.set_string(&key("recovery"), recovery)?;
-                cmap.set_uint64(
-                    &key("poll_period"),
-                    interval.unwrap_or_default().as_millis() as u64,
-                )?;
-            }
-            if written.is_none_or(|written| written.last_updated != requested.last_updated) {
-                cmap.set_uint64(
-                    &key("last_updated"),
-                    requested.last_updated.unwrap_or_default().as_ns(),
-                )?;
-            }
-            if !is_shown {
-                cmap.set_string(&key("state"), state)?;
-            }
-        }
+        self.write_changes(cmap, previous, requested)?;
+
         self.written = Some(requested);
         Ok(())
+    }
+
+    /// Writes the keys that differ from `previous`, which is `None` if keys may be missing.
+    fn write_changes(
+        &self,
+        cmap: &Cmap,
+        previous: Option<CmapRecord>,
+        requested: CmapRecord,
+    ) -> Result<(), Refusal> {
+        let Some(state) = requested.state.name() else {
+            return Ok(());
+        };
+        let is_state_current = match previous {
+            Some(previous) => previous.state == requested.state,
+            None => cmap.has_string(&self.key("state"), state)?,
+        };
+
+        if previous.is_none() {
+            self.write_rules(cmap)?;
+        }
+        if previous.is_none_or(|previous| previous.last_updated != requested.last_updated) {
+            let last_updated_ns = requested.last_updated.unwrap_or_default().as_ns();
+            cmap.set_uint64(&self.key("last_updated"), last_updated_ns)?;
+        }
+        if !is_state_current {
+            cmap.set_string(&self.key("state"), state)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the keys that never change: the recovery policy and the interval.
+    fn write_rules(&self, cmap: &Cmap) -> Result<(), Refusal> {
+        let recovery = if self.rules.policy.recovery == Recovery::Quit {
+            c"quit"
+        } else {
+            c"restart"
+        };
+        let interval_ms = self.rules.interval.unwrap_or_default().as_millis() as u64;
+
+        cmap.set_string(&self.key("recovery"), recovery)?;
+        cmap.set_uint64(&self.key("poll_period"), interval_ms)
+    }
+
+    /// Returns the full name of one of this supervisor's keys.
+    fn key(&self, name: &str) -> CString {
+        CString::new(format!("resources.process.{}.{name}", self.pid)).unwrap_or_default()
     }
 }

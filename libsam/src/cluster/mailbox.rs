@@ -1,10 +1,12 @@
-//! The mailbox: a page of memory that the supervisor shares with the cluster helper. The supervisor stores what cmap
-//! is to show. The helper stores the state of quorum, and what cmap shows. While there is an instance, neither of the
-//! two waits for the other. No instance has the page.
+//! The mailbox: a page of memory that the supervisor shares with the cluster helper, but not with
+//! any instance.
+//!
+//! The supervisor stores what should be published in cmap. The helper stores the quorum state and
+//! what it has published. While an instance is running, neither waits for the other.
 
-// The supervisor stores a request and then reads what is published, and the helper does the reverse. Only this order keeps
-// both from missing what the other has stored.
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+// The supervisor stores a request and then loads the published state, while the helper does the
+// reverse. With any ordering weaker than `SeqCst`, both could miss the other's store.
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use super::Doorbell;
@@ -15,6 +17,7 @@ use crate::sys::wake::{EventCount, EventFdWaker};
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
 
+/// The index of each 64-bit word in the mailbox.
 #[derive(Clone, Copy)]
 enum Word {
     Requested = 0,
@@ -36,10 +39,22 @@ pub enum QuorumState {
     Gone = 3,
 }
 
-/// The word of the result of the first connection, until it has a `cs_error_t`.
+impl QuorumState {
+    fn from_word(word: u64) -> QuorumState {
+        match word {
+            1 => QuorumState::Yes,
+            2 => QuorumState::No,
+            3 => QuorumState::Gone,
+            _ => QuorumState::Unknown,
+        }
+    }
+}
+
+/// The value of the connection result until the helper stores a `cs_error_t` there.
 const PENDING: u32 = 0;
 
-/// The shared page, an eventfd each for supervisor and helper, and the futex by which instances wake the helper.
+/// The shared page, an eventfd each for the supervisor and the helper, and the doorbell through
+/// which instances wake the helper.
 #[derive(Debug)]
 pub struct Mailbox {
     page: SharedPage,
@@ -48,11 +63,11 @@ pub struct Mailbox {
     pub helper_waker: EventFdWaker,
 }
 
-/// The last report of the cluster helper about corosync.
+/// What the cluster helper last reported about corosync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterReport {
     pub quorum: QuorumState,
-    /// The state that cmap shows. `None` before the helper has written the first one, and while it writes another one.
+    /// The state that cmap shows, or `None` before the first write and while the state is changing.
     pub published: Option<CmapState>,
     /// `true` while the cluster helper has no connection to corosync.
     pub lost: bool,
@@ -74,90 +89,99 @@ impl Mailbox {
         &self.page.words()[word as usize]
     }
 
+    /// Returns the futex that holds the result of the first connection attempt.
+    fn connection_result(&self) -> &AtomicU32 {
+        &self.page.futexes()[0]
+    }
+
+    /// Returns the supervisor's latest request, if it has made one.
     pub fn requested(&self) -> Option<CmapRecord> {
         CmapRecord::from_word(self.word(Word::Requested).load(SeqCst))
     }
 
     /// Returns `true` if the program has exited and cmap does not show that yet.
     pub fn owes_final_state(&self) -> bool {
-        let last = self.requested().map(|record| record.state);
-        matches!(last, Some(CmapState::Failed | CmapState::Gone)) && last != self.report().published
+        let requested = self.requested().map(|record| record.state);
+        let is_final = matches!(requested, Some(CmapState::Failed | CmapState::Gone));
+        is_final && requested != self.report().published
     }
 
     pub fn report(&self) -> ClusterReport {
-        let states = [
-            QuorumState::Unknown,
-            QuorumState::Yes,
-            QuorumState::No,
-            QuorumState::Gone,
-        ];
         ClusterReport {
-            quorum: states
-                .get(self.word(Word::Quorum).load(SeqCst) as usize)
-                .copied()
-                .unwrap_or_default(),
+            quorum: QuorumState::from_word(self.word(Word::Quorum).load(SeqCst)),
             published: CmapState::from_word(self.word(Word::Published).load(SeqCst)),
             lost: self.word(Word::CorosyncLost).load(SeqCst) != 0,
         }
     }
 
-    /// Stores a sign of life of the helper. The supervisor stores the first one, or it could take a new helper for blocked.
+    /// Records that the helper is still responsive. The supervisor calls this when it starts a
+    /// helper, so that a new helper is not mistaken for a blocked one.
     pub fn record_sign_of_life(&self) {
         self.word(Word::SignOfLife)
             .store(clock::now().as_ns(), SeqCst);
     }
 
+    /// Asks the helper to publish `record` in cmap.
     pub fn request(&self, record: CmapRecord) {
         self.word(Word::Requested).store(record.to_word(), SeqCst);
         self.helper_waker.wake();
     }
 
-    /// Returns the time at which the cluster helper last gave a sign of life.
+    /// Returns when the helper was last known to be responsive.
     pub fn last_sign_of_life(&self) -> MonotonicTime {
         MonotonicTime::from_ns(self.word(Word::SignOfLife).load(SeqCst))
     }
 
-    /// Waits for the result of the first connection to corosync. Fails if there is no result after `timeout`.
+    /// Waits for the result of the helper's first attempt to connect to corosync.
+    ///
+    /// # Errors
+    /// The error of that attempt, or [`corosync::TIMEOUT`] if `timeout` expires first.
     pub fn wait_for_connection(&self, timeout: Duration) -> Result<(), Refusal> {
-        let result = &self.page.futexes()[0];
-        let has_come = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
-        if has_come {
-            corosync::result_of(result.load(SeqCst) as i32)
-        } else {
-            Err(corosync::TIMEOUT)
+        let result = self.connection_result();
+        let has_result = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
+        if !has_result {
+            return Err(corosync::TIMEOUT);
         }
+
+        corosync::result_of(result.load(SeqCst) as i32)
     }
 
-    /// Stores a part of the helper's report, and wakes the supervisor if it has changed.
-    fn tell(&self, word: Word, value: u64) {
-        if self.word(word).swap(value, SeqCst) != value {
+    /// Updates one word of the helper's report, and wakes the supervisor if its value has changed.
+    fn update_report(&self, word: Word, value: u64) {
+        let previous = self.word(word).swap(value, SeqCst);
+        if previous != value {
             self.supervisor_waker.wake();
         }
     }
 
     pub fn set_quorum(&self, quorum: QuorumState) {
-        self.tell(Word::Quorum, quorum as u64);
+        self.update_report(Word::Quorum, quorum as u64);
     }
 
-    /// Stores the state that cmap shows. The helper has to store `None` before it reads a request and writes it to
-    /// cmap. So if the supervisor stores a request and then reads the same state here, cmap shows it.
+    /// Stores the state that cmap shows.
+    ///
+    /// The helper must store `None` before it reads the request that it is going to write. A
+    /// supervisor that makes a request and then reads the same state here can thus be sure that
+    /// cmap shows it.
     pub fn set_published(&self, state: Option<CmapState>) {
-        self.tell(Word::Published, state.map_or(0, |state| state as u64));
+        self.update_report(Word::Published, state.map_or(0, |state| state as u64));
     }
 
     pub fn set_lost(&self, lost: bool) {
-        self.tell(Word::CorosyncLost, lost.into());
+        self.update_report(Word::CorosyncLost, lost.into());
     }
 
-    /// Stores the result of the first connection to corosync, and wakes the process that waits for it. Ignores later
-    /// ones.
+    /// Stores the result of the first attempt to connect to corosync, and wakes the process that is
+    /// waiting for it. Later results are ignored.
     pub fn set_connection_result(&self, result: Result<(), Refusal>) {
-        let value = result.err().map_or(corosync::OK, |Refusal(code)| code) as u32;
-        let word = &self.page.futexes()[0];
-        if word
-            .compare_exchange(PENDING, value, SeqCst, SeqCst)
-            .is_ok()
-        {
+        let code = match result {
+            Ok(()) => corosync::OK,
+            Err(Refusal(code)) => code,
+        };
+
+        let word = self.connection_result();
+        let exchange = word.compare_exchange(PENDING, code as u32, SeqCst, SeqCst);
+        if exchange.is_ok() {
             futex::wake_all(word);
         }
     }

@@ -1,32 +1,36 @@
-//! The state of a program in cmap, the key-value store of corosync. It fits in one word of the mailbox.
+//! What a program publishes in cmap, corosync's key-value store. It fits in one word of the
+//! mailbox.
 
 use std::ffi::CStr;
 use std::time::Duration;
 
 use crate::time::MonotonicTime;
 
-/// The longest wait until cmap shows a new state. `sam_start`, `sam_stop` and `sam_finalize` wait for that, and so
-/// does a supervisor before it exits.
+/// How long to wait for a new state to appear in cmap. `sam_start`, `sam_stop` and `sam_finalize`
+/// wait for that, and so does a supervisor before it exits.
 pub const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The state of a program in cmap, by which corosync's watchdog service decides whether to act.
+/// The state of a program in cmap, from which corosync's watchdog service decides whether to act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CmapState {
-    /// Health checking is not started, or a restart is under way. The watchdog service ignores the program.
+    /// Health checking is not started, or a restart is under way. The watchdog service ignores the
+    /// program.
     Stopped = 1,
-    /// Health checking is started. The watchdog service checks the age of the last heartbeat, if cmap shows one.
+    /// Health checking is started. The watchdog service checks the age of the last heartbeat, if
+    /// cmap shows one.
     Running = 2,
-    /// The instance waits in `sam_start` for quorum.
+    /// The instance is waiting for quorum in `sam_start`.
     Waiting = 3,
-    /// The program has failed, and no restart follows. If the key `recovery` is "quit", the watchdog service stops feeding the
-    /// watchdog, which resets the machine. If it is "restart", the watchdog service only logs the failure.
+    /// The program has failed and will not be restarted. If the `recovery` key is "quit", the
+    /// watchdog service stops feeding the watchdog, which resets the machine. If it is "restart",
+    /// the service only logs the failure.
     Failed = 4,
-    /// The program has exited, and the watchdog service need not act. cmap has no keys of the program.
+    /// The program has exited, and the watchdog service need not act. Its keys are deleted.
     Gone = 5,
 }
 
 impl CmapState {
-    /// Returns the value of the key `state` in cmap. `None` for [`CmapState::Gone`], which has no key.
+    /// Returns the value of the `state` key, or `None` for [`CmapState::Gone`], which has no keys.
     pub fn name(self) -> Option<&'static CStr> {
         match self {
             CmapState::Stopped => Some(c"stopped"),
@@ -37,6 +41,7 @@ impl CmapState {
         }
     }
 
+    /// The number of low bits that hold the state in a packed [`CmapRecord`].
     const BITS: u32 = 3;
 
     /// Returns the state whose number is `word`.
@@ -48,21 +53,23 @@ impl CmapState {
     }
 }
 
-/// The facts that cmap is to show: the state of the program, and the time of its last heartbeat.
+/// The values to publish in cmap: the state of the program and the time of its last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CmapRecord {
     pub state: CmapState,
-    /// The time of the last heartbeat. `None` if corosync's watchdog service is not to check the age of the heartbeat.
+    /// The time of the last heartbeat, or `None` if the watchdog service should not check its age.
     pub last_updated: Option<MonotonicTime>,
 }
 
 impl CmapRecord {
-    /// Packs the record into one word, which another process reads in a single step. The word is never 0.
+    /// Packs the record into one word, so that another process can read it atomically. The word is
+    /// never 0.
     pub fn to_word(self) -> u64 {
-        (self.last_updated.map_or(0, MonotonicTime::as_ns) << CmapState::BITS) | self.state as u64
+        let last_updated_ns = self.last_updated.map_or(0, MonotonicTime::as_ns);
+        (last_updated_ns << CmapState::BITS) | self.state as u64
     }
 
-    /// Returns the record in a word of [`to_word`](CmapRecord::to_word), or `None` for 0.
+    /// Unpacks a word made by [`to_word`](CmapRecord::to_word). Returns `None` for 0.
     pub fn from_word(word: u64) -> Option<CmapRecord> {
         let state = CmapState::from_word(word & ((1 << CmapState::BITS) - 1))?;
         let last_updated = MonotonicTime::from_word(word >> CmapState::BITS);
@@ -78,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_travels_in_one_word() {
+    fn record_survives_packing_into_a_word() {
         for state in [
             CmapState::Stopped,
             CmapState::Running,
@@ -96,6 +103,10 @@ mod tests {
             }
             assert_eq!(CmapState::from_word(state as u64), Some(state));
         }
+    }
+
+    #[test]
+    fn zero_word_is_not_a_record() {
         assert_eq!(CmapRecord::from_word(0), None);
     }
 }
