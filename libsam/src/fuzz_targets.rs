@@ -1,7 +1,9 @@
-//! Turns any bytes into what a hostile instance may leave for its supervisor and for the next instance, and checks the
-//! answer. Called by the fuzzing targets in `fuzz/`, and by the tests below.
+//! Fuzz targets, which turn arbitrary bytes into what a hostile instance could leave behind for its
+//! supervisor or the next instance, and check the response. They are called from `fuzz/` and from
+//! the property tests below.
 
 use std::array;
+use std::os::fd::OwnedFd;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,22 +13,26 @@ use crate::cluster::mailbox::QuorumState;
 use crate::policy::{Policy, Recovery};
 use crate::settings::{RestartDelay, Rules, Settings, variables};
 use crate::shared::control_page::{Phase, View};
-use crate::shared::data_store::{DataStore, Slots};
+use crate::shared::data_store::{DataStore, PREMAPPED_SIZE, Slots};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::tests::world::{Act, World};
 use crate::supervisor::machine::{DaemonizedChild, Event};
 use crate::sys::large_file;
 use crate::sys::memory_file::MemoryFile;
 
-/// Returns the signal that a byte of fuzz input selects. Every signal from 1 to 64 can occur.
+/// Maps a byte to one of the signals from 1 to 64.
 fn any_signal(byte: u8) -> Signal {
     Signal::from_number(i32::from(byte) % 64 + 1).expect("a signal")
 }
 
-/// The bytes of fuzz input that a target has not consumed yet. Reading beyond the end returns zeros.
+/// The fuzz input that has not been consumed yet. Reading past the end yields zeros.
 struct Input<'a>(&'a [u8]);
 
 impl Input<'_> {
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     fn byte(&mut self) -> u8 {
         let Some((&first, rest)) = self.0.split_first() else {
             return 0;
@@ -35,231 +41,292 @@ impl Input<'_> {
         first
     }
 
-    /// Returns a number below `count`.
-    fn pick(&mut self, count: u8) -> usize {
-        usize::from(self.byte() % count)
+    /// Returns `true` for one in `count` inputs.
+    fn one_in(&mut self, count: u8) -> bool {
+        self.byte() % count == 0
     }
 
-    /// Returns a number that the fuzz input selects. Any number can occur, but small numbers and numbers close to
-    /// `near` are frequent, because comparisons with `near` are likely to fail there.
+    fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[usize::from(self.byte()) % choices.len()]
+    }
+
+    /// Returns an arbitrary number. Extreme values and values close to `near` are favoured, because
+    /// that is where comparisons tend to go wrong.
     fn word(&mut self, near: u64) -> u64 {
-        let (kind, byte) = (self.byte(), u64::from(self.byte()));
+        let kind = self.byte();
+        let byte = u64::from(self.byte());
+
         match kind % 8 {
             0 => byte,
             1 => u64::MAX - byte,
             2 => near,
             3 => near.wrapping_add(byte),
             4 => near.wrapping_sub(byte),
-            // The time in a word that holds a phase, too.
+            // The layout of a phase word: the time `near`, and any phase in the three low bits.
             5 => (near << 3) | (byte % 8),
-            6 => (near.wrapping_add(byte << 20) << 3) | 1,
+            // A phase word for `Started`, up to about 270 ms after `near`.
+            6 => (near.wrapping_add(byte << 20) << 3) | Phase::Started as u64,
             _ => u64::from_be_bytes(array::from_fn(|_| self.byte())),
         }
     }
+
+    /// Returns a duration of less than a second.
+    fn short_duration(&mut self) -> Duration {
+        Duration::from_micros(self.word(1000) % 1_000_000)
+    }
 }
 
-/// Fuzz target: an instance stores any words on its control page while any events happen. Panics if the state machine of
-/// the supervisor breaks one of its promises.
+/// Fuzz target: an instance stores arbitrary words on its control page while arbitrary events
+/// occur.
+///
+/// # Panics
+/// If the supervisor's state machine violates one of its invariants.
 pub fn page(bytes: &[u8]) {
     let mut input = Input(bytes);
     let mut world = World::new(any_rules(&mut input));
-    while !input.0.is_empty() && !world.is_over {
+
+    while !input.is_empty() && !world.is_over {
         world.apply(any_act(&mut input, world.now.as_ns()));
     }
-    // The instance falls silent.
-    (0..20).for_each(|_| world.apply(Act::Sleep(Duration::ZERO)));
+
+    // The instance falls silent, so that the pending deadlines expire.
+    for _ in 0..20 {
+        world.apply(Act::Sleep(Duration::ZERO));
+    }
 }
 
 fn any_rules(input: &mut Input<'_>) -> Rules {
     let ms = Duration::from_millis;
-    let intervals = [
+    let interval = input.choose(&[
         None,
         Some(Duration::from_nanos(1)),
         Some(ms(1)),
         Some(ms(100)),
         Some(ms(i32::MAX as u64)),
-    ];
-    let interval = intervals[usize::from(input.byte() % 5)];
-    let mut is = |one_of| input.byte() % one_of == 0;
+    ]);
+
+    let restart_delay = if input.one_in(4) {
+        RestartDelay::between(ms(1), ms(9))
+    } else {
+        RestartDelay::default()
+    };
     let settings = Settings {
-        restart_delay: if is(4) {
-            RestartDelay::between(ms(1), ms(9))
-        } else {
-            RestartDelay::default()
-        },
-        standby: is(2).then_some(true),
-        debug_hold: is(4),
-        withhold_signals: is(4),
+        restart_delay,
+        standby: input.one_in(2).then_some(true),
+        debug_hold: input.one_in(4),
+        withhold_signals: input.one_in(4),
         ..Settings::default()
     };
-    let recovery = if is(4) {
+
+    let recovery = if input.one_in(4) {
         Recovery::Quit
     } else {
         Recovery::Restart
     };
+    let policy = Policy {
+        recovery,
+        quorum: input.one_in(4),
+        cmap: input.one_in(4),
+    };
+
     Rules {
-        policy: Policy {
-            recovery,
-            quorum: is(4),
-            cmap: is(4),
-        },
+        policy,
         interval,
         settings,
     }
 }
 
-fn any_act(input: &mut Input<'_>, now: u64) -> Act {
-    use DaemonizedChild::{Caller, OutOfReach, Silent};
-    let pid = Pid::from_raw(72);
+/// Returns the next thing that happens to the supervisor.
+fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
+    let daemon = Pid::from_raw(72);
+
     match input.byte() % 16 {
         0..=3 => {
-            let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now));
-            Act::Store(View::of(|place| words[place]))
+            let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now_ns));
+            Act::Store(View::of(|index| words[index]))
         }
-        4 => {
-            let now = Duration::ZERO;
-            let phases = [Phase::Started, Phase::Stopped, Phase::Waiting]
-                .map(|phase| Act::Enter(phase, now));
-            let others = [Act::Heartbeat(now), Act::Unhealthy(now), Act::MarkFailed];
-            [phases, others].concat()[input.pick(6)]
-        }
-        5 | 6 => Act::Pass(Duration::from_micros(input.word(1000) % 1_000_000)),
+        4 => input.choose(&[
+            Act::Enter(Phase::Started, Duration::ZERO),
+            Act::Enter(Phase::Stopped, Duration::ZERO),
+            Act::Enter(Phase::Waiting, Duration::ZERO),
+            Act::Heartbeat(Duration::ZERO),
+            Act::Unhealthy(Duration::ZERO),
+            Act::MarkFailed,
+        ]),
+        5 | 6 => Act::Pass(input.short_duration()),
         7 => Act::Sleep(Duration::ZERO),
-        8 => Act::Sleep(Duration::from_micros(input.word(1000) % 1_000_000)),
-        9 => Act::Event(Event::Died(match input.byte() {
-            code if code % 2 == 0 => ExitStatus::Exited(i32::from(code / 16)),
-            code => ExitStatus::Killed {
-                signal: any_signal(code),
-                core: code > 128,
-            },
-        })),
-        10 => {
-            let received = Received::by_supervisor(any_signal(input.byte()));
-            Act::Event(Event::Signal {
-                received,
-                shared: input.byte() % 2 == 0,
-            })
-        }
-        11 => Act::Event(
-            [
-                Event::Aborted,
-                Event::SpareLost,
-                Event::Stopped(Signal::STOP),
-            ][input.pick(3)],
-        ),
-        12 => Act::Leave(
-            [
-                DaemonizedChild::None,
-                Caller(pid),
-                Silent(Some(pid)),
-                OutOfReach,
-            ][input.pick(4)],
-        ),
-        13 => [
+        8 => Act::Sleep(input.short_duration()),
+        9 => Act::Event(Event::Died(any_exit_status(input.byte()))),
+        10 => Act::Event(Event::Signal {
+            received: Received::by_supervisor(any_signal(input.byte())),
+            shared: input.one_in(2),
+        }),
+        11 => Act::Event(input.choose(&[
+            Event::Aborted,
+            Event::SpareLost,
+            Event::Stopped(Signal::STOP),
+        ])),
+        12 => Act::Leave(input.choose(&[
+            DaemonizedChild::None,
+            DaemonizedChild::Caller(daemon),
+            DaemonizedChild::Silent(Some(daemon)),
+            DaemonizedChild::OutOfReach,
+        ])),
+        13 => input.choose(&[
             Act::Fork(true),
             Act::Fork(false),
             Act::Trace(true),
             Act::Trace(false),
-        ][input.pick(4)],
-        14 => Act::Quorum([QuorumState::Yes, QuorumState::No, QuorumState::Gone][input.pick(3)]),
+        ]),
+        14 => Act::Quorum(input.choose(&[QuorumState::Yes, QuorumState::No, QuorumState::Gone])),
         _ => Act::CmapShows,
     }
 }
 
-/// Fuzz target: changes the header word of a data store and the sizes of its memory files, as a hostile instance can.
-/// Panics if a restore returns more bytes than the files ever had, or if a later store and restore fails.
-pub fn store(bytes: &[u8]) {
-    const ROOM: usize = 20_000;
-    let mut input = Input(bytes);
-    let store = DataStore::default();
-    let slots = || store.lock().expect("no supervisor");
-    slots().adopt(&mut Slots::shared().expect("memory"));
-    let open = |memory: &MemoryFile| memory.file().ok()??.0.try_clone_to_owned().ok();
-    let files = slots()
-        .files
-        .each_ref()
-        .map(|memory| open(memory).expect("a file"));
-    let bytes = |file| large_file::stat(file).expect("a file").st_blocks as usize * 512;
-    let allocated = || bytes(&files[0]).max(bytes(&files[1]));
-    // Data that can be damaged.
-    store
-        .store([7; 5000][..].into())
-        .expect("room for a little");
-    // The largest size that a mapping may have seen.
-    let mut most = crate::shared::data_store::SMALL.max(allocated());
-    while !input.0.is_empty() {
-        let file = &files[input.pick(2)];
-        match input.byte() % 8 {
-            0 | 1 => {
-                let place = if input.byte() % 8 == 0 { 1 } else { 0 };
-                let word = input.word(10_000);
-                slots().header.as_ref().expect("a page").words()[place]
-                    .store(word, Ordering::Relaxed);
-            }
-            2 => _ = large_file::set_length(file, input.word(ROOM as u64)),
-            3 => {
-                let how =
-                    FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-                let start = u64::from(input.byte()) * 512;
-                let _ = large_file::allocate(&file, how, start..start + ROOM as u64);
-            }
-            4 | 5 => {
-                let length = usize::from(input.byte()) * 64;
-                let data = vec![input.byte(); length];
-                store.store(data[..].into()).expect("room for a little");
-                assert_eq!(store.size(), Ok(length));
-                assert_eq!(store.to_vec(), Ok(data));
-            }
-            _ => {}
-        }
-        most = most.max(allocated());
-        let size = store.size().expect("a size, whatever is there");
-        assert!(size <= most, "{size} bytes said to be stored");
-        let untouched = [0xee; ROOM + 1];
-        let mut room = untouched;
-        match store.restore(room[..ROOM].as_mut().into()) {
-            Ok(()) => assert!(size <= ROOM && room[size..] == untouched[size..]),
-            Err(error) => assert!(size > ROOM && room == untouched, "{size} bytes: {error}"),
+/// Maps even bytes to exit codes, and odd bytes to deaths by a signal.
+fn any_exit_status(byte: u8) -> ExitStatus {
+    if byte % 2 == 0 {
+        ExitStatus::Exited(i32::from(byte / 16))
+    } else {
+        ExitStatus::Killed {
+            signal: any_signal(byte),
+            core: byte > 128,
         }
     }
 }
 
-/// Fuzz target: reads the settings from environment variables with any values. Panics if an accepted setting is out of
-/// bounds, or if the error message is not one short line of text.
-pub fn settings(bytes: &[u8]) {
-    const LEAST: Duration = Duration::from_millis(1);
-    const DAY: Duration = Duration::from_secs(86_400);
-    // In the order of the variables. 0xff: the variable is not set.
-    let values: Vec<&[u8]> = bytes.split(|&byte| byte == 0).collect();
-    let read = Settings::read(|name| {
-        let place = variables()
-            .position(|known| known == name)
-            .expect("a variable of the list");
-        values
-            .get(place)
-            .filter(|value| **value != [0xff])
-            .map(|value| value.to_vec())
-    });
-    match read {
-        Ok(settings) => {
-            if let Some(limit) = settings.restart_limit {
-                assert!((1..=100_000).contains(&limit.restarts));
-                assert!((1..=31_536_000).contains(&limit.window.as_secs()));
-            }
-            if let Some(hang) = settings.hang_signal {
-                assert!((LEAST..=DAY).contains(&hang.timeout));
-            }
-            let delay = settings.restart_delay;
-            assert!(delay.first <= delay.last && delay.last <= DAY && delay.last <= delay.reset);
+/// The size of the buffer into which the `store` target restores.
+const BUFFER_SIZE: usize = 20_000;
+
+/// Fuzz target: tampers with the header and the memfds of a data store, as a hostile instance can.
+///
+/// # Panics
+/// If a restore returns more bytes than the memfds ever had, or if a later store or restore fails.
+pub fn store(bytes: &[u8]) {
+    let mut input = Input(bytes);
+    let store = DataStore::default();
+    let mut shared = Slots::shared().expect("shared memory");
+    let memfds = shared.files.each_ref().map(duplicate_descriptor);
+    store.lock().expect("an open lock").adopt(&mut shared);
+
+    // Start with some data to damage.
+    let data = [7; 5000];
+    store.store(data[..].into()).expect("a small store");
+
+    // The most that the store can legitimately have mapped so far.
+    let mut max_size = PREMAPPED_SIZE.max(largest_allocation(&memfds));
+    while !input.is_empty() {
+        let memfd = input.choose(&memfds.each_ref());
+        change_store(&mut input, &store, memfd);
+
+        max_size = max_size.max(largest_allocation(&memfds));
+        check_restore(&store, max_size);
+    }
+}
+
+fn duplicate_descriptor(file: &MemoryFile) -> OwnedFd {
+    let memfd = file.memfd().expect("an open descriptor").expect("a memfd");
+    memfd.fd.try_clone_to_owned().expect("a free descriptor")
+}
+
+/// Returns the number of bytes that are allocated to the larger of the two files.
+fn largest_allocation(memfds: &[OwnedFd; 2]) -> usize {
+    let blocks = |memfd| large_file::stat(memfd).expect("fstat").st_blocks as usize;
+    blocks(&memfds[0]).max(blocks(&memfds[1])) * 512
+}
+
+/// Tampers with the header or with `memfd`, makes a regular store, or does nothing.
+fn change_store(input: &mut Input<'_>, store: &DataStore, memfd: &OwnedFd) {
+    match input.byte() % 8 {
+        0 | 1 => {
+            // Usually overwrite the header word, and sometimes its unused neighbour.
+            let index = if input.one_in(8) { 1 } else { 0 };
+            let slots = store.lock().expect("an open lock");
+            let page = slots.header.as_ref().expect("a shared header");
+            page.words()[index].store(input.word(10_000), Ordering::Relaxed);
         }
-        Err(malformed) => {
-            let text = malformed.to_string();
-            assert!(
-                !text.contains(char::is_control) && text.len() < 2000,
-                "{text:?}"
-            );
+        2 => {
+            let _ = large_file::set_length(memfd, input.word(BUFFER_SIZE as u64));
+        }
+        3 => {
+            let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+            let start = u64::from(input.byte()) * 512;
+            let _ = large_file::allocate(memfd, mode, start..start + BUFFER_SIZE as u64);
+        }
+        4 | 5 => {
+            let length = usize::from(input.byte()) * 64;
+            let data = vec![input.byte(); length];
+
+            store.store(data[..].into()).expect("a small store");
+
+            assert_eq!(store.size(), Ok(length));
+            assert_eq!(store.to_vec(), Ok(data));
+        }
+        _ => {}
+    }
+}
+
+/// Checks that the store reports at most `max_size` bytes, and restores no more than it reports.
+fn check_restore(store: &DataStore, max_size: usize) {
+    let size = store.size().expect("a size, even after tampering");
+    assert!(size <= max_size, "the store claims to hold {size} bytes");
+
+    // The extra byte detects a write past the end of the buffer.
+    let untouched = [0xee; BUFFER_SIZE + 1];
+    let mut buffer = untouched;
+    match store.restore(buffer[..BUFFER_SIZE].as_mut().into()) {
+        Ok(()) => {
+            assert!(size <= BUFFER_SIZE);
+            assert!(buffer[size..] == untouched[size..]);
+        }
+        Err(error) => {
+            assert!(size > BUFFER_SIZE, "{size} bytes: {error}");
+            assert!(buffer == untouched, "{size} bytes: {error}");
         }
     }
+}
+
+/// Fuzz target: reads the settings from environment variables with arbitrary values.
+///
+/// # Panics
+/// If an accepted setting is out of bounds, or if the error message is not one short line of text.
+pub fn settings(bytes: &[u8]) {
+    const UNSET: &[u8] = &[0xff];
+
+    // The input holds the values in the order of `variables()`, separated by NUL bytes.
+    let values: Vec<&[u8]> = bytes.split(|&byte| byte == 0).collect();
+    let result = Settings::read(|name| {
+        let index = variables().position(|known| known == name);
+        let value = *values.get(index.expect("a known variable"))?;
+        (value != UNSET).then(|| value.to_vec())
+    });
+
+    match result {
+        Ok(settings) => check_bounds(&settings),
+        Err(error) => {
+            let message = error.to_string();
+            assert!(!message.contains(char::is_control), "{message:?}");
+            assert!(message.len() < 2000, "{message:?}");
+        }
+    }
+}
+
+fn check_bounds(settings: &Settings) {
+    const MILLISECOND: Duration = Duration::from_millis(1);
+    const DAY: Duration = Duration::from_secs(86_400);
+
+    if let Some(limit) = settings.restart_limit {
+        assert!((1..=100_000).contains(&limit.restarts));
+        assert!((1..=365 * DAY.as_secs()).contains(&limit.window.as_secs()));
+    }
+    if let Some(hang_signal) = settings.hang_signal {
+        assert!((MILLISECOND..=DAY).contains(&hang_signal.timeout));
+    }
+
+    let delay = settings.restart_delay;
+    assert!(delay.first <= delay.last);
+    assert!(delay.last <= DAY);
+    assert!(delay.last <= delay.reset);
 }
 
 #[cfg(test)]
@@ -268,11 +335,11 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
-    /// The same inputs in every run, as many as PROPTEST_CASES says and `most` at most: what `make fuzz` finds is added
-    /// as a test of its own.
-    fn same_each_time(most: u32) -> ProptestConfig {
+    /// Generates the same inputs in every run: as many as PROPTEST_CASES asks for, but no more than
+    /// `max_cases`. An input that `make fuzz` finds should be added as a separate test.
+    fn seeded_config(max_cases: u32) -> ProptestConfig {
         let config = ProptestConfig::default();
-        let cases = config.cases.min(if cfg!(miri) { 20 } else { most });
+        let cases = config.cases.min(if cfg!(miri) { 20 } else { max_cases });
         ProptestConfig {
             cases,
             failure_persistence: None,
@@ -286,15 +353,15 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(same_each_time(u32::MAX))]
+        #![proptest_config(seeded_config(u32::MAX))]
 
         #[test]
-        fn no_page_leads_the_supervisor_astray(bytes in bytes()) {
+        fn supervisor_keeps_its_invariants_with_any_control_page(bytes in bytes()) {
             page(&bytes);
         }
 
         #[test]
-        fn any_environment_is_understood_or_refused(
+        fn any_environment_is_accepted_or_rejected_cleanly(
             bytes in prop_oneof![bytes(), "[a-z0-9/.\0 -]{0,40}".prop_map(String::into_bytes)],
         ) {
             settings(&bytes);
@@ -302,10 +369,10 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(same_each_time(2_000))]
+        #![proptest_config(seeded_config(2_000))]
 
         #[test]
-        fn no_store_leads_the_next_instance_astray(bytes in bytes()) {
+        fn tampered_data_store_does_not_harm_the_next_instance(bytes in bytes()) {
             store(&bytes);
         }
     }

@@ -1,4 +1,4 @@
-//! Memory that several processes share: control page, data store and status page.
+//! Memory that is shared between processes: the control page, the data store and the status page.
 
 pub mod control_page;
 pub mod data_store;

@@ -1,8 +1,8 @@
-//! Safe functions and types around system calls and the C library.
+//! Safe wrappers around system calls and the C library.
 //!
-//! All `unsafe` code of this crate is here, except for the call of [`fork::fork`] in
-//! `supervisor/children.rs`, whose safety depends on locks that its callers hold, and two
-//! functions in `engine.rs` that pass the conditions of that fork on to the C library and sam-run.
+//! All of this crate's `unsafe` code is here, with two exceptions: the call to [`fork::fork`] in
+//! `supervisor/children.rs`, whose safety depends on locks that its callers hold, and two functions
+//! in `engine.rs` that pass those safety requirements on to the C library and sam-run.
 
 pub mod application;
 pub mod atomic;
@@ -42,7 +42,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use nix::fcntl::{FcntlArg, fcntl};
 
-/// Initialises the library. Runs when the library is loaded, which is before `main` for a program that links it.
+/// Initialises the library. Runs when the library is loaded, which is before `main` for a program
+/// that links it.
 extern "C" fn at_load() {
     stderr::remember();
     program::remember_name();
@@ -53,12 +54,13 @@ extern "C" fn at_load() {
 #[unsafe(link_section = ".init_array")]
 static CONSTRUCTOR: extern "C" fn() = at_load;
 
-/// Moves a descriptor to a number above 2, unless it has one. A program that closes standard input, output or error may
-/// expect that the next file it opens gets that number.
+/// Moves a descriptor to a number above 2, if necessary. A program that has closed standard input,
+/// output or error may expect the next file that it opens to get that number.
 fn above_standard(fd: OwnedFd) -> nix::Result<OwnedFd> {
     if fd.as_raw_fd() > libc::STDERR_FILENO {
         return Ok(fd);
     }
+
     let number = fcntl(&fd, FcntlArg::F_DUPFD_CLOEXEC(libc::STDERR_FILENO + 1))?;
     // SAFETY: F_DUPFD_CLOEXEC returned a new descriptor, which nothing else owns.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })

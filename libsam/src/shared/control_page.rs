@@ -1,18 +1,21 @@
-//! The control page: memory that one instance shares with its supervisor. It is the only protocol between the two.
+//! The control page: memory that one instance shares with its supervisor. It is the entire protocol
+//! between the two.
 //!
-//! The instance stores single words, and the supervisor reads them when the kernel wakes it. The words are a valid
-//! state at any time, but the supervisor does not trust them: a hostile instance may store anything. Each instance has
-//! a page of its own, so a process that an earlier instance left running cannot speak for a later one.
+//! The instance stores single words, and the supervisor reads them whenever it wakes up. Every
+//! combination of words is a valid state, but the supervisor does not trust them, because a hostile
+//! instance can store anything. Each instance gets its own page, so a process left over from an
+//! earlier instance cannot impersonate a later one.
 //!
-//! The supervisor makes a [`SupervisorSide`] before it forks. The new process turns its copy into an [`InstanceSide`].
+//! The supervisor creates a [`SupervisorSide`] before it forks. The child converts its copy into an
+//! [`InstanceSide`].
 
 mod view;
 mod worker_name;
 
 use std::time::Duration;
 
-use self::view::Word;
 pub use self::view::{Phase, View};
+use self::view::{Word, pid_from_word};
 pub use self::worker_name::WorkerName;
 
 use crate::signal::{Pid, Signal};
@@ -24,19 +27,23 @@ use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
 use crate::wrapper::{Condition, ExitReport};
 
+/// The name of the memfd that backs a control page.
 pub const FILE: &std::ffi::CStr = c"sam-control-page";
 
-/// The futex that the supervisor sets to 1 to make a spare the instance.
+// Indices into the futexes of the page.
+
+/// Set to 1 by the supervisor to make a spare the instance.
 const RELEASE: usize = 0;
-/// The futex that counts the answers of the supervisor to calls such as `sam_start`.
+/// Counts the supervisor's answers to calls such as `sam_start`.
 const ANSWERS: usize = 1;
-/// The futex in which a process stores its pid once it is the instance.
+/// Holds the pid of the child once it has taken over as the instance, and 0 until then.
 const TAKEN_OVER: usize = 2;
 
-/// The side of the instance, and of the processes that it forks.
+/// A control page as used by the instance and by the processes that it forks.
 #[derive(Debug)]
 pub struct InstanceSide(SharedPage);
 
+/// A control page as used by the supervisor.
 #[derive(Debug)]
 pub struct SupervisorSide(pub SharedPage);
 
@@ -50,14 +57,14 @@ fn load(page: &SharedPage, word: Word) -> u64 {
 }
 
 impl InstanceSide {
-    /// Returns `true` if no supervisor watches this process any more: the supervisor has exited, or the instance that
-    /// forked this process has exited.
+    /// Returns `true` if this process is no longer supervised, because either the supervisor or the
+    /// instance that forked this process has exited.
     #[inline]
     pub fn supervisor_is_gone(&self) -> bool {
         self.0.robust_futex().is_marked()
     }
 
-    /// Returns the thread that supervises, by its id in the PID namespace of the supervisor.
+    /// Returns the id of the supervisor's thread, in the supervisor's PID namespace.
     pub fn supervisor_thread(&self) -> Option<Pid> {
         self.0.robust_futex().holder()
     }
@@ -67,31 +74,35 @@ impl InstanceSide {
         store(&self.0, Word::Heartbeat, now.as_ns());
     }
 
-    /// Stores the last heartbeat and the name of the worker that has been silent for the longest time, if there is one.
+    /// Stores the last heartbeat and the name of the worker that has been silent for longest.
+    /// `None` means that there are no workers.
     pub fn set_slowest_worker(&self, worker: Option<(MonotonicTime, &WorkerName)>) {
-        let name = worker.iter().flat_map(|(_, name)| name.0);
-        for (word, part) in self.0.words()[Word::WorkerName as usize..].iter().zip(name) {
-            word.store(part, Ordering::Relaxed);
+        let Some((last_heartbeat, name)) = worker else {
+            store(&self.0, Word::WorkerHeartbeat, 0);
+            return;
+        };
+
+        let name_words = &self.0.words()[Word::WorkerName as usize..];
+        for (word, value) in name_words.iter().zip(name.0) {
+            word.store(value, Ordering::Relaxed);
         }
-        store(
-            &self.0,
-            Word::WorkerHeartbeat,
-            worker.map_or(0, |(time, _)| time.as_ns()),
-        );
+        store(&self.0, Word::WorkerHeartbeat, last_heartbeat.as_ns());
     }
 
-    /// Stores the phase of health checking that the instance enters at `now`. The answers of the supervisor refer to
-    /// the phase by this time.
+    /// Records that the instance enters `phase` at `now`. The supervisor's answers identify the
+    /// phase by this timestamp.
     pub fn enter(&self, phase: Phase, now: MonotonicTime) {
         store(&self.0, Word::Phase, phase.since(now));
     }
 
-    /// Enters [`Phase::Stopped`] if the phase is [`Phase::Started`]. Returns `false` if it is another one.
+    /// Atomically changes [`Phase::Started`] to [`Phase::Stopped`]. Returns `false`, and changes
+    /// nothing, in any other phase.
     pub fn stop_if_started(&self, now: MonotonicTime) -> bool {
-        let stopped = |word| (Phase::of(word) == Phase::Started).then(|| Phase::Stopped.since(now));
-        self.0.words()[Word::Phase as usize]
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, stopped)
-            .is_ok()
+        let phase = &self.0.words()[Word::Phase as usize];
+        let result = phase.fetch_update(Ordering::AcqRel, Ordering::Acquire, |word| {
+            (Phase::from_word(word) == Phase::Started).then(|| Phase::Stopped.since(now))
+        });
+        result.is_ok()
     }
 
     pub fn report_unhealthy(&self, now: MonotonicTime) {
@@ -127,33 +138,35 @@ impl InstanceSide {
         store(&self.0, Word::Postponed, now.as_ns());
     }
 
-    /// Stores the facts about the exit of a wrapped program, before the wrapper exits.
+    /// Records how a wrapped program exited. The wrapper calls this before it exits itself.
     pub fn report_exit(&self, report: ExitReport) {
         store(&self.0, Word::ExitReport, report.to_bits().into());
     }
 
     /// Stores what a wrapper knows about the health of its program, for the diagnosis of a hang.
-    /// Text that does not fit is cut off.
+    /// Text that does not fit is truncated.
     pub fn set_evidence(&self, text: &str) {
         let mut bytes = text.bytes();
         for word in &self.0.words()[Word::Evidence as usize..] {
-            let next = std::array::from_fn(|_| bytes.next().unwrap_or(0));
-            word.store(u64::from_ne_bytes(next), Ordering::Release);
+            let chunk = std::array::from_fn(|_| bytes.next().unwrap_or(0));
+            word.store(u64::from_ne_bytes(chunk), Ordering::Release);
         }
     }
 
-    /// Returns the signal of [`SupervisorSide::note_delivered`], once.
+    /// Returns and clears the signal that was stored by [`SupervisorSide::note_delivered`].
     pub fn take_delivered(&self) -> Option<Signal> {
         let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
         Signal::from_number(i32::try_from(number).ok()?)
     }
 
-    /// Names the descendant of the instance that runs the program, for the log and sam-status. 0: none does.
+    /// Records which descendant of the instance runs the program, for the log and sam-status. A
+    /// `pid` of 0 means that there is none.
     pub fn set_program(&self, pid: i32) {
         store(&self.0, Word::Program, pid as u64);
     }
 
-    /// Tells the supervisor that a spare would not be idle.
+    /// Reports that a fork handler may have started a thread, in which case a spare would not be
+    /// idle.
     pub fn report_fork_started_threads(&self) {
         store(&self.0, Word::ForkStartsThreads, 1);
     }
@@ -164,59 +177,67 @@ impl InstanceSide {
         load(&self.0, Word::Id) as u32
     }
 
-    /// Tells the supervisor that this process is the instance now. `pid` is its pid in its own PID namespace.
+    /// Confirms to the supervisor that this process is now the instance. `pid` is the caller's pid
+    /// in its own PID namespace.
     pub fn confirm_takeover(&self, pid: i32) {
         let taken_over = &self.0.futexes()[TAKEN_OVER];
         taken_over.store(pid as u32, Ordering::Release);
         futex::wake_all(taken_over);
     }
 
-    /// Waits until the supervisor lets `sam_start` return because there is quorum. Returns `false` if it has not after
-    /// `timeout`, or when a signal arrives. `since` is the time at which `sam_start` began to wait.
+    /// Waits until the supervisor allows `sam_start` to return because there is quorum. `since` is
+    /// the time at which `sam_start` began to wait.
+    ///
+    /// Returns `false` if `timeout` expires or a signal arrives first.
     pub fn wait_for_start_grant(&self, since: MonotonicTime, timeout: Duration) -> bool {
         self.wait_for_answer(Word::StartGranted, timeout, |granted| {
             granted == since.as_ns()
         })
     }
 
-    /// Waits until cmap shows the phase that the instance entered at `since`, or a later one. Returns `false` if it
-    /// does not after `timeout`, or when a signal arrives.
+    /// Waits until cmap shows the phase that the instance entered at `since`, or a later one.
+    ///
+    /// Returns `false` if `timeout` expires or a signal arrives first.
     pub fn wait_until_published(&self, since: MonotonicTime, timeout: Duration) -> bool {
         self.wait_for_answer(Word::Published, timeout, |published| {
             published >= since.as_ns()
         })
     }
 
+    /// Sleeps at most once, and returns whether the word `answer` then satisfies `is_expected`.
     fn wait_for_answer(
         &self,
         answer: Word,
         timeout: Duration,
-        is_awaited: impl Fn(u64) -> bool,
+        is_expected: impl Fn(u64) -> bool,
     ) -> bool {
-        let has_come = || is_awaited(load(&self.0, answer));
+        // Read the count before the answer, so that an answer in between cuts the wait short.
         let answers = EventCount(&self.0.futexes()[ANSWERS]);
         let seen = answers.count();
-        if !has_come() {
+        if !is_expected(load(&self.0, answer)) {
             futex::wait(answers.0, seen, Some(timeout));
         }
-        has_come()
+
+        is_expected(load(&self.0, answer))
     }
 
-    /// Claims that this process, `pid`, is a daemonized child. The supervisor may adopt it when the instance exits with 0.
+    /// Registers the calling process, `pid`, as a daemonized child, which the supervisor may adopt
+    /// when the instance exits with 0.
     pub fn claim(&self, pid: i32) {
         store(&self.0, Word::Claimant, pid as u64);
     }
 
-    /// Claims more firmly than [`claim`](Self::claim): `pid` is an orphan that controls health checking,
-    /// which a mere worker does not do.
+    /// Makes a stronger claim than [`claim`](Self::claim): `pid` is an orphan that controls health
+    /// checking, which an ordinary worker process does not do.
     pub fn claim_as_heir(&self, pid: i32) {
         store(&self.0, Word::Heir, pid as u64);
         self.claim(pid);
     }
 
-    /// Returns `true` if health checking is stopped, and the orphan `pid` had no part in that.
+    /// Returns `true` if health checking is stopped and the orphan `pid` is not the heir, which
+    /// means that some other process has stopped it.
     pub fn was_stopped_without(&self, pid: i32) -> bool {
-        Phase::of(load(&self.0, Word::Phase)) == Phase::Stopped
+        Phase::from_word(load(&self.0, Word::Phase)) == Phase::Stopped
             && load(&self.0, Word::Heir) != pid as u64
     }
 
@@ -229,81 +250,92 @@ impl InstanceSide {
         Pid::from_raw(pid)
     }
 
-    /// Returns `true` if the supervisor has made this process, `pid`, the instance after another one exited with 0.
+    /// Returns `true` if the supervisor has adopted `pid` in place of an instance that exited with
+    /// 0.
     pub fn is_adopted(&self, pid: i32) -> bool {
         load(&self.0, Word::Adopted) == pid as u64
     }
 }
 
 impl SupervisorSide {
-    /// Makes a control page of an empty `page`. The calling thread has to be the supervisor: the instance checks
-    /// whether this thread still lives.
+    /// Turns an empty `page` into a control page. Must be called on the supervisor's thread,
+    /// because that is the thread whose exit the instance detects.
     pub fn on(page: SharedPage) -> SupervisorSide {
         page.robust_futex().take();
         SupervisorSide(page)
     }
 
-    /// Converts the page in the new process, after the fork. Closes its descriptor, which only the supervisor needs.
+    /// Converts the page for use in the child after the fork. This closes its descriptor, which
+    /// only the supervisor needs.
     pub fn into_instance_side(mut self) -> InstanceSide {
         self.0.close_file();
         InstanceSide(self.0)
     }
 
-    /// Returns the values that the instance has stored. Read the clock after this call: a stored time that is later
-    /// than the clock is forged.
+    /// Returns the values that the instance has stored.
+    ///
+    /// Read the clock after this call, not before. A timestamp that lies in the future is then
+    /// known to be forged.
     pub fn view(&self) -> View {
-        View::of(|word| self.0.words()[word].load(Ordering::Acquire))
+        View::of(|index| self.0.words()[index].load(Ordering::Acquire))
     }
 
-    /// Returns the worker that has been silent for the longest time, which is `main` for the instance itself. `None` if
-    /// the instance has no workers.
+    /// Returns the name of the worker that has been silent for longest, or `main` if that is the
+    /// instance itself. Returns `None` if the instance has no workers.
     pub fn silent_worker(&self) -> Option<WorkerName> {
-        let load = |word: Word, offset: usize| {
-            self.0.words()[word as usize + offset].load(Ordering::Acquire)
-        };
-        match load(Word::WorkerHeartbeat, 0) {
-            0 => None,
-            worker if load(Word::Heartbeat, 0) < worker => Some(WorkerName::new("main")),
-            _ => Some(WorkerName(std::array::from_fn(|offset| {
-                load(Word::WorkerName, offset)
-            }))),
+        let worker_heartbeat = load(&self.0, Word::WorkerHeartbeat);
+        if worker_heartbeat == 0 {
+            return None;
         }
+        if load(&self.0, Word::Heartbeat) < worker_heartbeat {
+            return Some(WorkerName::new("main"));
+        }
+
+        let name_words = &self.0.words()[Word::WorkerName as usize..];
+        let name = std::array::from_fn(|index| name_words[index].load(Ordering::Acquire));
+        Some(WorkerName(name))
     }
 
-    /// Prepares the page for the next instance. `warn_signal` is the number of its warning signal, 0 for none.
+    /// Prepares the page for the next instance. `warn_signal` is the number of its warning signal,
+    /// 0 for none.
     pub fn prepare(&self, warn_signal: i32) {
         store(&self.0, Word::WarnSignal, warn_signal as u64);
     }
 
-    /// Has the kernel mark the page when the thread of `list` exits, so that the instance notices the exit of its
-    /// supervisor. The kernel marks only one page: the page of the last call.
+    /// Asks the kernel to mark this page when the thread that owns `list` exits, so that the
+    /// instance can detect the death of its supervisor. Only the page of the most recent call is
+    /// marked.
     pub fn mark_at_exit(&self, list: &RobustList) {
         list.hold(self.0.robust_futex());
     }
 
-    /// Makes the waiting spare the instance `id`.
+    /// Wakes the waiting spare, which becomes the instance with this `id`.
     pub fn release(&self, id: u32) {
         store(&self.0, Word::Id, id.into());
         EventCount(&self.0.futexes()[RELEASE]).notify();
     }
 
-    /// Waits until the released spare confirms that it is the instance. Returns `false` if it has not after `timeout`.
+    /// Waits until the released spare confirms that it is the instance. Returns `false` if
+    /// `timeout` expires first.
     pub fn wait_for_takeover(&self, timeout: Duration) -> bool {
         EventCount(&self.0.futexes()[TAKEN_OVER]).wait(0, Some(clock::now() + timeout))
     }
 
-    /// Returns `true` if the instance is PID 1 of a PID namespace. When it exits, the kernel kills all other processes
-    /// of the namespace, and fork(2) fails from then on with `ENOMEM` (pid_namespaces(7)).
+    /// Returns `true` if the instance is PID 1 of a PID namespace. When it exits, the kernel kills
+    /// all other processes of the namespace, and fork(2) fails from then on with `ENOMEM`
+    /// (pid_namespaces(7)).
     pub fn is_of_process_1(&self) -> bool {
         self.0.futexes()[TAKEN_OVER].load(Ordering::Acquire) == 1
     }
 
-    /// Lets `sam_start` return in the instance, because there is quorum. `since` is the time at which the wait began.
+    /// Lets `sam_start` return in the instance, because there is quorum. `since` is the time at
+    /// which the wait began.
     pub fn grant_start(&self, since: MonotonicTime) {
         self.answer(Word::StartGranted, since);
     }
 
-    /// Tells the instance that cmap shows the phase entered at `since`. Calls such as `sam_stop` wait for that.
+    /// Tells the instance that cmap shows the phase entered at `since`. Calls such as `sam_stop`
+    /// wait for that.
     pub fn ack_published(&self, since: MonotonicTime) {
         self.answer(Word::Published, since);
     }
@@ -313,45 +345,44 @@ impl SupervisorSide {
         EventCount(&self.0.futexes()[ANSWERS]).notify();
     }
 
-    /// Returns the text of [`InstanceSide::set_evidence`], without control characters.
+    /// Returns the text stored by [`InstanceSide::set_evidence`], with control characters replaced
+    /// by `?`.
     pub fn evidence(&self) -> String {
         let words = &self.0.words()[Word::Evidence as usize..];
-        let bytes = words
+        let bytes: Vec<u8> = words
             .iter()
-            .flat_map(|word| word.load(Ordering::Acquire).to_ne_bytes());
-        let bytes: Vec<u8> = bytes.take_while(|&byte| byte != 0).collect();
+            .flat_map(|word| word.load(Ordering::Acquire).to_ne_bytes())
+            .take_while(|&byte| byte != 0)
+            .collect();
         String::from_utf8_lossy(&bytes).replace(char::is_control, "?")
     }
 
-    /// Tells a wrapper of a termination signal that its program may have received directly.
+    /// Informs a wrapper of a termination signal that its program may have received directly.
     pub fn note_delivered(&self, signal: Signal) {
         store(&self.0, Word::Delivered, signal.number() as u64);
     }
 
-    /// Returns the process that claims to be the daemonized child. A hostile instance may name any process.
+    /// Returns the pid stored by [`InstanceSide::claim`]. A hostile instance can store any pid.
     pub fn claimant(&self) -> Option<i32> {
-        i32::try_from(load(&self.0, Word::Claimant))
-            .ok()
-            .filter(|&pid| pid > 0)
+        pid_from_word(load(&self.0, Word::Claimant))
     }
 
-    /// Returns the process of [`InstanceSide::claim_as_heir`]. A hostile instance may name any process.
+    /// Returns the pid stored by [`InstanceSide::claim_as_heir`]. A hostile instance can store any
+    /// pid.
     pub fn heir(&self) -> Option<i32> {
-        i32::try_from(load(&self.0, Word::Heir))
-            .ok()
-            .filter(|&pid| pid > 0)
+        pid_from_word(load(&self.0, Word::Heir))
     }
 
-    /// Tells the process `pid` that it is the instance now, in the place of one that exited with 0.
+    /// Records that `pid` is now the instance, in place of one that exited with 0.
     pub fn set_adopted(&self, pid: i32) {
-        // When the claimant has exited, its pid may become another process's.
+        // Clear the claims, because their pids can be reused once those processes have exited.
         store(&self.0, Word::Claimant, 0);
         store(&self.0, Word::Heir, 0);
         store(&self.0, Word::Adopted, pid as u64);
     }
 
-    /// Marks the page of an instance that has exited. By this mark, processes that the instance left behind notice that
-    /// nobody supervises them.
+    /// Marks the page of an instance that has exited, so that any processes it left behind can
+    /// detect that they are no longer supervised.
     pub fn close(&self) {
         self.0.robust_futex().mark();
     }
@@ -361,6 +392,14 @@ impl SupervisorSide {
 #[cfg(not(loom))]
 mod tests {
     use super::*;
+
+    const ALL_PHASES: [Phase; 5] = [
+        Phase::Started,
+        Phase::Stopped,
+        Phase::Finalized,
+        Phase::Waiting,
+        Phase::Registered,
+    ];
 
     fn both_sides() -> (InstanceSide, SupervisorSide) {
         let (instance, supervisor) = SharedPage::mapped_twice();
@@ -372,164 +411,208 @@ mod tests {
     }
 
     #[test]
+    fn new_page_shows_no_instance() {
+        let (instance, supervisor) = both_sides();
+
+        instance.set_warn_signal(libc::SIGTERM);
+
+        assert_eq!(supervisor.view(), View::NO_INSTANCE);
+    }
+
+    #[test]
+    fn supervisor_sees_each_phase_with_its_timestamp() {
+        let (instance, supervisor) = both_sides();
+        let since = at(123_456_789_012_345);
+
+        for phase in ALL_PHASES {
+            instance.enter(phase, since);
+
+            let view = supervisor.view();
+            assert_eq!(view.phase, phase);
+            assert_eq!(view.since, since);
+        }
+    }
+
+    #[test]
+    fn stop_if_started_changes_only_the_started_phase() {
+        let (instance, supervisor) = both_sides();
+
+        for phase in ALL_PHASES {
+            instance.enter(phase, at(123_456_789_012_345));
+
+            let was_stopped = instance.stop_if_started(at(1));
+
+            let is_started = phase == Phase::Started;
+            let expected = if is_started { Phase::Stopped } else { phase };
+            assert_eq!(was_stopped, is_started);
+            assert_eq!(supervisor.view().phase, expected);
+        }
+    }
+
+    #[test]
     fn supervisor_reads_what_instance_stores() {
         let (instance, supervisor) = both_sides();
-        instance.set_warn_signal(15);
-        assert_eq!(supervisor.view(), View::NO_INSTANCE);
-        for phase in [
-            Phase::Started,
-            Phase::Stopped,
-            Phase::Finalized,
-            Phase::Waiting,
-            Phase::Registered,
-        ] {
-            instance.enter(phase, at(123_456_789_012_345));
-            assert_eq!(
-                (supervisor.view().phase, supervisor.view().since),
-                (phase, at(123_456_789_012_345))
-            );
-            assert_eq!(instance.stop_if_started(at(1)), phase == Phase::Started);
-            assert_eq!(
-                supervisor.view().phase,
-                if phase == Phase::Started {
-                    Phase::Stopped
-                } else {
-                    phase
-                }
-            );
-        }
+
         instance.heartbeat(at(5));
         instance.report_unhealthy(at(7));
         instance.set_warn_signal(10);
         instance.mark_failed();
         instance.set_condition(Condition::Starting);
+
         let view = supervisor.view();
-        assert_eq!((view.heartbeat, view.unhealthy), (Some(at(5)), Some(at(7))));
-        assert_eq!(
-            (view.warn_signal, view.marked_failed, view.starting),
-            (10, true, true)
-        );
+        assert_eq!(view.heartbeat, Some(at(5)));
+        assert_eq!(view.unhealthy, Some(at(7)));
+        assert_eq!(view.warn_signal, 10);
+        assert!(view.marked_failed);
+        assert!(view.starting);
         assert_eq!(instance.warn_signal(), 10);
     }
 
     #[test]
-    fn page_that_is_held_before_the_fork_is_marked_when_the_thread_ends() {
-        let page = std::thread::spawn(|| {
+    fn page_is_marked_when_the_supervisor_thread_exits() {
+        let supervisor_thread = std::thread::spawn(|| {
             let page = SupervisorSide::on(SharedPage::new().unwrap());
             page.prepare(15);
             let list = RobustList::current();
             page.mark_at_exit(&list);
-            // As in a supervisor that is killed.
+            // A supervisor that is killed runs no destructors.
             std::mem::forget(list);
+
             let instance = page.into_instance_side();
-            assert_eq!(
-                (instance.supervisor_is_gone(), instance.warn_signal()),
-                (false, 15)
-            );
+            assert!(!instance.supervisor_is_gone());
+            assert_eq!(instance.warn_signal(), 15);
             instance
         });
-        let instance = page.join().unwrap();
+
+        let instance = supervisor_thread.join().unwrap();
+
+        // The test hangs here if the kernel never marks the page.
         while !instance.supervisor_is_gone() {
             std::thread::yield_now();
         }
     }
 
     #[test]
-    fn spare_waits_for_its_id_and_warning_signal_and_confirms() {
+    fn released_spare_receives_its_id_and_warning_signal() {
         let (instance, supervisor) = both_sides();
+
         std::thread::scope(|scope| {
             let spare = scope.spawn(|| instance.wait_for_release());
-            let is_early = supervisor.wait_for_takeover(Duration::from_millis(10));
+            let took_over_early = supervisor.wait_for_takeover(Duration::from_millis(10));
+
             supervisor.prepare(12);
             supervisor.release(7);
-            assert_eq!(
-                (is_early, spare.join().unwrap(), instance.warn_signal()),
-                (false, 7, 12)
-            );
+
+            assert!(!took_over_early);
+            assert_eq!(spare.join().unwrap(), 7);
+            assert_eq!(instance.warn_signal(), 12);
         });
+    }
+
+    #[test]
+    fn confirmed_takeover_shows_whether_the_instance_is_pid_1() {
+        let (instance, supervisor) = both_sides();
+
         instance.confirm_takeover(4711);
-        assert!(supervisor.wait_for_takeover(Duration::ZERO) && !supervisor.is_of_process_1());
+        assert!(supervisor.wait_for_takeover(Duration::ZERO));
+        assert!(!supervisor.is_of_process_1());
+
         instance.confirm_takeover(1);
         assert!(supervisor.is_of_process_1());
     }
 
     #[test]
-    fn slowest_worker_holds_the_heartbeat_back_and_has_a_printable_name() {
+    fn oldest_heartbeat_counts_and_its_worker_gets_a_printable_name() {
         let (instance, supervisor) = both_sides();
         let name = WorkerName::new("a\n\"\\\x1b\u{e9} 89012345678901234567890123456789");
         instance.heartbeat(at(5));
-        for (worker, heartbeat, silent) in [
+
+        for (worker_heartbeat, expected_heartbeat, expected_name) in [
             (Some(3), 3, Some("a?????? 890123456789012345678901")),
             (Some(u64::MAX), 5, Some("main")),
             (None, 5, None),
         ] {
-            instance.set_slowest_worker(worker.map(|ns| (at(ns), &name)));
-            assert_eq!(supervisor.view().heartbeat, Some(at(heartbeat)));
-            assert_eq!(
-                supervisor
-                    .silent_worker()
-                    .map(|name| name.to_string())
-                    .as_deref(),
-                silent
-            );
+            instance.set_slowest_worker(worker_heartbeat.map(|ns| (at(ns), &name)));
+
+            let silent_worker = supervisor.silent_worker().map(|name| name.to_string());
+            assert_eq!(supervisor.view().heartbeat, Some(at(expected_heartbeat)));
+            assert_eq!(silent_worker.as_deref(), expected_name);
         }
     }
 
     #[test]
-    fn grant_answers_one_wait_and_publication_also_earlier_ones() {
+    fn start_grant_answers_only_the_wait_with_the_same_timestamp() {
         let (instance, supervisor) = both_sides();
-        let moment = Duration::from_millis(1);
-        for (answer, is_granted, is_published) in
-            [(4, false, false), (5, true, true), (6, false, true)]
-        {
-            supervisor.grant_start(at(answer));
-            assert_eq!(instance.wait_for_start_grant(at(5), moment), is_granted);
-            supervisor.ack_published(at(answer));
-            assert_eq!(instance.wait_until_published(at(5), moment), is_published);
+        let timeout = Duration::from_millis(1);
+
+        for (granted, expected) in [(4, false), (5, true), (6, false)] {
+            supervisor.grant_start(at(granted));
+            assert_eq!(instance.wait_for_start_grant(at(5), timeout), expected);
+        }
+    }
+
+    #[test]
+    fn publication_also_answers_waits_for_earlier_phases() {
+        let (instance, supervisor) = both_sides();
+        let timeout = Duration::from_millis(1);
+
+        for (published, expected) in [(4, false), (5, true), (6, true)] {
+            supervisor.ack_published(at(published));
+            assert_eq!(instance.wait_until_published(at(5), timeout), expected);
         }
     }
 
     #[test]
     fn answer_wakes_the_instance_before_its_timeout() {
+        const TIMEOUT: Duration = Duration::from_secs(600);
         let (instance, supervisor) = both_sides();
+
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| {
-                let deadline = std::time::Instant::now() + Duration::from_secs(600);
-                // A wait may also end early, without an answer.
-                while !instance.wait_for_start_grant(at(5), Duration::from_secs(600)) {
-                    assert!(
-                        std::time::Instant::now() < deadline,
-                        "the answer woke nobody"
-                    );
+            let waiter = scope.spawn(|| {
+                let deadline = clock::now() + TIMEOUT;
+                // Retry after a spurious wake-up.
+                while !instance.wait_for_start_grant(at(5), TIMEOUT) {
+                    assert!(clock::now() < deadline, "the answer woke nobody");
                 }
             });
+
             supervisor.grant_start(at(5));
-            waiting.join().unwrap();
+            waiter.join().unwrap();
         });
     }
 
     #[test]
-    fn process_that_claims_is_adopted_once_and_no_other_is() {
+    fn claim_with_an_invalid_pid_is_ignored() {
         let (instance, supervisor) = both_sides();
-        for no_pid in [0, u64::MAX, 1 << 40] {
-            store(&instance.0, Word::Claimant, no_pid);
+
+        for invalid_pid in [0, u64::MAX, 1 << 40] {
+            store(&instance.0, Word::Claimant, invalid_pid);
             assert_eq!(supervisor.claimant(), None);
         }
+    }
+
+    #[test]
+    fn adoption_applies_only_to_the_claimant_and_clears_the_claim() {
+        let (instance, supervisor) = both_sides();
+
         instance.claim(4711);
         assert_eq!(supervisor.claimant(), Some(4711));
         assert!(!instance.is_adopted(4711));
+
         supervisor.set_adopted(4711);
-        assert!(instance.is_adopted(4711) && !instance.is_adopted(4712));
+        assert!(instance.is_adopted(4711));
+        assert!(!instance.is_adopted(4712));
         assert_eq!(supervisor.claimant(), None);
     }
 
     #[test]
-    fn closed_page_tells_processes_left_behind_that_no_supervisor_is_there() {
+    fn closed_page_reports_that_the_supervisor_is_gone() {
         let (instance, supervisor) = both_sides();
-
         supervisor.prepare(0);
         assert!(!instance.supervisor_is_gone());
+
         supervisor.close();
+
         assert!(instance.supervisor_is_gone());
     }
 }

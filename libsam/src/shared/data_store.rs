@@ -1,15 +1,18 @@
-//! The data of `sam_data_store`, which survives the instance. There are two slots of memory, and one word that says
-//! which slot holds the data and how many bytes there are. A store writes to the other slot, then changes the word. If
-//! the instance dies before that, the earlier data is whole.
+//! The data of `sam_data_store`, which outlives the instance.
 //!
-//! Until `sam_register` the slots are private memory, so that a process which the program forks has data of its own.
-//! Then they become memory files, which the supervisor and all its instances share.
+//! There are two slots, and a header word that records which slot is current and how many bytes it
+//! holds. A store writes to the other slot and then updates the header. If the instance dies before
+//! that, the previous data is intact.
 //!
-//! All signals are blocked while a slot is written or read. Large data is stored in parts, and signals arrive between
-//! two parts, so that handlers can send heartbeats. If a handler or another thread stores meanwhile, the interrupted
-//! store begins again and copies everything at once.
+//! Until `sam_register`, the slots are private memory, so a process that the program forks gets its
+//! own copy. After that they are memfds, shared by the supervisor and all its instances.
 //!
-//! When the data becomes much smaller, the kernel gets the unused memory back.
+//! All signals are blocked while a slot is written or read. Large data is stored in chunks, with
+//! signals unblocked in between so that handlers can send heartbeats. If a handler or another
+//! thread stores something in the meantime, the interrupted store starts over and copies everything
+//! in one go.
+//!
+//! When the data shrinks considerably, the unused memory is returned to the kernel.
 
 use std::mem;
 
@@ -20,19 +23,20 @@ use crate::sys::lock::{Lock, Locked};
 use crate::sys::memory_file::MemoryFile;
 use crate::sys::shared_page::SharedPage;
 
-/// The number of bytes that a store copies before signals can arrive again. The copy takes less than 0.1 ms.
-const PART: usize = 256 * 1024;
+/// The number of bytes that a store copies before it unblocks signals. This takes less than 0.1 ms.
+const CHUNK_SIZE: usize = 256 * 1024;
 
-/// The number of bytes for which each slot has memory from `sam_register` on. Each instance has it mapped, so data that is this
-/// small needs no descriptor. Many daemons close all that they do not know.
-pub const SMALL: usize = 64 * 1024;
+/// The number of bytes of each slot that `sam_register` maps in advance. Instances inherit the
+/// mapping, so data up to this size needs no descriptor. That matters because many daemons close
+/// all descriptors that they do not know.
+pub const PREMAPPED_SIZE: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
 pub struct DataStore(Lock<Slots>);
 
 impl DataStore {
-    /// Takes the lock of the store, and blocks all signals. `sam_register` keeps the lock while it makes the memory
-    /// shared, so that no store is lost.
+    /// Locks the store and blocks all signals. `sam_register` holds this lock while it moves the
+    /// data to shared memory, so that no store is lost.
     ///
     /// # Errors
     /// `WrongState` if this process has become a supervisor, which closes the lock.
@@ -40,31 +44,39 @@ impl DataStore {
         self.0.lock().ok_or(Error::WrongState)
     }
 
-    /// Returns the number of stored bytes, or 0 if a hostile instance has written a size that the memory does not
-    /// have.
+    /// Returns the number of stored bytes, or 0 if a hostile instance has written an invalid size.
     ///
     /// # Errors
-    /// `WrongState` in a supervisor, and the errors of [`MemoryFile::reach`] except `Internal`.
+    /// `WrongState` in a supervisor, and the errors of [`MemoryFile::ensure_mapped`] except
+    /// `Internal`.
     pub fn size(&self) -> Result<usize> {
-        Ok(self.lock()?.readable()?.1)
+        let (_, size) = self.lock()?.map_current()?;
+        Ok(size)
     }
 
-    /// Stores a copy of `data` in place of the earlier data. Empty `data` removes the earlier data.
+    /// Replaces the stored data with a copy of `data`, which may be empty.
     ///
     /// # Errors
     /// `TooBig` for `isize::MAX` bytes or more, `WrongState` in a supervisor, and the errors of
-    /// [`MemoryFile::reserve`]. The earlier data is intact.
+    /// [`MemoryFile::reserve`]. The previous data is left intact.
     pub fn store(&self, data: InBuf<'_>) -> Result<()> {
         if data.len() >= isize::MAX as usize {
             return Err(Error::TooBig);
         }
-        if data.len() > PART && self.store_in_parts(data)? {
-            return Ok(());
+
+        if data.len() > CHUNK_SIZE {
+            let is_complete = self.store_in_chunks(data)?;
+            if is_complete {
+                return Ok(());
+            }
         }
-        // A fault with all signals blocked would kill the process: the application's handler runs here.
-        data.touch();
+
+        // Trigger page faults now, while the application's SIGSEGV handler can still run. With all
+        // signals blocked, such a fault would kill the process.
+        data.touch_pages();
+
         let mut slots = self.lock()?;
-        let (slot, _) = slots.begin(data.len())?;
+        let slot = slots.begin(data.len())?.slot;
         if data.len() > 0 {
             slots.files[slot].write(0, data)?;
         }
@@ -72,48 +84,57 @@ impl DataStore {
         Ok(())
     }
 
-    /// Stores large data part by part, so that signals can arrive between the parts. Returns `false` if a signal
-    /// handler or another thread has stored something meanwhile. Then this store had no effect, and the caller has to
-    /// begin again.
-    fn store_in_parts(&self, data: InBuf<'_>) -> Result<bool> {
-        let (slot, begun) = self.lock()?.begin(data.len())?;
-        for start in (0..data.len()).step_by(PART) {
-            let bytes = data.part(start..start + PART);
-            bytes.touch();
+    /// Stores large data in chunks, with signals unblocked between them.
+    ///
+    /// Returns `false` if a signal handler or another thread has started a store in the meantime.
+    /// This store then has no effect, and the caller must start over.
+    fn store_in_chunks(&self, data: InBuf<'_>) -> Result<bool> {
+        let pending = self.lock()?.begin(data.len())?;
+
+        for start in (0..data.len()).step_by(CHUNK_SIZE) {
+            let end = start + CHUNK_SIZE;
+            let chunk = data.slice(start..end);
+            chunk.touch_pages();
+
             let slots = self.lock()?;
-            if slots.begun != begun {
+            if slots.sequence != pending.sequence {
                 return Ok(false);
             }
-            slots.files[slot].write(start, bytes)?;
-            if start + PART >= data.len() {
-                slots.commit(slot, data.len());
+            slots.files[pending.slot].write(start, chunk)?;
+            if end >= data.len() {
+                slots.commit(pending.slot, data.len());
             }
         }
         Ok(true)
     }
 
-    /// Copies the stored data to the beginning of `room`. The rest of `room` does not change. All signals are blocked
-    /// during the copy, because a signal handler could store other data.
+    /// Copies the stored data to the start of `buffer`, and leaves the rest of it unchanged. All
+    /// signals are blocked during the copy, because a signal handler could store other data.
     ///
     /// # Errors
-    /// `InvalidArgument` if the data is larger than the room, and the errors of [`size`](DataStore::size). Nothing was
-    /// copied in these cases.
-    pub fn restore(&self, mut room: OutBuf<'_>) -> Result<()> {
+    /// `InvalidArgument` if `buffer` is too small, and the errors of [`size`](DataStore::size).
+    /// Nothing is copied on error.
+    pub fn restore(&self, mut buffer: OutBuf<'_>) -> Result<()> {
+        // As in `store`, trigger page faults before signals are blocked.
         let size = self.size()?;
-        if size <= room.len() {
-            room.part(0..size).touch();
+        if size <= buffer.len() {
+            buffer.slice(0..size).touch_pages();
         }
+
+        // The size may have changed while the store was unlocked.
         let slots = self.lock()?;
-        let (file, size) = slots.readable()?;
-        if size > room.len() {
+        let (file, size) = slots.map_current()?;
+        if size > buffer.len() {
             return Err(Error::InvalidArgument);
         }
-        file.read(0, room.part(0..size))
+        file.read(0, buffer.slice(0..size))
     }
 
+    /// Returns a copy of the stored data.
     pub fn to_vec(&self) -> Result<Vec<u8>> {
         let slots = self.lock()?;
-        let (file, size) = slots.readable()?;
+        let (file, size) = slots.map_current()?;
+
         let mut data = Vec::new();
         data.try_reserve_exact(size).map_err(|_| Error::NoMemory)?;
         data.resize(size, 0);
@@ -122,29 +143,54 @@ impl DataStore {
     }
 }
 
+/// The two slots and their header.
 #[derive(Debug, Default)]
 pub struct Slots {
-    /// The memory of the word that has the size of the data, and its slot in the lowest bit. So a store is complete with one
-    /// write, and every word is valid. `None` until `sam_register`.
+    /// The page that holds the header word, or `None` until `sam_register`.
+    ///
+    /// The lowest bit of the word is the current slot, and the rest is the size of the data. A
+    /// single write therefore commits a store, and every value of the word can be decoded.
     pub header: Option<SharedPage>,
-    /// That word until `sam_register`. A forked process gets a copy.
-    private_word: AtomicU64,
+    /// The header word until `sam_register`. A forked process gets its own copy.
+    private_header: AtomicU64,
     pub files: [MemoryFile; 2],
-    /// `true` if another instance may have changed the memory since this process was forked. The next store then asks
-    /// the kernel how much memory there is.
+    /// `true` if another instance may have resized the files since this process was forked. The
+    /// next store then asks the kernel for their sizes.
     may_have_changed: bool,
-    /// The number of stores that this process has begun. It tells a store in several parts that another one has begun.
-    begun: u64,
+    /// Incremented whenever this process starts a store, so that a chunked store can detect that
+    /// another one has overtaken it.
+    sequence: u64,
+}
+
+/// The decoded header word.
+struct Header {
+    /// The slot that holds the data.
+    slot: usize,
+    size: usize,
+}
+
+/// A store that has reserved its memory but is not committed yet.
+struct PendingStore {
+    /// The slot to write to.
+    slot: usize,
+    /// The value of [`Slots::sequence`] for as long as no other store has started.
+    sequence: u64,
 }
 
 impl Slots {
+    /// Creates empty slots in shared memory.
     pub fn shared() -> Result<Slots> {
         let files = [
             MemoryFile::create(c"sam-data-0")?,
             MemoryFile::create(c"sam-data-1")?,
         ];
-        // Where memory is short, the first store tries again.
-        let _ = files.iter().try_for_each(|file| file.map_sparse(SMALL));
+
+        for file in &files {
+            if file.map_sparse(PREMAPPED_SIZE).is_err() {
+                break; // memory is short, so leave it to the first store
+            }
+        }
+
         Ok(Slots {
             header: Some(SharedPage::new()?),
             files,
@@ -152,10 +198,10 @@ impl Slots {
         })
     }
 
-    /// Makes shared memory with a copy of the data, for the instances. `self` does not change.
+    /// Returns a copy of the data in shared memory, for the instances.
     pub fn share(&self) -> Result<Slots> {
         let copy = Slots::shared()?;
-        let (file, size) = self.readable()?;
+        let (file, size) = self.map_current()?;
         if size > 0 {
             file.copy_to(&copy.files[0], size)?;
             copy.commit(0, size);
@@ -163,73 +209,82 @@ impl Slots {
         Ok(copy)
     }
 
-    /// Replaces the memory of this process by the shared memory `slots`. Called in a new instance: earlier instances
-    /// may have stored data there.
+    /// Switches this process to the shared `slots`. Called in a new instance, which may find the
+    /// data of earlier instances there.
     pub fn adopt(&mut self, slots: &mut Slots) {
-        // A store that is under way, by what a signal handler that registers has interrupted, begins again.
-        self.begun += 1;
+        // If `sam_register` was called from a signal handler that interrupted a store, make that
+        // store start over.
+        self.sequence += 1;
         self.may_have_changed = true;
-        // Part by part, without a copy of all on the stack.
+
+        // Swap field by field, to avoid a copy of the whole struct on the stack.
         mem::swap(&mut self.header, &mut slots.header);
         mem::swap(&mut self.files, &mut slots.files);
     }
 
-    /// Removes the data, and gives its memory back to the kernel. Called in a new supervisor, which needs no data.
+    /// Discards the data and frees its memory. Called in a new supervisor, which does not need it.
     pub fn clear(&self) {
         self.commit(0, 0);
-        self.files.iter().for_each(|file| file.give_back(0));
-    }
-
-    fn word(&self) -> &AtomicU64 {
-        self.header
-            .as_ref()
-            .map_or(&self.private_word, |page| &page.words()[0])
-    }
-
-    /// Returns the slot that holds the data, and the size of the data.
-    fn committed(&self) -> (usize, usize) {
-        let word = self.word().load(Ordering::Acquire);
-        // No slot has usize::MAX bytes.
-        (
-            (word & 1) as usize,
-            usize::try_from(word >> 1).unwrap_or(usize::MAX),
-        )
-    }
-
-    /// Returns the memory that holds the data, and the size of the data, which this call makes readable. The size is 0 if a
-    /// hostile instance has written a size that the memory does not have.
-    fn readable(&self) -> Result<(&MemoryFile, usize)> {
-        let (slot, size) = self.committed();
-        match self.files[slot].reach(size) {
-            Err(Error::Internal) => Ok((&self.files[slot], 0)),
-            reached => reached.map(|()| (&self.files[slot], size)),
+        for file in &self.files {
+            file.shrink_to(0);
         }
     }
 
-    /// Begins a store of `size` bytes: reserves memory in the slot that does not hold the data. Returns the number of
-    /// that slot, and the number of this store.
-    fn begin(&mut self, size: usize) -> Result<(usize, u64)> {
-        if mem::take(&mut self.may_have_changed) {
-            self.files.iter().for_each(MemoryFile::survey);
+    fn header_word(&self) -> &AtomicU64 {
+        match &self.header {
+            Some(page) => &page.words()[0],
+            None => &self.private_header,
         }
-        let slot = 1 - self.committed().0;
-        self.begun += 1;
+    }
+
+    fn load_header(&self) -> Header {
+        let word = self.header_word().load(Ordering::Acquire);
+        Header {
+            slot: (word & 1) as usize,
+            // No slot has usize::MAX bytes, so an overflow is rejected like any other invalid size.
+            size: usize::try_from(word >> 1).unwrap_or(usize::MAX),
+        }
+    }
+
+    /// Maps the current data, and returns its file and its size. The size is 0 if a hostile
+    /// instance has written one that exceeds the file's memory.
+    fn map_current(&self) -> Result<(&MemoryFile, usize)> {
+        let Header { slot, size } = self.load_header();
+        let file = &self.files[slot];
+
+        match file.ensure_mapped(size) {
+            Ok(()) => Ok((file, size)),
+            Err(Error::Internal) => Ok((file, 0)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Starts a store by reserving `size` bytes in the slot that is not in use.
+    fn begin(&mut self, size: usize) -> Result<PendingStore> {
+        if self.may_have_changed {
+            self.may_have_changed = false;
+            self.files.iter().for_each(MemoryFile::refresh_reserved);
+        }
+
+        let slot = 1 - self.load_header().slot;
+        self.sequence += 1;
         self.files[slot].reserve(size)?;
-        Ok((slot, self.begun))
+        Ok(PendingStore {
+            slot,
+            sequence: self.sequence,
+        })
     }
 
-    /// Completes a store: one write makes `slot`, with `size` bytes, the slot that holds the data. Then gives back
-    /// memory that is not needed any more.
+    /// Atomically makes the first `size` bytes of `slot` the current data, and then frees memory
+    /// that is no longer needed.
     fn commit(&self, slot: usize, size: usize) {
-        self.word()
-            .store(((size as u64) << 1) | slot as u64, Ordering::Release);
-        for (number, file) in self.files.iter().enumerate() {
-            if file.is_wasteful(size) {
-                file.give_back(if number == slot {
-                    size.max(SMALL)
-                } else {
-                    SMALL
-                });
+        let word = ((size as u64) << 1) | slot as u64;
+        self.header_word().store(word, Ordering::Release);
+
+        for (index, file) in self.files.iter().enumerate() {
+            if file.is_oversized_for(size) {
+                let in_use = if index == slot { size } else { 0 };
+                file.shrink_to(in_use.max(PREMAPPED_SIZE));
             }
         }
     }
@@ -241,207 +296,246 @@ mod tests {
     use super::*;
     use crate::sys::large_file::set_length;
 
-    fn shared() -> DataStore {
+    /// The initial content of a buffer, to show which bytes a restore has left alone.
+    const FILLER: u8 = 0xee;
+
+    fn shared_store() -> DataStore {
         let store = DataStore::default();
         store.lock().unwrap().adopt(&mut Slots::shared().unwrap());
         store
     }
 
-    fn store(store: &DataStore, data: &[u8]) -> Result<()> {
+    /// Moves the data to shared memory, as `sam_register` does.
+    fn register(store: &DataStore) {
+        let mut slots = store.lock().unwrap();
+        let mut shared = slots.share().unwrap();
+        slots.adopt(&mut shared);
+    }
+
+    fn save(store: &DataStore, data: &[u8]) -> Result<()> {
         store.store(data.into())
     }
 
-    fn restore(store: &DataStore, room: usize) -> Result<Vec<u8>> {
-        let mut data = vec![0xee; room];
-        store.restore(data[..].as_mut().into())?;
-        Ok(data)
+    fn restore(store: &DataStore, buffer_size: usize) -> Result<Vec<u8>> {
+        let mut buffer = vec![FILLER; buffer_size];
+        store.restore(buffer.as_mut_slice().into())?;
+        Ok(buffer)
     }
 
-    fn set_word(store: &DataStore, word: u64) {
-        store.lock().unwrap().word().store(word, Ordering::Relaxed);
+    fn forge_header(store: &DataStore, word: u64) {
+        let slots = store.lock().unwrap();
+        slots.header_word().store(word, Ordering::Relaxed);
+    }
+
+    fn count_oversized_slots(store: &DataStore, size: usize) -> usize {
+        let slots = store.lock().unwrap();
+        let files = slots.files.iter();
+        files.filter(|file| file.is_oversized_for(size)).count()
     }
 
     #[test]
-    fn the_last_store_is_what_is_restored() {
-        for kept in [shared(), DataStore::default()] {
-            assert_eq!(kept.size(), Ok(0));
-            assert_eq!(
-                restore(&kept, 3).unwrap(),
-                [0xee; 3],
-                "nothing stored, nothing written"
-            );
-            for data in [
-                &b"one"[..],
-                b"a longer second",
-                b"3",
-                &[9; 100_000],
-                &[5; 3 * PART + 1],
-                b"four",
-            ] {
-                store(&kept, data).unwrap();
-                assert_eq!(kept.size(), Ok(data.len()));
-                assert_eq!(kept.to_vec().unwrap(), data);
-                assert_eq!(restore(&kept, data.len()).unwrap(), data);
-                assert_eq!(restore(&kept, data.len() - 1), Err(Error::InvalidArgument));
+    fn restore_from_an_empty_store_leaves_the_buffer_unchanged() {
+        for store in [shared_store(), DataStore::default()] {
+            assert_eq!(store.size(), Ok(0));
+            assert_eq!(restore(&store, 3).unwrap(), [FILLER; 3]);
+        }
+    }
+
+    #[test]
+    fn restore_returns_the_most_recent_data() {
+        let samples = [
+            &b"one"[..],
+            b"a longer second",
+            b"3",
+            &[9; 100_000],
+            &[5; 3 * CHUNK_SIZE + 1],
+            b"four",
+        ];
+
+        for store in [shared_store(), DataStore::default()] {
+            for data in samples {
+                save(&store, data).unwrap();
+
+                assert_eq!(store.size(), Ok(data.len()));
+                assert_eq!(store.to_vec().unwrap(), data);
+                assert_eq!(restore(&store, data.len()).unwrap(), data);
+                assert_eq!(restore(&store, data.len() - 1), Err(Error::InvalidArgument));
             }
-            store(&kept, b"").unwrap();
-            assert_eq!(kept.size(), Ok(0));
+
+            save(&store, b"").unwrap();
+            assert_eq!(store.size(), Ok(0));
         }
     }
 
     #[test]
-    fn store_in_parts_is_complete_after_its_last_part() {
-        let kept = shared();
-        for length in [1, PART, PART + 1, 2 * PART] {
+    fn chunked_store_commits_after_its_last_chunk() {
+        let store = shared_store();
+
+        for length in [1, CHUNK_SIZE, CHUNK_SIZE + 1, 2 * CHUNK_SIZE] {
             let data = vec![7; length];
-            assert_eq!(kept.store_in_parts(data[..].into()), Ok(true));
-            assert_eq!(kept.to_vec().unwrap(), data);
+            assert_eq!(store.store_in_chunks(data[..].into()), Ok(true));
+            assert_eq!(store.to_vec().unwrap(), data);
         }
     }
 
     #[test]
-    fn what_cannot_be_stored_leaves_what_was() {
-        let kept = shared();
-        store(&kept, b"precious").unwrap();
+    fn failed_store_keeps_the_previous_data() {
+        let store = shared_store();
+        save(&store, b"precious").unwrap();
+
         for (size, error) in [
             (usize::MAX, Error::TooBig),
             (isize::MAX as usize, Error::TooBig),
-            // A process of 32 bits may have the address space for these. The rows of tests/abi/codes.rs limit it.
+            // A 32-bit process may have enough address space for isize::MAX - 1 bytes.
+            // tests/abi/codes.rs covers that case by limiting the address space.
             #[cfg(target_pointer_width = "64")]
             (isize::MAX as usize - 1, Error::NoMemory),
             #[cfg(target_pointer_width = "64")]
             (1 << 46, Error::NoMemory),
         ] {
-            assert_eq!(
-                kept.store(InBuf::pretended(size)),
-                Err(error),
-                "{size} bytes"
-            );
-            assert_eq!(restore(&kept, 8).unwrap(), b"precious");
+            let result = store.store(InBuf::with_fake_length(size));
+
+            assert_eq!(result, Err(error), "{size} bytes");
+            assert_eq!(restore(&store, 8).unwrap(), b"precious");
         }
     }
 
     #[test]
-    fn a_file_that_is_longer_than_its_memory_is_an_empty_store() {
-        let kept = shared();
-        set_length(
-            &kept.lock().unwrap().files[0].file().unwrap().unwrap().0,
-            1 << 40,
-        )
-        .unwrap();
+    fn size_that_reaches_into_a_hole_counts_as_no_data() {
+        let store = shared_store();
+        let slots = store.lock().unwrap();
+        let memfd = slots.files[0].memfd().unwrap().unwrap();
+        set_length(&memfd.fd, 1 << 40).unwrap();
+        drop(slots);
+
         for size in [100_000, 1 << 30, 1 << 40] {
-            set_word(&kept, size << 1);
-            assert_eq!(kept.size(), Ok(0), "{size} bytes");
+            forge_header(&store, size << 1);
+            assert_eq!(store.size(), Ok(0), "{size} bytes");
         }
-        store(&kept, b"def").unwrap();
-        assert_eq!(restore(&kept, 3).unwrap(), b"def");
+
+        save(&store, b"def").unwrap();
+        assert_eq!(restore(&store, 3).unwrap(), b"def");
     }
 
     #[test]
-    fn a_header_that_lies_is_an_empty_store() {
-        let kept = shared();
-        store(&kept, b"abc").unwrap();
+    fn forged_header_counts_as_no_data() {
+        let store = shared_store();
+        save(&store, b"abc").unwrap();
+
         for word in [u64::MAX, u64::MAX - 1, u64::MAX - 2, 1 << 40, 100_000 << 1] {
-            set_word(&kept, word);
-            assert_eq!(kept.size(), Ok(0), "word {word:x}");
-            restore(&kept, 10).unwrap();
-            store(&kept, b"def").unwrap();
-            assert_eq!(restore(&kept, 3).unwrap(), b"def");
+            forge_header(&store, word);
+            assert_eq!(store.size(), Ok(0), "word {word:x}");
+            restore(&store, 10).unwrap();
+
+            save(&store, b"def").unwrap();
+            assert_eq!(restore(&store, 3).unwrap(), b"def");
         }
     }
 
     #[test]
-    fn data_before_sam_register_is_in_the_shared_store_and_as_before_if_that_is_dropped() {
+    fn data_survives_both_failed_and_successful_registration() {
         for size in [0, 5, 100_000] {
-            let data = DataStore::default();
-            store(&data, b"earlier").unwrap();
-            store(&data, &vec![7; size]).unwrap();
+            let data = vec![7; size];
+            let store = DataStore::default();
+            save(&store, b"earlier").unwrap();
+            save(&store, &data).unwrap();
+
+            // A failed `sam_register` drops the shared copy.
             for _ in 0..2 {
-                drop(data.lock().unwrap().share().unwrap());
+                drop(store.lock().unwrap().share().unwrap());
             }
-            assert_eq!(data.to_vec().unwrap(), vec![7; size]);
-            let mut slots = data.lock().unwrap();
-            let mut shared = slots.share().unwrap();
-            slots.adopt(&mut shared);
-            drop(slots);
-            assert_eq!(data.to_vec().unwrap(), vec![7; size]);
-            store(&data, b"later").unwrap();
-            assert_eq!(data.to_vec().unwrap(), b"later");
+            assert_eq!(store.to_vec().unwrap(), data);
+
+            register(&store);
+            assert_eq!(store.to_vec().unwrap(), data);
+
+            save(&store, b"later").unwrap();
+            assert_eq!(store.to_vec().unwrap(), b"later");
         }
     }
 
     #[test]
     fn supervisor_has_no_data_and_refuses_stores() {
-        let data = DataStore::default();
-        store(&data, b"earlier").unwrap();
-        let slots = data.lock().unwrap();
+        let store = DataStore::default();
+        save(&store, b"earlier").unwrap();
+
+        let slots = store.lock().unwrap();
         slots.clear();
-        assert!(!slots.files.iter().any(|file| file.reaches(1)));
+        assert!(!slots.files.iter().any(|file| file.is_mapped(1)));
+
         slots.close();
-        assert_eq!(store(&data, b"later"), Err(Error::WrongState));
-        assert_eq!(data.size(), Err(Error::WrongState));
+        assert_eq!(save(&store, b"later"), Err(Error::WrongState));
+        assert_eq!(store.size(), Err(Error::WrongState));
     }
 
-    /// A signal handler that runs between two parts of a store stores other data, or calls `sam_register`.
-    #[test]
-    fn store_or_registration_between_two_parts_is_noticed() {
-        let large = vec![7; 2 * PART];
-        for registers in [false, true] {
-            let kept = shared();
-            store(&kept, &large).unwrap();
-            let (slot, begun) = kept.lock().unwrap().begin(large.len()).unwrap();
-            assert_ne!(slot, kept.lock().unwrap().committed().0);
-            if registers {
-                let mut slots = kept.lock().unwrap();
-                let mut shared = slots.share().unwrap();
-                slots.adopt(&mut shared);
-            } else {
-                store(&kept, b"handler").unwrap();
-            }
-            assert_ne!(kept.lock().unwrap().begun, begun);
-        }
+    /// Starts a chunked store, runs `handler` as if a signal had arrived between two chunks, and
+    /// checks that the store is able to detect it.
+    fn assert_interruption_is_detected(handler: fn(&DataStore)) {
+        let store = shared_store();
+        let large = vec![7; 2 * CHUNK_SIZE];
+        save(&store, &large).unwrap();
+        let pending = store.lock().unwrap().begin(large.len()).unwrap();
+        assert_ne!(pending.slot, store.lock().unwrap().load_header().slot);
+
+        handler(&store);
+
+        assert_ne!(store.lock().unwrap().sequence, pending.sequence);
     }
 
-    /// Two threads store large data: each makes the other begin again. A third one restores.
     #[test]
-    fn data_is_whole_whoever_stores_meanwhile() {
-        const SIZE: usize = 3 * PART;
-        let kept = shared();
-        store(&kept, &[9; SIZE]).unwrap();
+    fn store_between_two_chunks_is_detected() {
+        assert_interruption_is_detected(|store| save(store, b"handler").unwrap());
+    }
+
+    #[test]
+    fn registration_between_two_chunks_is_detected() {
+        assert_interruption_is_detected(register);
+    }
+
+    /// Two threads store large data, each forcing the other to start over, while a third restores.
+    #[test]
+    fn concurrent_stores_never_produce_mixed_data() {
+        const SIZE: usize = 3 * CHUNK_SIZE;
+        const ROUNDS: usize = 50;
+        let store = &shared_store();
+        save(store, &[9; SIZE]).unwrap();
+
         std::thread::scope(|scope| {
             for value in [1, 2] {
-                let kept = &kept;
-                scope.spawn(move || (0..50).for_each(|_| store(kept, &[value; SIZE]).unwrap()));
+                scope.spawn(move || {
+                    for _ in 0..ROUNDS {
+                        save(store, &[value; SIZE]).unwrap();
+                    }
+                });
             }
-            for _ in 0..50 {
-                let found = restore(&kept, SIZE).unwrap();
-                assert!(found.iter().all(|byte| *byte == found[0]));
+
+            for _ in 0..ROUNDS {
+                let data = restore(store, SIZE).unwrap();
+                assert!(data.iter().all(|byte| *byte == data[0]));
             }
         });
-        let found = kept.to_vec().unwrap();
-        assert!(found == [1; SIZE] || found == [2; SIZE]);
+
+        let data = store.to_vec().unwrap();
+        assert!(data == [1; SIZE] || data == [2; SIZE]);
     }
 
     #[test]
-    fn memory_is_given_back_when_the_data_becomes_small() {
-        let kept = shared();
-        let wasted = |size| {
-            kept.lock()
-                .unwrap()
-                .files
-                .iter()
-                .filter(|file| file.is_wasteful(size))
-                .count()
-        };
+    fn memory_is_freed_when_the_data_shrinks() {
+        let store = shared_store();
         let large = vec![7; 1 << 20];
+
         for small in [&b""[..], b"small", &[3; 400_000]] {
-            for _ in 0..2 {
-                store(&kept, &large).unwrap();
-            }
-            assert_eq!((wasted(0), wasted(large.len())), (2, 0));
-            store(&kept, small).unwrap();
-            assert_eq!(wasted(small.len()), 0, "{} bytes", small.len());
-            assert_eq!(restore(&kept, small.len()).unwrap(), small);
+            // Fill both slots.
+            save(&store, &large).unwrap();
+            save(&store, &large).unwrap();
+            assert_eq!(count_oversized_slots(&store, 0), 2);
+            assert_eq!(count_oversized_slots(&store, large.len()), 0);
+
+            save(&store, small).unwrap();
+
+            let size = small.len();
+            assert_eq!(count_oversized_slots(&store, size), 0, "{size} bytes");
+            assert_eq!(restore(&store, size).unwrap(), small);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The status page: a memory file in which a supervisor describes itself and its instance for sam-status. It has lines
-//! of the form `key value`, which `cat /proc/PID/fd/N` shows, too.
+//! The status page: a memfd in which a supervisor describes itself and its instance for sam-status.
+//! It consists of `key value` lines, so `cat /proc/PID/fd/N` can show it too.
 //!
-//! A supervisor may be months older or newer than the sam-status that reads its page. So a released key keeps its
-//! meaning, and a reader skips keys that it does not know.
+//! A supervisor may be months older or newer than the sam-status that reads its page. A released
+//! key therefore never changes its meaning, and readers skip keys that they do not know.
 
 use std::fmt::{self, Display};
 use std::io::Write;
@@ -12,15 +12,17 @@ use std::sync::atomic::{AtomicU64, fence};
 
 use crate::time::MonotonicTime;
 
-/// The name of the memory file of the status page (memfd_create(2)). sam-status finds supervisors by this name.
+/// The name of the status page's memfd, by which sam-status recognises a supervisor.
 pub const FILE: &std::ffi::CStr = c"sam-status";
 
-/// Declares the struct [`Status`], and how it is written and read, from one list of keys.
+/// Generates the struct [`Status`], its formatting and its parser from a single list of keys.
 macro_rules! status {
     ($($(#[$documentation:meta])* $key:ident: $type:ty,)*) => {
-        /// The facts about a supervisor and its instance. The page has no line for a fact that is `None`.
+        /// The state of a supervisor and its instance. Fields that are `None` have no line on the
+        /// page.
         ///
-        /// `Text` is `String` in sam-status, and a reference in the supervisor, which must not need memory.
+        /// `Text` is `String` in sam-status, and a reference in the supervisor, which must not
+        /// allocate for this.
         #[derive(Debug, Clone, PartialEq, Eq, Default)]
         pub struct Status<Text> {
             $($(#[$documentation])* pub $key: Option<$type>,)*
@@ -37,11 +39,12 @@ macro_rules! status {
         }
 
         impl Status<String> {
-            /// Reads the contents of a page. The texts may contain control characters, because a hostile process
+            /// Parses a page. Text values can contain control characters, because a hostile process
             /// may have written the page.
             pub fn read(page: &[u8]) -> Status<String> {
                 let text = page.split(|&byte| byte == 0).next().unwrap_or_default();
                 let mut status = Status::default();
+
                 for line in String::from_utf8_lossy(text).split('\n') {
                     match line.split_once(' ') {
                         $(Some((stringify!($key), value)) => status.$key = value.parse().ok(),)*
@@ -59,28 +62,30 @@ status! {
     library: Text,
     /// The recovery policy, such as `restart+quorum`.
     policy: Text,
-    /// The longest allowed silence between two heartbeats of the instance. `None`: no limit.
+    /// The maximum time between two heartbeats, or `None` if there is no limit.
     interval_ms: u64,
     activity: Activity,
-    /// The time of CLOCK_MONOTONIC at which the supervisor kills the instance, or launches the next one.
+    /// When the supervisor will kill the instance or launch the next one, on `CLOCK_MONOTONIC`.
     until_ns: u64,
-    /// The id of the current instance. If none lives, that of the next one, or of the last one if no restart is
-    /// decided.
+    /// The id of the current instance. While there is none, the id of the next one if a restart is
+    /// planned, and of the last one otherwise.
     instance: u32,
-    /// The pid of the current instance in the PID namespace of the supervisor. `None` if no instance lives.
+    /// The pid of the current instance, if any, in the supervisor's PID namespace.
     pid: i32,
-    /// The pid of the spare in the PID namespace of the supervisor. `None` if there is no spare.
+    /// The pid of the spare, if any, in the supervisor's PID namespace.
     spare_pid: i32,
-    /// The time of CLOCK_BOOTTIME at which the current instance began.
+    /// When the current instance started, on `CLOCK_BOOTTIME`.
     born_ns: u64,
-    /// The number of the descriptor by which the supervisor has the control page open. sam-status opens the page by
-    /// it. `None` if the page is no file.
+    /// The supervisor's descriptor for the control page, through which sam-status opens that page.
+    /// `None` if the control page is anonymous memory.
     control_page_fd: i32,
-    /// The inode number of the control page. sam-status checks it: the descriptor may belong to another file by now.
+    /// The inode number of the control page, which lets sam-status detect that the descriptor has
+    /// been reused for another file.
     control_page_inode: u64,
-    /// `true` if the program got a termination signal, so that no restart follows the exit of its instance.
+    /// `true` if the program has received a termination signal, so it will not be restarted.
     end_is_final: bool,
-    /// `true` if the supervisor goes on with another one, its instance's, when its instance is killed after `sam_finalize`.
+    /// `true` if, when the instance is killed after `sam_finalize`, this supervisor can adopt the
+    /// new supervisor under it. See `supervisor/upgrade.rs`.
     takes_successor: bool,
     restarts: u64,
     recent_restarts: RecentRestarts,
@@ -90,52 +95,60 @@ status! {
     end_instance: u32,
     /// The pid of the instance that exited last, in the PID namespace of the supervisor.
     end_pid: i32,
-    /// The time of CLOCK_BOOTTIME at which an instance last exited.
+    /// When an instance last exited, on `CLOCK_BOOTTIME`.
     end_at_ns: u64,
-    /// The reason for the last exit of an instance, such as `silent`. The log shows it in the field SAM_REASON.
+    /// The reason for that exit, such as `silent`. The log shows it in the field SAM_REASON.
     end_reason: Text,
-    /// The exit code of the instance that exited last. `None` if a signal killed it, or if its exit code is not known.
+    /// The exit code of that instance, or `None` if it was killed by a signal or the code is
+    /// unknown.
     end_exit_code: i32,
-    /// The name of the signal that killed the instance that exited last. `None` if none did, or if that is not known.
+    /// The name of the signal that killed that instance, if there was one and it is known.
     end_signal: Text,
-    /// `true` if the kernel tried to write a core file for the instance that exited last.
+    /// `true` if the kernel tried to write a core file for that instance.
     end_core: bool,
-    /// The time of CLOCK_BOOTTIME of the log line in `last`.
+    /// When the line in `last` was logged, on `CLOCK_BOOTTIME`.
     last_at_ns: u64,
     /// The last notable line of the log, such as the exit of an instance or the loss of quorum.
     last: Text,
-    /// A second name of the program under sam-run: that of the command, such as `env`, that starts it.
+    /// Under sam-run, a second name for the program: the command that starts it, such as `env`.
     alias: Text,
-    /// The name of the program. It is near the end, because the page may have no room for a long name.
+    /// The name of the program. It is near the end of the page, so that a very long name does not
+    /// crowd out the keys above.
     program: Text,
-    /// The id of the instance that was last warned for its silence.
+    /// The id of the last instance that was warned because its heartbeats stopped.
     diagnosis_instance: u32,
-    /// The time of CLOCK_BOOTTIME of that warning.
+    /// When that warning was sent, on `CLOCK_BOOTTIME`.
     diagnosis_at_ns: u64,
-    /// What that instance was doing just before.
+    /// What that instance was doing just before the warning.
     diagnosis: Text,
 }
 
-/// The first line of a page while the supervisor writes to it. At other times the first line is `written`.
+/// The first line of a page during an update. At all other times the first line is `written`.
 const WRITING: &[u8; 8] = b"writing\n";
 
 impl<Text: Display> Status<Text> {
-    /// Writes the status to `page`, unless the page shows it already. Text that does not fit is cut off.
+    /// Writes the status to `page` if it has changed. Text that does not fit is truncated.
     pub fn write<const WORDS: usize>(&self, page: &[AtomicU64; WORDS]) {
         let mut text = [[0; 8]; WORDS];
         let _ = write!(text.as_flattened_mut(), "written\n{self}");
-        let word = |index| u64::from_ne_bytes(text[index]);
-        if (0..WORDS).all(|index| page[index].load(Relaxed) == word(index)) {
+        let new_word = |index| u64::from_ne_bytes(text[index]);
+
+        let is_unchanged = (0..WORDS).all(|index| page[index].load(Relaxed) == new_word(index));
+        if is_unchanged {
             return;
         }
+
+        // The first word warns readers of the update until all other words are in place.
         page[0].store(u64::from_ne_bytes(*WRITING), Relaxed);
         fence(Release);
-        (1..WORDS).for_each(|index| page[index].store(word(index), Relaxed));
-        page[0].store(word(0), Release);
+        for (index, word) in page.iter().enumerate().skip(1) {
+            word.store(new_word(index), Relaxed);
+        }
+        page[0].store(new_word(0), Release);
     }
 }
 
-/// Returns `true` if the supervisor wrote nothing between two reads of a page, and was not writing either.
+/// Returns `true` if two consecutive reads of a page are identical and no update was in progress.
 pub fn is_settled(before: &[u8], after: &[u8]) -> bool {
     before == after && !before.starts_with(WRITING)
 }
@@ -143,21 +156,21 @@ pub fn is_settled(before: &[u8], after: &[u8]) -> bool {
 /// The activity of a supervisor, as sam-status shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Activity {
-    /// The supervisor launches the instance, or looks for the process that continues as the instance.
+    /// The supervisor is launching the instance, or looking for a daemonized child to adopt.
     Launching,
-    /// The instance runs, and the supervisor has no reason to act.
+    /// The instance is running, and the supervisor has no reason to act.
     Watched,
     /// The supervisor has sent the warning signal, and will kill the instance.
     Warned,
-    /// The supervisor has sent SIGKILL to the instance, or the signal of SAM_HANG_SIGNAL, which SIGKILL follows.
+    /// The supervisor has sent SIGKILL, or the SAM_HANG_SIGNAL that precedes it.
     Ending,
-    /// The kernel writes the core file of the instance, or frees its memory.
+    /// The kernel is writing the instance's core file or freeing its memory.
     Dying,
-    /// A debugger traces the instance, so the supervisor does not warn or kill it.
+    /// A debugger is attached to the instance, so the supervisor does not warn or kill it.
     Held,
     /// There is no instance, and the supervisor will launch the next one.
     Pausing,
-    /// There is no instance, and the supervisor launches no other one.
+    /// There is no instance, and there will be no restart.
     Over,
 }
 
@@ -174,12 +187,10 @@ const ACTIVITIES: &[(Activity, &str)] = &[
 
 impl Display for Activity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            ACTIVITIES
-                .iter()
-                .find(|(activity, _)| activity == self)
-                .map_or("", |(_, name)| name),
-        )
+        match ACTIVITIES.iter().find(|(activity, _)| activity == self) {
+            Some((_, name)) => f.write_str(name),
+            None => Ok(()),
+        }
     }
 }
 
@@ -195,36 +206,40 @@ impl FromStr for Activity {
     }
 }
 
-const HALF_MINUTES: usize = 10;
+const BUCKETS: usize = 10;
+const BUCKET_NS: u64 = 30_000_000_000;
 
-/// The numbers of restarts in the last five minutes, for each half minute. The supervisor counts them, and sam-status
-/// adds up those that are still recent.
+/// The restarts of the last five minutes, counted in 30-second buckets. The supervisor fills the
+/// buckets, and sam-status adds up those that are still recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RecentRestarts {
-    /// The half minute of the first number in `restarts`. Half minutes are counted from time 0 of CLOCK_MONOTONIC.
-    half_minute: u64,
-    /// The numbers of restarts: in the half minute `half_minute`, in the one before it, and so on.
-    restarts: [u32; HALF_MINUTES],
+    /// The number of the newest bucket, counted from time 0 of `CLOCK_MONOTONIC`.
+    newest_bucket: u64,
+    /// The number of restarts in each bucket, newest first.
+    restarts: [u32; BUCKETS],
 }
 
 impl RecentRestarts {
+    /// Records a restart at `now`.
     pub fn count(&mut self, now: MonotonicTime) {
         *self = self.at(now);
         self.restarts[0] = self.restarts[0].saturating_add(1);
     }
 
+    /// Returns the number of restarts that are still recent at `now`.
     pub fn number_at(&self, now: MonotonicTime) -> u64 {
         self.at(now).restarts.into_iter().map(u64::from).sum()
     }
 
-    /// Returns the same restarts in the half minutes before `now`. Restarts that are too old by then are left out.
+    /// Returns a copy whose buckets have advanced to `now`, without those that have expired.
     fn at(&self, now: MonotonicTime) -> RecentRestarts {
-        let half_minute = self.half_minute.max(now.as_ns() / 30_000_000_000);
-        let passed = (half_minute - self.half_minute).min(HALF_MINUTES as u64) as usize;
-        let mut restarts = [0; HALF_MINUTES];
-        restarts[passed..].copy_from_slice(&self.restarts[..HALF_MINUTES - passed]);
+        let newest_bucket = self.newest_bucket.max(now.as_ns() / BUCKET_NS);
+        let expired = (newest_bucket - self.newest_bucket).min(BUCKETS as u64) as usize;
+
+        let mut restarts = [0; BUCKETS];
+        restarts[expired..].copy_from_slice(&self.restarts[..BUCKETS - expired]);
         RecentRestarts {
-            half_minute,
+            newest_bucket,
             restarts,
         }
     }
@@ -232,10 +247,11 @@ impl RecentRestarts {
 
 impl Display for RecentRestarts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.half_minute)?;
-        self.restarts
-            .iter()
-            .try_for_each(|number| write!(f, " {number}"))
+        write!(f, "{}", self.newest_bucket)?;
+        for count in &self.restarts {
+            write!(f, " {count}")?;
+        }
+        Ok(())
     }
 }
 
@@ -243,15 +259,15 @@ impl FromStr for RecentRestarts {
     type Err = ();
 
     fn from_str(text: &str) -> Result<RecentRestarts, ()> {
-        let (half_minute, numbers) = text.split_once(' ').ok_or(())?;
-        let numbers: Vec<u32> = numbers
+        let (newest_bucket, counts) = text.split_once(' ').ok_or(())?;
+        let counts: Vec<u32> = counts
             .split(' ')
-            .map_while(|number| number.parse().ok())
+            .map_while(|count| count.parse().ok())
             .collect();
-        let restarts = numbers.try_into().map_err(drop)?;
+
         Ok(RecentRestarts {
-            half_minute: half_minute.parse().map_err(drop)?,
-            restarts,
+            newest_bucket: newest_bucket.parse().map_err(drop)?,
+            restarts: counts.try_into().map_err(drop)?,
         })
     }
 }
@@ -261,7 +277,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The lines of a page, after its first one.
+    /// A sample page without its first line.
     const PAGE: &str = "\
 library 1.2.3
 policy restart+quorum
@@ -292,6 +308,7 @@ alias env
 program daemon
 ";
 
+    /// Returns the bytes of a page after `status` has been written to it.
     fn written(status: &Status<String>) -> Vec<u8> {
         let page = [const { AtomicU64::new(u64::MAX) }; 512];
         status.write(&page);
@@ -301,65 +318,67 @@ program daemon
     }
 
     #[test]
-    fn each_fact_is_written_and_read_under_its_key() {
+    fn page_is_unchanged_by_parsing_and_writing() {
         let status = Status::read(PAGE.as_bytes());
+
         let page = written(&status);
+
         assert_eq!(
             String::from_utf8_lossy(&page).trim_end_matches('\0'),
             format!("written\n{PAGE}")
         );
+    }
+
+    #[test]
+    fn every_activity_is_parsed_from_its_name() {
         for (activity, name) in ACTIVITIES {
-            assert_eq!(
-                Status::read(format!("activity {name}").as_bytes()).activity,
-                Some(*activity)
-            );
+            let status = Status::read(format!("activity {name}").as_bytes());
+            assert_eq!(status.activity, Some(*activity));
         }
     }
 
     #[test]
-    fn long_text_is_cut_off_and_leaves_the_others_whole() {
-        let long = Status {
-            program: Some("p".repeat(5000)),
-            ..Status::read(PAGE.as_bytes())
-        };
-        let read = Status::read(&written(&long));
-        assert!(
-            read.program
-                .as_ref()
-                .is_some_and(|program| program.len() > 3000)
-        );
-        assert_eq!(
-            Status {
-                program: long.program.clone(),
-                ..read
-            },
-            long
-        );
+    fn long_program_name_is_truncated_and_other_keys_are_intact() {
+        let mut original = Status::read(PAGE.as_bytes());
+        original.program = Some("p".repeat(5000));
+
+        let mut parsed = Status::read(&written(&original));
+
+        assert!(parsed.program.unwrap().len() > 3000);
+        parsed.program = original.program.clone();
+        assert_eq!(parsed, original);
     }
 
     #[test]
-    fn page_is_not_settled_during_and_after_an_update() {
-        let (old, new) = (
-            Status::read(PAGE.as_bytes()),
-            Status::read(b"program other"),
-        );
-        let (before, after) = (written(&old), written(&new));
-        assert!(is_settled(&before, &before) && !is_settled(&before, &after));
+    fn reads_that_overlap_an_update_are_not_settled() {
+        let before = written(&Status::read(PAGE.as_bytes()));
+        let after = written(&Status::read(b"program other"));
         let during = [WRITING, &after[WRITING.len()..]].concat();
+
+        assert!(is_settled(&before, &before));
+        assert!(!is_settled(&before, &after));
         assert!(!is_settled(&during, &during));
     }
 
     #[test]
-    fn restart_is_recent_for_five_minutes_without_the_last_half_one() {
+    fn restarts_expire_bucket_by_bucket_after_five_minutes() {
         let at = |seconds: u64| MonotonicTime::from_ns(seconds * 1_000_000_000);
         let mut recent = RecentRestarts::default();
-        (30_000..30_300).for_each(|second| recent.count(at(second)));
-        let numbers = [20_000, 30_299, 30_300, 30_569, 30_570, 90_000]
-            .map(|second| recent.number_at(at(second)));
-        assert_eq!(numbers, [300, 300, 270, 30, 0, 0]);
+
+        // One restart per second for five minutes.
+        for second in 30_000..30_300 {
+            recent.count(at(second));
+        }
+
+        assert_eq!(recent.number_at(at(20_000)), 300);
+        assert_eq!(recent.number_at(at(30_299)), 300);
+        assert_eq!(recent.number_at(at(30_300)), 270);
+        assert_eq!(recent.number_at(at(30_569)), 30);
+        assert_eq!(recent.number_at(at(30_570)), 0);
+        assert_eq!(recent.number_at(at(90_000)), 0);
     }
 
-    /// Returns any lines with the keys of a page.
+    /// Generates pages with valid keys and arbitrary values.
     fn hostile_page() -> impl Strategy<Value = Vec<u8>> {
         let keys: Vec<&str> = PAGE
             .lines()
@@ -371,14 +390,18 @@ program daemon
         ];
         let line = (prop::sample::select(keys), value)
             .prop_map(|(key, value)| [key.as_bytes(), b" ", &value, b"\n"].concat());
+
         prop::collection::vec(line, 0..40).prop_map(|lines| lines.concat())
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..Default::default() })]
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(3),
+            ..Default::default()
+        })]
 
         #[test]
-        fn hostile_page_is_read_as_facts_that_a_supervisor_can_write(page in hostile_page()) {
+        fn status_parsed_from_a_hostile_page_survives_a_round_trip(page in hostile_page()) {
             let status = Status::read(&page);
             prop_assert_eq!(Status::read(&written(&status)), status);
         }

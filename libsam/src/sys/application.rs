@@ -1,4 +1,4 @@
-//! The system calls of the Rust interface.
+//! The system calls that only the Rust API needs.
 
 use std::ffi::c_int;
 use std::fs;
@@ -13,15 +13,16 @@ use nix::sys::socket::{Backlog, listen};
 use super::ffi_buf::HealthCheck;
 use super::{clock, proc, thread};
 
-/// Returns the number of threads of this process. Without /proc, 2 stands for "at least 2".
+/// Returns the number of threads in this process. Without /proc, a result of 2 means "at least 2".
 ///
 /// # Errors
-/// /proc is unreadable, a seccomp filter forbids unshare(2), and the C library cannot rule out
-/// other threads.
+/// Fails if the C library cannot rule out other threads, /proc is unreadable, and a seccomp filter
+/// forbids unshare(2).
 pub fn thread_count() -> nix::Result<usize> {
-    // Ask the C library first. The kernel also counts the threads of an emulator such as qemu-user.
+    // Ask the C library first, because the kernel's count includes the threads of an emulator such
+    // as qemu-user.
     thread::look_up_symbols();
-    if thread::has_always_been_alone() {
+    if thread::was_always_single_threaded() {
         return Ok(1);
     }
 
@@ -38,8 +39,8 @@ pub fn thread_count() -> nix::Result<usize> {
     }
 }
 
-/// Reads the kernel's own counter. A listing of /proc/self/task can skip a running thread while
-/// another one exits.
+/// Reads the kernel's thread count. Listing /proc/self/task would be unreliable, because it can
+/// skip a running thread while another one exits.
 fn thread_count_in_proc() -> Option<usize> {
     // The name of the process, which is in the same file, need not be UTF-8.
     let status = fs::read("/proc/self/status").ok()?;
@@ -66,6 +67,7 @@ pub fn epoll_descriptor() -> Option<RawFd> {
     })
 }
 
+/// Wraps a safe function as a health check callback.
 pub fn health_check(check: extern "C-unwind" fn() -> c_int) -> HealthCheck {
     // SAFETY: a safe function without arguments can be called from any thread, at any time.
     unsafe { HealthCheck::new(check) }
@@ -86,6 +88,7 @@ pub fn wait_readable(fd: BorrowedFd<'_>, timeout: Duration) -> nix::Result<bool>
     let mut fds = [PollFd::new(fd, PollFlags::POLLIN)];
     match ppoll(&mut fds, Some(clock::time_spec(timeout)), None) {
         Err(Errno::EINTR) => Ok(false),
-        ready => Ok(ready? > 0),
+        Err(errno) => Err(errno),
+        Ok(ready) => Ok(ready > 0),
     }
 }

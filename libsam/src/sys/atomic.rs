@@ -1,4 +1,4 @@
-//! The atomic types for memory that processes share. In the tests of `make models`, they are those of loom.
+//! The atomic types for shared memory. `make models` replaces them with loom's.
 
 #[cfg(loom)]
 pub use loom::sync::atomic::{AtomicU32, AtomicU64, Ordering};

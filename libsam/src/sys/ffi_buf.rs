@@ -1,31 +1,34 @@
-//! Memory of the application, as C hands it over: a pointer and a length. The library does not access the memory before
-//! it has checked that the call is legal and that the length is possible.
+//! Buffers and callbacks that a C caller passes to the library.
+//!
+//! A buffer stays a raw pointer and a length, because its memory must not be accessed until the
+//! library has checked that the call is allowed and that the length is plausible.
 
 use std::marker::PhantomData;
 use std::ops::Range;
 
-/// The size in bytes of the smallest memory page of any machine on which the library runs.
-const PAGE: usize = 4096;
+/// The smallest page size of any supported machine, in bytes.
+const MIN_PAGE_SIZE: usize = 4096;
 
 /// Bytes that the application passed for reading, such as the data of `sam_data_store`.
 #[derive(Debug, Clone, Copy)]
 pub struct InBuf<'a> {
     start: *const u8,
     length: usize,
-    _lent: PhantomData<&'a [u8]>,
+    _borrow: PhantomData<&'a [u8]>,
 }
 
 impl InBuf<'_> {
-    /// Describes memory of the application, and does not access it yet.
+    /// Wraps a buffer of the application without accessing it.
     ///
     /// # Safety
-    /// `start` points to `length` readable bytes as long as the result is used. If `length` is 0, or if the function
-    /// that gets the result refuses such a length, `start` may be anything.
+    /// `start` must point to `length` readable bytes for as long as the result is used. It may be
+    /// any pointer if `length` is 0, or if the function that receives the buffer rejects that
+    /// length.
     pub unsafe fn new(start: *const u8, length: usize) -> Self {
         InBuf {
             start,
             length,
-            _lent: PhantomData,
+            _borrow: PhantomData,
         }
     }
 
@@ -33,47 +36,51 @@ impl InBuf<'_> {
         self.length
     }
 
-    /// Returns the bytes whose indexes are in `range`. Indexes beyond the last byte are left out.
-    pub fn part(&self, range: Range<usize>) -> Self {
+    /// Returns the part of the buffer in `range`, which is clamped to the buffer's length.
+    pub fn slice(&self, range: Range<usize>) -> Self {
         let start = range.start.min(self.length);
         let length = range.end.clamp(start, self.length) - start;
         InBuf {
             start: self.start.wrapping_add(start),
             length,
-            _lent: PhantomData,
+            _borrow: PhantomData,
         }
     }
 
-    /// Reads one byte of each memory page. Called before the library blocks all signals: an application that handles
-    /// SIGSEGV to make its pages accessible does so now.
-    pub fn touch(&self) {
-        for byte in self.pages() {
-            // SAFETY: new() was promised readable bytes.
+    /// Reads one byte from each page. Call this before blocking all signals, so that an application
+    /// that makes its pages accessible from a SIGSEGV handler gets the chance to do so.
+    pub fn touch_pages(&self) {
+        for byte in self.byte_in_each_page() {
+            // SAFETY: `byte` is within the buffer, which the caller of `new` guarantees to be
+            // readable.
             unsafe { byte.read_volatile() };
         }
     }
 
-    /// Returns a byte of each memory page.
-    fn pages(&self) -> impl Iterator<Item = *const u8> {
+    /// Returns a pointer into each page that the buffer overlaps.
+    fn byte_in_each_page(&self) -> impl Iterator<Item = *const u8> {
+        // The buffer need not be page-aligned, so the steps alone could miss its last page.
+        let last_byte = self.length.checked_sub(1);
         (0..self.length)
-            .step_by(PAGE)
-            .chain(self.length.checked_sub(1))
-            .map(|at| self.start.wrapping_add(at))
+            .step_by(MIN_PAGE_SIZE)
+            .chain(last_byte)
+            .map(|offset| self.start.wrapping_add(offset))
     }
 
-    /// Copies all bytes to `target`.
+    /// Copies the whole buffer to `target`.
     ///
     /// # Safety
-    /// `target` has room for the bytes, and does not overlap them.
+    /// `target` must be valid for writes of `self.len()` bytes, and must not overlap the buffer.
     pub(crate) unsafe fn copy_to(&self, target: *mut u8) {
-        // SAFETY: the caller of new() promised readable bytes, the caller of this function a target.
+        // SAFETY: the caller of `new` guarantees that the buffer is readable, and our caller that
+        // `target` is writable and does not overlap it.
         unsafe { self.start.copy_to_nonoverlapping(target, self.length) };
     }
 }
 
 impl<'a> From<&'a [u8]> for InBuf<'a> {
     fn from(bytes: &'a [u8]) -> Self {
-        // SAFETY: a slice is what new() wants.
+        // SAFETY: the slice is readable for the lifetime of the result.
         unsafe { InBuf::new(bytes.as_ptr(), bytes.len()) }
     }
 }
@@ -83,16 +90,16 @@ impl<'a> From<&'a [u8]> for InBuf<'a> {
 pub struct OutBuf<'a>(InBuf<'a>);
 
 impl OutBuf<'_> {
-    /// Describes memory of the application, and does not access it yet.
+    /// Wraps a buffer of the application without accessing it.
     ///
     /// # Safety
-    /// `start` points to as many writable bytes as the call writes, which are `length` at most. Nothing else uses them
-    /// during the call.
+    /// `start` must be valid for as many bytes as the library writes, which is at most `length`.
+    /// Nothing else may access those bytes during the library call.
     pub unsafe fn new(start: *mut u8, length: usize) -> Self {
         OutBuf(InBuf {
             start,
             length,
-            _lent: PhantomData,
+            _borrow: PhantomData,
         })
     }
 
@@ -100,38 +107,37 @@ impl OutBuf<'_> {
         self.0.length
     }
 
-    /// Returns the room for the bytes whose indexes are in `range`. Indexes beyond the end of the room are left out.
-    pub fn part(&mut self, range: Range<usize>) -> OutBuf<'_> {
-        OutBuf(self.0.part(range))
+    /// Returns the part of the buffer in `range`, which is clamped to the buffer's length.
+    pub fn slice(&mut self, range: Range<usize>) -> OutBuf<'_> {
+        OutBuf(self.0.slice(range))
     }
 
-    /// Writes one byte of each memory page, without changing it, for the same reason as [`InBuf::touch`].
-    pub fn touch(&mut self) {
-        for byte in self.0.pages() {
-            // SAFETY: the caller of `new` promised that these bytes are writable, and that nobody else uses them.
+    /// Rewrites one byte in each page with its own value, for the same reason as
+    /// [`InBuf::touch_pages`].
+    pub fn touch_pages(&mut self) {
+        for byte in self.0.byte_in_each_page() {
+            // SAFETY: the caller of `new` guarantees that these bytes are writable, and that
+            // nothing else accesses them.
             unsafe { byte.cast_mut().write_volatile(byte.read_volatile()) };
         }
     }
 
-    /// Fills the whole room with bytes from `source`.
+    /// Fills the whole buffer from `source`.
     ///
     /// # Safety
-    /// `source` has as many readable bytes, and does not overlap the room.
+    /// `source` must be valid for reads of `self.len()` bytes, and must not overlap the buffer.
     pub(crate) unsafe fn fill(&mut self, source: *const u8) {
-        // SAFETY: new() was promised the room, this function the source.
-        unsafe {
-            self.0
-                .start
-                .cast_mut()
-                .copy_from_nonoverlapping(source, self.0.length)
-        };
+        let target = self.0.start.cast_mut();
+        // SAFETY: the caller of `new` guarantees that the buffer is writable, and our caller that
+        // `source` is readable and does not overlap it.
+        unsafe { target.copy_from_nonoverlapping(source, self.0.length) };
     }
 }
 
 impl<'a> From<&'a mut [u8]> for OutBuf<'a> {
-    fn from(room: &'a mut [u8]) -> Self {
-        // SAFETY: a slice is what new() wants.
-        unsafe { OutBuf::new(room.as_mut_ptr(), room.len()) }
+    fn from(bytes: &'a mut [u8]) -> Self {
+        // SAFETY: the slice is writable and exclusively borrowed for the lifetime of the result.
+        unsafe { OutBuf::new(bytes.as_mut_ptr(), bytes.len()) }
     }
 }
 
@@ -140,20 +146,21 @@ impl<'a> From<&'a mut [u8]> for OutBuf<'a> {
 pub struct HealthCheck(unsafe extern "C-unwind" fn() -> core::ffi::c_int);
 
 impl HealthCheck {
-    /// Wraps a function of the application.
+    /// Wraps a callback of the application.
     ///
     /// # Safety
-    /// `check` can be called from any thread, as often as wanted.
+    /// `check` must be safe to call from any thread, any number of times.
     pub unsafe fn new(check: unsafe extern "C-unwind" fn() -> core::ffi::c_int) -> Self {
         HealthCheck(check)
     }
 
-    /// Calls the function. Returns `true` if the function returned 0, which means healthy.
+    /// Runs the callback, and returns `true` if it reports success by returning 0.
     ///
-    /// The function may exit its thread with pthread_exit(3), or the thread may be cancelled. The C library then unwinds
-    /// the frames of the caller, which must have nothing to drop at this call, and catch nothing.
+    /// The callback may call pthread_exit(3), or its thread may be cancelled. The C library then
+    /// unwinds through the calling frames, so they must have no pending destructors and must not
+    /// catch unwinding.
     pub fn is_healthy(self) -> bool {
-        // SAFETY: new() was promised that it can be called.
+        // SAFETY: the caller of `new` guarantees that the function can be called from any thread.
         unsafe { (self.0)() == 0 }
     }
 }
@@ -163,9 +170,10 @@ mod tests {
     use super::InBuf;
 
     impl InBuf<'_> {
-        /// Describes `length` bytes that do not exist, for a test of a function that has to refuse so many.
-        pub fn pretended(length: usize) -> Self {
-            // SAFETY: the call is refused, so nothing is promised.
+        /// Returns a buffer that claims to have `length` bytes, to test that such a length is
+        /// rejected.
+        pub fn with_fake_length(length: usize) -> Self {
+            // SAFETY: the tests pass the buffer only to functions that reject this length.
             unsafe { InBuf::new(b"x".as_ptr(), length) }
         }
     }

@@ -150,36 +150,37 @@ pub fn gather<T>(items: impl Iterator<Item = T>) -> Vec<T> {
 mod tests {
     use super::*;
 
+    fn used_blocks_per_arena(heap: &Heap) -> [u32; 4] {
+        let bitmaps = heap.used.each_ref();
+        bitmaps.map(|bitmap| bitmap.load(Ordering::Relaxed).count_ones())
+    }
+
     #[test]
-    fn each_allocation_has_a_block_of_its_own_that_fits_and_is_free_again_afterwards() {
+    fn allocations_are_aligned_and_disjoint_and_can_all_be_freed() {
         static HEAP: Heap = Heap::new();
-        let heap = &HEAP;
-        let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145]
-            .into_iter()
-            .cycle()
-            .take(700);
-        let mut blocks: Vec<(usize, Layout)> = vec![];
+
+        // Enough allocations to fill every arena and spill over into the C heap.
+        let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145].repeat(100);
+        let mut allocations: Vec<(usize, Layout)> = Vec::new();
         for size in sizes {
             let layout = Layout::from_size_align(size, 64).unwrap();
-            // SAFETY: the layout has a size.
-            let start = unsafe { heap.alloc(layout) } as usize;
+            // SAFETY: the layout has a non-zero size.
+            let start = unsafe { HEAP.alloc(layout) } as usize;
+
+            assert_ne!(start, 0, "{size} bytes");
             assert_eq!(start % 64, 0);
-            let overlaps = |(other, other_layout): &(usize, Layout)| {
-                start < other + other_layout.size() && *other < start + size
-            };
-            assert!(start != 0 && !blocks.iter().any(overlaps), "{size} bytes");
-            blocks.push((start, layout));
+            for &(other, other_layout) in &allocations {
+                let is_disjoint = start >= other + other_layout.size() || other >= start + size;
+                assert!(is_disjoint, "{size} bytes");
+            }
+            allocations.push((start, layout));
         }
-        let used = |heap: &Heap| {
-            heap.used
-                .each_ref()
-                .map(|used| used.load(Ordering::Relaxed).count_ones() as usize)
-        };
-        assert_eq!(used(heap), [64; 4]);
-        for (block, layout) in blocks {
-            // SAFETY: allocated above, with this layout.
-            unsafe { heap.dealloc(block as *mut u8, layout) };
+        assert_eq!(used_blocks_per_arena(&HEAP), [64; 4]);
+
+        for (start, layout) in allocations {
+            // SAFETY: the memory was allocated above with this layout.
+            unsafe { HEAP.dealloc(start as *mut u8, layout) };
         }
-        assert_eq!(used(heap), [0; 4]);
+        assert_eq!(used_blocks_per_arena(&HEAP), [0; 4]);
     }
 }

@@ -1,5 +1,4 @@
-//! A lock for code that signal handlers and forked processes also run. No signal handler interrupts the thread that has
-//! the lock, and no forked process finds the lock taken forever.
+//! A lock that is safe to use from signal handlers and across fork(2).
 
 use std::cell::UnsafeCell;
 use std::ops::{Deref, DerefMut};
@@ -9,16 +8,16 @@ use std::time::Duration;
 use super::fork;
 use super::signals::Blocked;
 
-/// A value that one thread at a time can use. All signals are blocked in that thread, so no signal handler finds the
-/// lock taken by the thread that it has interrupted.
+/// A mutex that blocks all signals while it is held, so that a signal handler cannot deadlock on
+/// the thread that it has interrupted.
 ///
-/// fork(2) copies a taken lock to a process that does not have the thread which took it. So a lock that another process
-/// has taken counts as free, and the value is as that thread left it in the middle of its work. A thread that forks
-/// while it has the lock must free it in the new process before it takes it again.
+/// fork(2) copies a held lock, but not the thread that holds it. A lock that was taken in another
+/// process therefore counts as free, and its value is in whatever state that thread had reached. A
+/// thread that forks while holding the lock must release it in the child before taking it again.
 #[derive(Debug, Default)]
 pub struct Lock<T> {
-    /// 0 for a free lock. Otherwise the [`fork::generation`] of the process in which a thread has taken the lock, with
-    /// the bit [`CLOSED`] if the thread has closed it.
+    /// [`FREE`], or the [`fork::generation`] of the process that took the lock, with the [`CLOSED`]
+    /// bit set if the holder has closed it.
     state: AtomicU32,
     value: UnsafeCell<T>,
 }
@@ -26,45 +25,48 @@ pub struct Lock<T> {
 const FREE: u32 = 0;
 const CLOSED: u32 = 1 << 31;
 
-// SAFETY: the value is reached through lock() alone, which lets in one thread at a time. A new process has a value of
-// its own, and one thread.
+// SAFETY: the value is only accessible through `lock`, which admits one thread at a time. A forked
+// child has its own copy of the value, and starts with a single thread.
 unsafe impl<T: Send> Sync for Lock<T> {}
 
-/// The right of one thread to use the value of a [`Lock`]. Dropping it frees the lock.
+/// The guard of a [`Lock`], which gives access to its value. Dropping it releases the lock.
 pub struct Locked<'a, T> {
     lock: &'a Lock<T>,
-    /// Keeps all signals blocked until `drop` has freed the lock.
+    /// Keeps all signals blocked until after `drop` has released the lock.
     pub blocked: Blocked,
 }
 
 impl<T> Lock<T> {
-    /// Takes the lock, and waits while another thread has it. Returns `None` if the lock is closed, as in a supervisor.
-    /// A thread that already has the lock would wait forever.
+    /// Takes the lock, waiting while another thread holds it. Returns `None` if the lock is closed,
+    /// as it is in a supervisor. Deadlocks if the calling thread already holds it.
     pub fn lock(&self) -> Option<Locked<'_, T>> {
-        const PAUSE: Duration = Duration::from_micros(20);
+        const RETRY_DELAY: Duration = Duration::from_micros(20);
+
         let blocked = Blocked::all();
         let held = fork::generation();
         let mut expected = FREE;
-        loop {
-            match self
-                .state
+
+        while let Err(current) =
+            self.state
                 .compare_exchange(expected, held, Ordering::Acquire, Ordering::Relaxed)
-            {
-                Ok(_) => {
-                    return Some(Locked {
-                        lock: self,
-                        blocked,
-                    });
-                }
-                Err(now) if now == held | CLOSED => return None,
-                Err(now) if now == held => {
-                    expected = FREE;
-                    std::thread::sleep(PAUSE);
-                }
-                // Free meanwhile, or held by a thread that this process does not have.
-                Err(now) => expected = now,
+        {
+            if current == held | CLOSED {
+                return None;
+            }
+
+            if current == held {
+                expected = FREE;
+                std::thread::sleep(RETRY_DELAY);
+            } else {
+                // The lock is free by now, or its holder does not exist in this process.
+                expected = current;
             }
         }
+
+        Some(Locked {
+            lock: self,
+            blocked,
+        })
     }
 
     pub fn is_closed(&self) -> bool {
@@ -73,12 +75,13 @@ impl<T> Lock<T> {
 }
 
 impl<T> Locked<'_, T> {
-    /// Makes [`Lock::lock`] return `None` in all threads until the lock is freed. `sam_register` closes the locks
-    /// before it forks, because the handlers of pthread_atfork(3) may call the library, or wait for a thread that does.
+    /// Makes [`Lock::lock`] return `None` in all threads until the lock is released.
+    ///
+    /// `sam_register` closes its locks before it forks. Otherwise a pthread_atfork(3) handler could
+    /// deadlock by calling the library, or by waiting for a thread that does.
     pub fn close(&self) {
-        self.lock
-            .state
-            .store(fork::generation() | CLOSED, Ordering::Release);
+        let closed = fork::generation() | CLOSED;
+        self.lock.state.store(closed, Ordering::Release);
     }
 }
 
@@ -86,14 +89,15 @@ impl<T> Deref for Locked<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        // SAFETY: this thread alone reaches the value until self is dropped.
+        // SAFETY: only this thread can access the value until the guard is dropped.
         unsafe { &*self.lock.value.get() }
     }
 }
 
 impl<T> DerefMut for Locked<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        // SAFETY: as above, and self is borrowed mutably.
+        // SAFETY: only this thread can access the value until the guard is dropped, and the guard
+        // is borrowed mutably.
         unsafe { &mut *self.lock.value.get() }
     }
 }
@@ -106,41 +110,53 @@ impl<T> Drop for Locked<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use nix::sys::signal::{SigSet, Signal};
+
     use super::*;
 
     #[test]
-    fn one_thread_at_a_time() {
-        const TIMES: u64 = 20_000;
-        let lock = Lock::<u64>::default();
+    fn concurrent_increments_are_not_lost() {
+        const THREADS: u64 = 4;
+        const INCREMENTS: u64 = 20_000;
+        let counter = Lock::<u64>::default();
+
         std::thread::scope(|scope| {
-            for _ in 0..4 {
-                scope.spawn(|| (0..TIMES).for_each(|_| *lock.lock().unwrap() += 1));
+            for _ in 0..THREADS {
+                scope.spawn(|| {
+                    for _ in 0..INCREMENTS {
+                        *counter.lock().unwrap() += 1;
+                    }
+                });
             }
         });
-        assert_eq!(*lock.lock().unwrap(), 4 * TIMES);
+
+        assert_eq!(*counter.lock().unwrap(), THREADS * INCREMENTS);
     }
 
     #[test]
-    fn thread_that_waits_for_a_lock_that_is_closed_is_turned_away() {
+    fn closed_lock_turns_waiters_away_until_it_is_released() {
         let lock = Lock::<()>::default();
         let locked = lock.lock().unwrap();
+
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| lock.lock().is_none());
+            let waiter = scope.spawn(|| lock.lock().is_none());
             locked.close();
-            assert!(waiting.join().unwrap());
+            assert!(waiter.join().unwrap());
         });
+
         drop(locked);
         assert!(lock.lock().is_some());
     }
 
     #[test]
-    fn lock_that_another_process_has_taken_is_free() {
+    fn lock_taken_in_another_process_counts_as_free() {
         let lock = Lock {
             state: FREE.into(),
             value: 7.into(),
         };
-        let other = fork::generation() + 1;
-        for state in [other, other | CLOSED] {
+        let other_process = fork::generation() + 1;
+
+        for state in [other_process, other_process | CLOSED] {
             lock.state.store(state, Ordering::Relaxed);
             assert_eq!(*lock.lock().unwrap(), 7);
             assert_eq!(lock.state.load(Ordering::Relaxed), FREE);
@@ -148,13 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn signals_are_blocked_during_a_turn() {
-        use nix::sys::signal::{SigSet, Signal};
+    fn signals_are_blocked_while_the_lock_is_held() {
         let is_blocked = || SigSet::thread_get_mask().unwrap().contains(Signal::SIGTERM);
         let lock = Lock::<()>::default();
         assert!(!is_blocked());
+
         let locked = lock.lock().unwrap();
         assert!(is_blocked());
+
         drop(locked);
         assert!(!is_blocked());
     }

@@ -1,4 +1,5 @@
-//! Memory that outlives the process that wrote it: a file in memory (memfd_create(2)), which each instance maps.
+//! Memory that outlives the process that wrote it: a memfd that each instance maps, see
+//! memfd_create(2).
 
 use std::ffi::{CStr, c_void};
 use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, RawFd};
@@ -15,169 +16,191 @@ use super::ffi_buf::{InBuf, OutBuf};
 use super::large_file;
 use crate::error::{Error, Result};
 
-/// A memory file that all instances share, or memory of this process alone. It holds the data of `sam_data_store`.
+/// The memory behind `sam_data_store`: either a memfd that all instances share, or private memory.
 ///
-/// The descriptor is close-on-exec and kept open for the life of the process. The application may close it all the
-/// same, so it is checked before each use. One thread at a time uses the memory, with all signals blocked. Another
-/// thread may fork at any moment, so the fields always describe memory that exists.
+/// The descriptor is close-on-exec and stays open for the life of the process. The application may
+/// close it anyway, so it is verified before each use.
+///
+/// Only one thread at a time uses the memory, with all signals blocked. Another thread can fork at
+/// any moment, however, so the fields must always describe memory that exists.
 #[derive(Debug, Default)]
 pub struct MemoryFile {
-    /// The descriptor, with the device and the inode number of its file. `None` for memory of this process alone.
-    file: Option<(RawFd, [u64; 2])>,
+    /// `None` for private memory.
+    descriptor: Option<Descriptor>,
     mapping: AtomicPtr<u8>,
     /// The number of bytes that this process has mapped.
     mapped: AtomicUsize,
-    /// The number of bytes for which memory is reserved, as far as this process knows. Another instance may have
-    /// changed it, see [`survey`](MemoryFile::survey).
+    /// The number of bytes that are allocated, as far as this process knows. Another instance may
+    /// have changed that, see [`refresh_reserved`](MemoryFile::refresh_reserved).
     reserved: AtomicUsize,
 }
 
-/// The size, in bytes, up to which a memory file gives no unused memory back to the kernel. Most data is smaller.
-const KEPT: usize = 256 * 1024;
+/// The descriptor of a memfd, with the means to detect that its number has been reused.
+#[derive(Debug, Clone, Copy)]
+struct Descriptor {
+    fd: RawFd,
+    device: u64,
+    inode: u64,
+}
 
-/// The unit, in bytes, in which memory is given back to the kernel: a multiple of the usual page sizes.
-const UNIT: usize = 65536;
+/// A memfd whose descriptor has just been verified.
+pub struct Memfd<'a> {
+    pub fd: BorrowedFd<'a>,
+    /// The number of bytes that are allocated. A hostile instance may have made the file longer.
+    reserved: usize,
+}
+
+/// Memory of up to this many bytes is never considered oversized. Most data is smaller.
+const SHRINK_THRESHOLD: usize = 256 * 1024;
+
+/// Memory is freed in multiples of this many bytes, which is a multiple of the usual page sizes.
+const SHRINK_STEP: usize = 64 * 1024;
+
+/// The number of bytes of address space that [`MemoryFile::map_sparse`] must leave free.
+const ADDRESS_SPACE_HEADROOM: usize = 256 * 1024;
 
 impl MemoryFile {
-    /// Creates an empty memory file, which /proc shows with `name`.
+    /// Creates an empty memfd that /proc shows as `name`.
     ///
     /// # Errors
     /// The error of memfd_create(2), fcntl(2) or fstat(2).
     pub fn create(name: &CStr) -> nix::Result<MemoryFile> {
-        let fd = large_file::in_memory(name, 0, SealFlag::empty())?;
+        let fd = large_file::create_memfd(name, 0, SealFlag::empty())?;
         let stat = large_file::stat(&fd)?;
+
         let mut memory = MemoryFile::default();
-        memory.file = Some((fd.into_raw_fd(), [stat.st_dev, stat.st_ino]));
+        memory.descriptor = Some(Descriptor {
+            fd: fd.into_raw_fd(),
+            device: stat.st_dev,
+            inode: stat.st_ino,
+        });
         Ok(memory)
     }
 
-    /// Returns the descriptor, if there is a file, and the number of bytes for which memory is reserved. A hostile instance
-    /// may have made the file longer than that.
+    /// Verifies and returns the memfd. Returns `None` for private memory.
     ///
     /// # Errors
-    /// `DescriptorLost` if the application has closed the descriptor, whose number may belong to another file by now.
-    pub fn file(&self) -> Result<Option<(BorrowedFd<'_>, usize)>> {
-        let Some((fd, identity)) = self.file else {
+    /// `DescriptorLost` if the application has closed the descriptor, whose number may belong to
+    /// another file by now.
+    pub fn memfd(&self) -> Result<Option<Memfd<'_>>> {
+        let Some(descriptor) = &self.descriptor else {
             return Ok(None);
         };
         // SAFETY: the number is not -1. If it has been closed, the next call fails with EBADF.
-        let file = unsafe { BorrowedFd::borrow_raw(fd) };
+        let fd = unsafe { BorrowedFd::borrow_raw(descriptor.fd) };
 
-        let stat = large_file::stat(&file).map_err(|_| Error::DescriptorLost)?;
-        if [stat.st_dev, stat.st_ino] != identity {
+        let stat = large_file::stat(&fd).map_err(|_| Error::DescriptorLost)?;
+        if stat.st_dev != descriptor.device || stat.st_ino != descriptor.inode {
             return Err(Error::DescriptorLost);
         }
 
+        // `st_blocks` counts units of 512 bytes, see stat(2).
         let reserved = stat.st_size.min(stat.st_blocks.saturating_mul(512));
-        Ok(Some((file, reserved.try_into().unwrap_or(usize::MAX))))
+        Ok(Some(Memfd {
+            fd,
+            reserved: reserved.try_into().unwrap_or(usize::MAX),
+        }))
     }
 
-    /// Copies `data` to the memory, from the byte `start` on.
+    /// Writes `data` at the offset `start`.
     ///
     /// # Errors
-    /// `Internal` if that memory is not mapped: call [`reserve`](MemoryFile::reserve) first.
+    /// `Internal` if that range is not mapped. Call [`reserve`](MemoryFile::reserve) first.
     pub fn write(&self, start: usize, data: InBuf<'_>) -> Result<()> {
-        let place = self.place(start, data.len())?;
-        // SAFETY: the mapping has room for the data at that place, and its pages are reserved. The data cannot lie in
-        // the mapping: copy_to() alone hands it out, for another file.
-        unsafe { data.copy_to(place) };
+        let target = self.pointer_to(start, data.len())?;
+        // SAFETY: the range is mapped, and its pages are reserved. `data` cannot overlap it,
+        // because only `copy_to` exposes a mapping, and only to a different file.
+        unsafe { data.copy_to(target) };
         Ok(())
     }
 
-    /// Fills `buffer` with bytes of the memory, from the byte `start` on.
+    /// Fills `buffer` with the bytes at the offset `start`.
     ///
     /// # Errors
-    /// `Internal` if that memory is not mapped: call [`reach`](MemoryFile::reach) first.
+    /// `Internal` if that range is not mapped. Call [`ensure_mapped`](MemoryFile::ensure_mapped)
+    /// first.
     pub fn read(&self, start: usize, mut buffer: OutBuf<'_>) -> Result<()> {
-        let place = self.place(start, buffer.len())?;
-        // SAFETY: the mapping has these bytes, of a file that cannot shrink, and does not overlap the buffer.
-        unsafe { buffer.fill(place) };
+        let source = self.pointer_to(start, buffer.len())?;
+        // SAFETY: the range is mapped, the file cannot shrink, and `buffer` does not overlap it.
+        unsafe { buffer.fill(source) };
         Ok(())
     }
 
     /// Copies the first `length` bytes to `target`.
     ///
     /// # Errors
-    /// The errors of [`reach`](MemoryFile::reach), and for `target` those of [`reserve`](MemoryFile::reserve).
+    /// The errors of [`ensure_mapped`](MemoryFile::ensure_mapped), and for `target` those of
+    /// [`reserve`](MemoryFile::reserve).
     pub fn copy_to(&self, target: &MemoryFile, length: usize) -> Result<()> {
-        self.reach(length)?;
+        self.ensure_mapped(length)?;
         target.reserve(length)?;
-        // SAFETY: the mapping has that many bytes, and stays as it is until they are copied: `target` is another file.
-        target.write(0, unsafe {
-            InBuf::new(self.mapping.load(Ordering::Relaxed), length)
-        })
+
+        // SAFETY: `length` bytes are mapped, and writing to `target`, which is a different file,
+        // does not change this mapping.
+        let data = unsafe { InBuf::new(self.mapping.load(Ordering::Relaxed), length) };
+        target.write(0, data)
     }
 
-    fn place(&self, start: usize, length: usize) -> Result<*mut u8> {
+    /// Returns a pointer to the offset `start`, provided that `length` bytes are mapped there.
+    fn pointer_to(&self, start: usize, length: usize) -> Result<*mut u8> {
         match start.checked_add(length) {
             Some(0) => Ok(std::ptr::dangling_mut()),
-            Some(end) if self.reaches(end) => {
+            Some(end) if self.is_mapped(end) => {
                 Ok(self.mapping.load(Ordering::Relaxed).wrapping_add(start))
             }
             _ => Err(Error::Internal),
         }
     }
 
-    pub fn reaches(&self, length: usize) -> bool {
+    /// Returns `true` if the first `length` bytes are mapped.
+    pub fn is_mapped(&self, length: usize) -> bool {
         length <= self.mapped.load(Ordering::Relaxed)
     }
 
-    /// Maps the first `length` bytes, so that this process can read what another instance has stored.
+    /// Maps the first `length` bytes, so that this process can read what another instance has
+    /// stored.
     ///
     /// # Errors
-    /// `Internal` if the file has less memory. `DescriptorLost` if the application has closed the descriptor. The error
-    /// of mmap(2).
-    pub fn reach(&self, length: usize) -> Result<()> {
-        if self.reaches(length) {
+    /// `Internal` if fewer bytes are allocated, `DescriptorLost` if the application has closed the
+    /// descriptor, or the error of mmap(2).
+    pub fn ensure_mapped(&self, length: usize) -> Result<()> {
+        if self.is_mapped(length) {
             return Ok(());
         }
-        let (file, reserved) = self.file()?.ok_or(Error::Internal)?;
-        if reserved < length {
+
+        let memfd = self.memfd()?.ok_or(Error::Internal)?;
+        if memfd.reserved < length {
             return Err(Error::Internal);
         }
 
-        self.replace_mapping(map(Some(file), length)?, length);
+        self.replace_mapping(map(Some(memfd.fd), length)?, length);
         Ok(())
     }
 
-    /// Reserves memory for `length` bytes, and maps it for writing. Private memory that has to grow loses its content.
+    /// Allocates and maps at least `length` bytes for writing. Private memory loses its contents if
+    /// it has to grow.
     ///
     /// # Errors
-    /// `NoMemory` if the machine or a limit of the process has no room for that. `DescriptorLost` if the application
-    /// has closed the descriptor. The error of fallocate(2) or mmap(2).
+    /// `NoMemory` if that would exceed the machine's memory or a resource limit, `DescriptorLost`
+    /// if the application has closed the descriptor, or the error of fallocate(2) or mmap(2).
     pub fn reserve(&self, length: usize) -> Result<()> {
-        if self.reaches(length) {
+        if self.is_mapped(length) {
             return Ok(());
         }
-        let file = self.file()?.map(|(file, _)| file);
-        let memory = available_memory();
-        if length > memory {
-            return Err(Error::NoMemory);
-        }
 
-        // Reserve an eighth more, so that slowly growing data is not mapped again at each store.
-        const PAGE: usize = 4096;
-        let capacity = length
-            .saturating_add(length / 8)
-            .min(memory)
-            .checked_next_multiple_of(PAGE)
-            .ok_or(Error::NoMemory)?;
+        let file = self.memfd()?.map(|memfd| memfd.fd);
+        let capacity = capacity_for(length)?;
 
-        // Map first, so that no memory is taken if the address space is full.
+        // Map first, so that no memory is allocated if the address space is full.
         let mapping = map(file, capacity)?;
-        if let Some(file) = &file {
-            if let Err(errno) =
-                large_file::allocate(file, FallocateFlags::empty(), 0..capacity as u64)
-            {
+        if let Some(file) = file {
+            if let Err(error) = allocate(file, capacity) {
                 unmap(mapping.as_ptr(), capacity);
-                return Err(match errno {
-                    Errno::ENOSPC | Errno::EFBIG => Error::NoMemory,
-                    errno => errno.into(),
-                });
+                return Err(error);
             }
 
-            // SAFETY: the mapping is new and as long as that. The kernel makes its pages accessible, and changes
-            // nothing in them. Before Linux 5.14 this fails, and each page becomes accessible when it is used.
+            // SAFETY: the new mapping has `capacity` bytes, and this only faults in its pages
+            // without changing them. Before Linux 5.14 it fails, and they are faulted in on use.
             let _ = unsafe { madvise(mapping, capacity, MmapAdvise::MADV_POPULATE_WRITE) };
         }
 
@@ -186,16 +209,21 @@ impl MemoryFile {
         Ok(())
     }
 
-    /// Maps `length` bytes of a new file, which take memory only when they are written. Where memory is accounted strictly,
-    /// such a write could raise SIGBUS, so they are reserved there.
+    /// Maps `length` bytes of a new memfd, which use no memory until they are written. Under strict
+    /// overcommit accounting such a write could raise SIGBUS, so there the memory is reserved up
+    /// front.
     pub fn map_sparse(&self, length: usize) -> Result<()> {
         if super::proc::memory_is_accounted_strictly() {
             return self.reserve(length);
         }
-        let (file, _) = self.file()?.ok_or(Error::Internal)?;
+
+        let file = self.memfd()?.ok_or(Error::Internal)?.fd;
         large_file::set_length(&file, length as u64)?;
-        // Only if some address space remains (RLIMIT_AS): supervision needs it more.
-        self.replace_mapping(map(Some(file), length + KEPT)?, length + KEPT);
+
+        // Map more than necessary and unmap the excess. This fails unless some address space is
+        // left over under RLIMIT_AS, which supervision needs more than the data does.
+        let with_headroom = length + ADDRESS_SPACE_HEADROOM;
+        self.replace_mapping(map(Some(file), with_headroom)?, with_headroom);
         self.unmap_from(length);
         Ok(())
     }
@@ -208,6 +236,7 @@ impl MemoryFile {
         self.mapped.store(length, Ordering::Release);
     }
 
+    /// Unmaps everything from the offset `start` onwards.
     fn unmap_from(&self, start: usize) {
         let mapped = self.mapped.load(Ordering::Relaxed);
         if mapped <= start {
@@ -220,30 +249,33 @@ impl MemoryFile {
         unmap(address.cast(), mapped - start);
     }
 
-    /// Asks the kernel how much memory the file has, because another instance may have stored data.
-    pub fn survey(&self) {
-        if let Ok(Some((_, size))) = self.file() {
-            self.reserved.store(size, Ordering::Relaxed);
+    /// Asks the kernel how much memory is allocated to the file, which another instance may have
+    /// changed.
+    pub fn refresh_reserved(&self) {
+        if let Ok(Some(memfd)) = self.memfd() {
+            self.reserved.store(memfd.reserved, Ordering::Relaxed);
         }
     }
 
-    /// Returns `true` if the memory is larger than 256 KiB and more than twice as large as `length` bytes of data.
-    pub fn is_wasteful(&self, length: usize) -> bool {
-        self.reserved.load(Ordering::Relaxed) > length.saturating_mul(2).max(KEPT)
+    /// Returns `true` if the reserved memory exceeds both [`SHRINK_THRESHOLD`] and twice `length`.
+    pub fn is_oversized_for(&self, length: usize) -> bool {
+        self.reserved.load(Ordering::Relaxed) > length.saturating_mul(2).max(SHRINK_THRESHOLD)
     }
 
-    /// Gives the memory back to the kernel, except for the first `length` bytes.
-    pub fn give_back(&self, length: usize) {
-        let room = length.div_ceil(UNIT).saturating_mul(UNIT);
-        self.unmap_from(room);
-        if let Ok(Some((file, _))) = self.file() {
-            let end = large_file::stat(&file).map_or(0, |stat| stat.st_size as u64);
-            let how = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-            // Where that is refused the memory stays.
-            let _ = large_file::allocate(&file, how, room as u64..end);
+    /// Returns all memory beyond the first `length` bytes to the kernel.
+    pub fn shrink_to(&self, length: usize) {
+        let kept = length.div_ceil(SHRINK_STEP).saturating_mul(SHRINK_STEP);
+        self.unmap_from(kept);
+
+        // The file is sealed against shrinking, so punch a hole instead.
+        if let Ok(Some(memfd)) = self.memfd() {
+            let end = large_file::stat(&memfd.fd).map_or(0, |stat| stat.st_size as u64);
+            let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+            let _ = large_file::allocate(&memfd.fd, mode, kept as u64..end);
         }
-        // Not tried again where it failed.
-        self.reserved.fetch_min(room, Ordering::Relaxed);
+
+        // Count the memory as freed even after a failure, so that later stores do not retry.
+        self.reserved.fetch_min(kept, Ordering::Relaxed);
     }
 }
 
@@ -251,12 +283,38 @@ impl Drop for MemoryFile {
     fn drop(&mut self) {
         self.unmap_from(0);
         // If the application has closed the descriptor, its number is no longer ours.
-        if let Ok(Some((file, _))) = self.file() {
-            let _ = nix::unistd::close(file.as_raw_fd());
+        if let Ok(Some(memfd)) = self.memfd() {
+            let _ = nix::unistd::close(memfd.fd.as_raw_fd());
         }
     }
 }
 
+/// Returns how many bytes to reserve for data of `length` bytes. That includes an extra eighth if
+/// possible, so that slowly growing data is not remapped on every store.
+fn capacity_for(length: usize) -> Result<usize> {
+    const PAGE_SIZE: usize = 4096;
+
+    let available = available_memory();
+    if length > available {
+        return Err(Error::NoMemory);
+    }
+
+    length
+        .saturating_add(length / 8)
+        .min(available)
+        .checked_next_multiple_of(PAGE_SIZE)
+        .ok_or(Error::NoMemory)
+}
+
+fn allocate(file: BorrowedFd<'_>, length: usize) -> Result<()> {
+    match large_file::allocate(&file, FallocateFlags::empty(), 0..length as u64) {
+        Ok(()) => Ok(()),
+        Err(Errno::ENOSPC | Errno::EFBIG) => Err(Error::NoMemory),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+/// Maps `length` bytes of `file`, or of private memory if there is no file.
 fn map(file: Option<BorrowedFd<'_>>, length: usize) -> Result<NonNull<c_void>> {
     let flags = match file {
         Some(_) => MapFlags::MAP_SHARED,
@@ -270,32 +328,35 @@ fn map(file: Option<BorrowedFd<'_>>, length: usize) -> Result<NonNull<c_void>> {
 }
 
 fn unmap(mapping: *mut c_void, length: usize) {
-    // SAFETY: mapped by map(), and no reference into it is ever kept.
+    // SAFETY: the range was mapped by `map`, and no reference into it is ever kept.
     unsafe { libc::munmap(mapping, length) };
 }
 
-/// Returns the number of bytes that a process can still take before the machine runs out of memory.
+/// Returns how many more bytes can be allocated before the machine runs out of memory.
 ///
-/// May be called in a signal handler that has interrupted malloc(3), and with little stack.
+/// This must not allocate or use much stack, because it can run in a signal handler that has
+/// interrupted malloc(3).
 fn available_memory() -> usize {
-    // A seccomp filter may refuse sysinfo(2).
-    let info =
-        nix::sys::sysinfo::sysinfo().map(|it| (it.swap_free(), it.ram_total() + it.swap_total()));
-    let (free_swap, total) = info.unwrap_or((0, u64::MAX));
+    // A seccomp filter may forbid sysinfo(2).
+    let (free_swap, total) = nix::sys::sysinfo::sysinfo()
+        .map(|info| (info.swap_free(), info.ram_total() + info.swap_total()))
+        .unwrap_or((0, u64::MAX));
 
-    // MemAvailable, the third line, includes what the kernel can reclaim from its caches.
-    let file = open(
-        c"/proc/meminfo",
-        OFlag::O_RDONLY | OFlag::O_CLOEXEC,
-        Mode::empty(),
-    );
-    let mut text = [0; 256];
-    let length = file.and_then(|file| read(&file, &mut text)).unwrap_or(0);
-    let memory = available_in(&text[..length]).map(|available| available.saturating_add(free_swap));
-    memory.unwrap_or(total).try_into().unwrap_or(usize::MAX)
+    // MemAvailable, on the third line, includes what the kernel can reclaim from its caches.
+    let flags = OFlag::O_RDONLY | OFlag::O_CLOEXEC;
+    let file = open(c"/proc/meminfo", flags, Mode::empty());
+    let mut meminfo = [0; 256];
+    let length = file.and_then(|file| read(&file, &mut meminfo)).unwrap_or(0);
+
+    let available = match parse_mem_available(&meminfo[..length]) {
+        Some(ram) => ram.saturating_add(free_swap),
+        None => total,
+    };
+    available.try_into().unwrap_or(usize::MAX)
 }
 
-fn available_in(text: &[u8]) -> Option<u64> {
+/// Returns the value of `MemAvailable`, in bytes, from the text of /proc/meminfo.
+fn parse_mem_available(text: &[u8]) -> Option<u64> {
     let mut lines = std::str::from_utf8(text).ok()?.lines();
     let number = lines.find_map(|line| line.strip_prefix("MemAvailable:")?.strip_suffix("kB"))?;
     number.trim().parse::<u64>().ok()?.checked_mul(1024)
@@ -306,19 +367,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn available_memory_is_what_proc_says() {
+    fn mem_available_is_parsed_from_truncated_meminfo() {
         let text =
             b"MemTotal:  100 kB\nMemFree:  7 kB\nMemAvailable:   2048 kB\nBuffers: 1 kB\nCach";
-        assert_eq!(available_in(text), Some(2 << 20));
-        assert_eq!(
-            [&b""[..], b"nonsense", b"MemAvailable: x kB\n"].map(available_in),
-            [None; 3]
-        );
+
+        assert_eq!(parse_mem_available(text), Some(2048 * 1024));
+    }
+
+    #[test]
+    fn malformed_meminfo_yields_nothing() {
+        for text in ["", "nonsense", "MemAvailable: x kB\n"] {
+            assert_eq!(parse_mem_available(text.as_bytes()), None, "{text:?}");
+        }
+    }
+
+    fn new_memfd() -> MemoryFile {
+        MemoryFile::create(c"sam-test").unwrap()
+    }
+
+    fn allocated_bytes(file: &MemoryFile) -> usize {
+        file.memfd().unwrap().unwrap().reserved
     }
 
     fn read(file: &MemoryFile, start: usize, length: usize) -> Result<Vec<u8>> {
-        let mut back = vec![0; length];
-        file.read(start, back[..].as_mut().into()).map(|()| back)
+        let mut buffer = vec![0; length];
+        file.read(start, buffer.as_mut_slice().into())?;
+        Ok(buffer)
     }
 
     fn write(file: &MemoryFile, data: &[u8]) -> Result<()> {
@@ -327,11 +401,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_after_growing() {
-        for file in [
-            MemoryFile::create(c"sam-test").unwrap(),
-            MemoryFile::default(),
-        ] {
+    fn written_data_is_read_back_at_any_size() {
+        for file in [new_memfd(), MemoryFile::default()] {
             for data in [&b"small"[..], &[7; 300_000], b"", b"again small"] {
                 write(&file, data).unwrap();
                 assert_eq!(read(&file, 0, data.len()).unwrap(), data);
@@ -340,79 +411,92 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_means_another_file_by_now_is_left_alone() {
-        let mut file = MemoryFile::create(c"sam-test").unwrap();
-        let (fd, [device, inode]) = file.file.unwrap();
-        file.file = Some((fd, [device, inode + 1]));
+    fn descriptor_that_refers_to_another_file_is_left_alone() {
+        let mut file = new_memfd();
+        let original = file.descriptor.unwrap();
+
+        // Make it look as if the application had reused the number.
+        file.descriptor = Some(Descriptor {
+            inode: original.inode + 1,
+            ..original
+        });
         assert_eq!(write(&file, &[1; 10_000]), Err(Error::DescriptorLost));
-        file.file = Some((fd, [device, inode]));
-        assert_eq!(file.file().unwrap().unwrap().1, 0);
+
+        file.descriptor = Some(original);
+        assert_eq!(allocated_bytes(&file), 0);
     }
 
     #[test]
-    fn memory_given_back_is_gone_and_the_rest_stays() {
-        const LARGE: usize = 10 * KEPT;
-        for file in [
-            MemoryFile::create(c"sam-test").unwrap(),
-            MemoryFile::default(),
-        ] {
-            for kept in [0, 5, UNIT, 3 * KEPT] {
+    fn shrinking_frees_the_tail_and_keeps_the_start() {
+        const LARGE: usize = 10 * SHRINK_THRESHOLD;
+
+        for file in [new_memfd(), MemoryFile::default()] {
+            for kept in [0, 5, SHRINK_STEP, 3 * SHRINK_THRESHOLD] {
                 write(&file, &vec![7; LARGE]).unwrap();
-                assert!(
-                    file.is_wasteful(0) && file.is_wasteful(LARGE / 4) && !file.is_wasteful(LARGE)
-                );
-                file.give_back(kept);
-                assert!(!file.is_wasteful(kept), "{kept} bytes");
-                file.survey();
-                assert!(
-                    !file.is_wasteful(kept) && !file.reaches(kept + UNIT),
-                    "{kept} bytes"
-                );
-                file.reach(kept).unwrap();
+                assert!(file.is_oversized_for(0));
+                assert!(file.is_oversized_for(LARGE / 4));
+                assert!(!file.is_oversized_for(LARGE));
+
+                file.shrink_to(kept);
+                assert!(!file.is_oversized_for(kept), "{kept} bytes");
+
+                // The kernel agrees that the memory is gone.
+                file.refresh_reserved();
+                assert!(!file.is_oversized_for(kept), "{kept} bytes");
+                assert!(!file.is_mapped(kept + SHRINK_STEP), "{kept} bytes");
+
+                file.ensure_mapped(kept).unwrap();
                 assert_eq!(read(&file, 0, kept).unwrap(), vec![7; kept]);
             }
         }
     }
 
     #[test]
-    fn memory_that_another_process_reserved_is_found() {
-        let file = MemoryFile::create(c"sam-test").unwrap();
+    fn memory_allocated_by_another_process_is_found_and_freed() {
+        let file = new_memfd();
+        let fd = file.memfd().unwrap().unwrap().fd;
         large_file::allocate(
-            &file.file().unwrap().unwrap().0,
+            &fd,
             FallocateFlags::empty(),
-            0..10 * KEPT as u64,
+            0..10 * SHRINK_THRESHOLD as u64,
         )
         .unwrap();
-        assert!(!file.is_wasteful(0));
-        file.survey();
-        assert!(file.is_wasteful(0));
-        file.give_back(0);
-        assert_eq!(file.file().unwrap().unwrap().1, 0);
+        assert!(!file.is_oversized_for(0));
+
+        file.refresh_reserved();
+        assert!(file.is_oversized_for(0));
+
+        file.shrink_to(0);
+        assert_eq!(allocated_bytes(&file), 0);
     }
 
     #[test]
-    fn parts_are_written_and_read_at_their_place() {
-        let file = MemoryFile::create(c"sam-test").unwrap();
+    fn offsets_are_honoured_and_checked_against_the_mapping() {
+        let file = new_memfd();
         assert_eq!(
             file.write(0, b"x"[..].into()),
             Err(Error::Internal),
             "nothing is reserved"
         );
+
         write(&file, b"one, two").unwrap();
         file.write(5, b"TWO"[..].into()).unwrap();
+
         assert_eq!(read(&file, 2, 6).unwrap(), b"e, TWO");
-        for start in [UNIT, usize::MAX] {
+        for start in [SHRINK_STEP, usize::MAX] {
             assert_eq!(read(&file, start, 6), Err(Error::Internal));
         }
     }
 
     #[test]
-    fn private_memory_reaches_what_was_written() {
-        let memory = MemoryFile::default();
-        assert_eq!(memory.reach(1), Err(Error::Internal));
-        write(&memory, b"data").unwrap();
-        let copy = MemoryFile::create(c"sam-test").unwrap();
-        memory.copy_to(&copy, 4).unwrap();
+    fn private_memory_can_be_copied_to_a_memfd() {
+        let private = MemoryFile::default();
+        assert_eq!(private.ensure_mapped(1), Err(Error::Internal));
+        write(&private, b"data").unwrap();
+        let copy = new_memfd();
+
+        private.copy_to(&copy, 4).unwrap();
+
         assert_eq!(read(&copy, 0, 4).unwrap(), b"data");
     }
 }

@@ -24,9 +24,12 @@ use super::{clock, priority, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
 
-/// Forks a process called `name` for the library's own work. The process runs `body` and exits, with 1 if `body`
-/// panics. It has no descriptors of the application but those in `kept`, and runs no exit handlers. The caller has
-/// blocked all signals, and `body` uses no more of the C library than it `needs`.
+/// Forks a helper process called `name`, which runs `body` and exits without running exit handlers.
+/// Its exit code is 1 if `body` panics, and 0 otherwise. All descriptors except those in `kept` are
+/// closed in the helper.
+///
+/// The caller must have all signals blocked, and `body` must use no more of the C library than
+/// `needs` declares.
 ///
 /// # Errors
 /// The errors of fork(2).
@@ -36,11 +39,13 @@ pub(super) fn fork_helper<const N: usize>(
     kept: [RawFd; N],
     body: impl FnOnce(),
 ) -> nix::Result<Pid> {
-    // SAFETY: the child takes no lock of the application: it uses what it `needs` of the C library, its own copy
-    // of the library's memory, and the client libraries of corosync, which it opens itself.
+    // SAFETY: the child takes none of the application's locks. It uses only what `needs` declares
+    // of the C library, its own copy of this library's memory, and corosync's client libraries,
+    // which it loads itself.
     if let Some(child) = unsafe { fork_for_helper(needs) }? {
         return Ok(child);
     }
+
     let _ = prctl::set_name(name);
     close_all_except(kept);
     match catch_unwind(AssertUnwindSafe(body)) {
@@ -61,16 +66,17 @@ pub fn exists(process: Pid) -> bool {
 
 /// Returns a descriptor that is readable once `process` has exited, see pidfd_open(2).
 pub fn pidfd(process: Pid) -> nix::Result<OwnedFd> {
-    // SAFETY: pidfd_open touches no memory.
+    // SAFETY: the call takes no pointers.
     let fd = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, process.as_raw(), 0) })?;
-    // SAFETY: the kernel just made this descriptor for us.
-    super::above_standard(unsafe { OwnedFd::from_raw_fd(fd as i32) })
+    // SAFETY: pidfd_open(2) returned a new descriptor, which nothing else owns.
+    let fd = unsafe { OwnedFd::from_raw_fd(fd as RawFd) };
+    super::above_standard(fd)
 }
 
-/// A process that is watched and gets signals.
+/// A handle for watching and signalling a process.
 pub struct ProcessHandle {
     pub pid: Pid,
-    /// `None` if the kernel has refused the descriptor.
+    /// `None` if pidfd_open(2) failed.
     pub pidfd: Option<OwnedFd>,
 }
 
@@ -82,18 +88,20 @@ impl ProcessHandle {
         }
     }
 
-    /// Sends a signal, if possible through the pidfd: the pid may belong to another process by now.
+    /// Sends a signal, through the pidfd if possible, because the pid may have been reused.
     pub fn send(&self, signal: Signal) -> nix::Result<()> {
         let Some(fd) = self.pidfd.as_ref().map(OwnedFd::as_raw_fd) else {
             return signals::kill(self.pid, signal);
         };
-        // SAFETY: pidfd_send_signal touches no memory of ours where it is given no info.
-        let sent =
+
+        // SAFETY: the only pointer argument, `info`, is null, which is allowed.
+        let result =
             unsafe { libc::syscall(libc::SYS_pidfd_send_signal, fd, signal.number(), 0_usize, 0) };
-        match Errno::result(sent) {
+        match Errno::result(result) {
+            Ok(_) => Ok(()),
+            Err(Errno::ESRCH) => Err(Errno::ESRCH),
             // A seccomp filter may allow only kill(2).
-            Err(errno) if errno != Errno::ESRCH => signals::kill(self.pid, signal),
-            sent => sent.map(drop),
+            Err(_) => signals::kill(self.pid, signal),
         }
     }
 }
@@ -112,23 +120,24 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
             return false;
         }
 
-        let (mut fd, timeout) = match &pidfd {
-            Some(pidfd) => (
-                Some(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)),
-                remaining,
-            ),
-            None => (None, remaining.min(POLL_PERIOD)),
+        let timeout = match pidfd {
+            Some(_) => remaining,
+            None => remaining.min(POLL_PERIOD),
         };
+        let mut fd = pidfd
+            .as_ref()
+            .map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN));
         let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(timeout)), None);
     }
     true
 }
 
-/// Keeps SIGCHLD at its default action until this value is dropped. If the application ignored SIGCHLD, the kernel
-/// would discard the exit status of every child. The caller has the signal blocked.
+/// A guard that keeps SIGCHLD at its default disposition. If the application ignored SIGCHLD, the
+/// kernel would discard the exit status of every child. The caller must have the signal blocked.
 #[derive(Debug)]
 pub struct ChildSignal {
     before: SigAction,
+    /// The generation of the process that created the guard.
     generation: u32,
 }
 
@@ -146,23 +155,26 @@ impl ChildSignal {
 
 impl Drop for ChildSignal {
     fn drop(&mut self) {
-        // A process that was forked meanwhile has no children and no pending signals.
-        let has_had_children = self.generation == super::fork::generation();
-        if has_had_children {
-            // One of the library's own children may have caused it, which is not the application's business. Another thread
-            // could handle it once the disposition is back.
+        // A process that was forked in the meantime has no children and no pending signals.
+        let is_original_process = self.generation == super::fork::generation();
+        if is_original_process {
+            // A pending SIGCHLD may come from one of the library's own children. Discard it before
+            // the application's handler is restored and can run in another thread.
             signals::discard(&SIGCHLD.into());
         }
-        // SAFETY: it was in force before, for the same process image.
+
+        // SAFETY: this action was installed before, in the same process image.
         let _ = unsafe { sigaction(SIGCHLD, &self.before) };
-        if has_had_children && wait::has_zombie() {
+
+        // Raise the signal again if the application has a child of its own to reap.
+        if is_original_process && wait::has_zombie() {
             signals::send_to_self(Signal::CHLD);
         }
     }
 }
 
-/// Makes this process the parent of orphans among its descendants until this value is dropped (PR_SET_CHILD_SUBREAPER
-/// in prctl(2)). A forked process does not inherit that.
+/// A guard that makes this process the parent of its orphaned descendants, see
+/// `PR_SET_CHILD_SUBREAPER` in prctl(2). Forked processes do not inherit the attribute.
 #[derive(Debug)]
 pub struct Subreaper {
     before: bool,
@@ -182,13 +194,15 @@ impl Drop for Subreaper {
     }
 }
 
-/// The preference of the kernel for this process when memory runs out: from -1000, never killed, to 1000, killed first
-/// (proc_pid_oom_score_adj(5)). Forked processes inherit it.
+/// This process's `oom_score_adj`, which ranges from -1000 (never killed when memory runs out) to
+/// 1000 (killed first). Forked processes inherit it. See proc_pid_oom_score_adj(5).
 pub struct OomScore(Option<OwnedFd>);
 
 impl OomScore {
-    /// Returns the score of the calling process. It stays as it is without /proc, or if it is not 0: then an administrator or a
-    /// service manager has chosen it (OOMScoreAdjust= in systemd.exec(5)).
+    /// Opens the score of the calling process.
+    ///
+    /// The score is left alone if /proc is missing, or if it is not 0, which means that an
+    /// administrator or a service manager has chosen it (`OOMScoreAdjust=` in systemd.exec(5)).
     pub fn current() -> OomScore {
         let path = "/proc/self/oom_score_adj";
         if !fs::read(path).is_ok_and(|score| score == b"0\n") {
@@ -199,64 +213,78 @@ impl OomScore {
         OomScore(file.and_then(|file| super::above_standard(file.into()).ok()))
     }
 
-    /// Lets the kernel kill all other processes first. Without the right to do so (CAP_SYS_RESOURCE), the score stays as it
-    /// is, and later calls do nothing.
+    /// Makes the kernel prefer all other processes as victims. Without `CAP_SYS_RESOURCE` the score
+    /// stays unchanged, and later calls do nothing.
     pub fn lower(&mut self) {
         let Some(file) = &self.0 else { return };
-        if write(file, b"-999").is_err() {
+        let result = write(file, b"-999");
+        if result.is_err() {
             self.0 = None;
         }
     }
 
     pub fn restore(&self) {
-        if let OomScore(Some(file)) = self {
+        if let Some(file) = &self.0 {
             let _ = write(file, b"0");
         }
     }
 }
 
-/// Makes the kernel send `signal` to this process when the thread that forked it exits. `None` cancels that.
+/// Sets the parent-death signal, which the kernel sends to this process when the thread that forked
+/// it exits. `None` clears it.
 ///
-/// Each thread of this process has such a signal of its own, and the kernel sends all of them. The kernel clears the
-/// signal of a thread whose credentials change (PR_SET_PDEATHSIG in prctl(2)).
+/// The setting is per thread, and the kernel sends the signal of every thread that has one. It is
+/// cleared when a thread's credentials change. See `PR_SET_PDEATHSIG` in prctl(2).
 pub fn signal_on_death_of_parent(signal: Option<Signal>) {
-    let _ = prctl::set_pdeathsig(signal.and_then(|signal| signal.number().try_into().ok()));
+    let signal = signal.and_then(|signal| signal.number().try_into().ok());
+    let _ = prctl::set_pdeathsig(signal);
 }
 
-/// Returns the signal that [`signal_on_death_of_parent`] has set for the calling thread. `None` if there is none, or if
-/// the kernel has cleared it.
+/// Returns the calling thread's parent-death signal, or `None` if it was never set or the kernel
+/// has cleared it.
 pub fn signal_on_death_of_parent_now() -> Option<Signal> {
     let signal = prctl::get_pdeathsig().ok().flatten()?;
     Signal::from_number(signal as i32)
 }
 
-/// Returns `true` if new children are in another PID namespace than this process, see unshare(2) and setns(2).
+/// Returns `true` if new children would be in a different PID namespace from this process, see
+/// unshare(2) and setns(2).
 pub fn children_are_apart() -> bool {
-    children_are_in_another(
+    namespaces_differ(
         Path::new("/proc/self/ns/pid"),
         Path::new("/proc/self/ns/pid_for_children"),
     )
 }
 
-/// Returns `true` if new children are in another time namespace, where CLOCK_MONOTONIC may show another time.
+/// Returns `true` if new children would be in a different time namespace, where `CLOCK_MONOTONIC`
+/// can have an offset.
 pub fn children_have_another_clock() -> bool {
-    children_are_in_another(
+    namespaces_differ(
         Path::new("/proc/self/ns/time"),
         Path::new("/proc/self/ns/time_for_children"),
     )
 }
 
-/// Compares two links to namespaces (namespaces(7)). Without both links, which older kernels do not have, children are
-/// where this process is.
-fn children_are_in_another(own: &Path, of_children: &Path) -> bool {
-    let identity = |link: &Path| fs::metadata(link).map(|namespace| namespace.ino()).ok();
-    // Until a new PID namespace has its first process, its link leads nowhere. Since Linux 7.3 it leads to the namespace.
-    of_children.is_symlink() && identity(own).is_some_and(|own| identity(of_children) != Some(own))
+/// Returns `true` if two links in /proc/self/ns refer to different namespaces, see namespaces(7).
+/// Returns `false` if a link does not exist, as on older kernels.
+fn namespaces_differ(own: &Path, for_children: &Path) -> bool {
+    let inode = |link: &Path| fs::metadata(link).map(|namespace| namespace.ino()).ok();
+
+    if !for_children.is_symlink() {
+        return false;
+    }
+    let Some(own_inode) = inode(own) else {
+        return false;
+    };
+
+    // Before Linux 7.3, the link to a new PID namespace dangles until that namespace has its first
+    // process, so a dangling link counts as different.
+    inode(for_children) != Some(own_inode)
 }
 
 /// Exits at once, without running exit handlers.
 pub fn exit_now(code: i32) -> ! {
-    // SAFETY: _exit runs no code of the process.
+    // SAFETY: _exit(2) has no preconditions, and runs none of the process's code.
     unsafe { libc::_exit(code) }
 }
 
@@ -266,9 +294,11 @@ pub fn runs_only_as(user: u32) -> bool {
     unsafe { libc::getuid() == user && libc::geteuid() == user }
 }
 
-/// Returns `true` if other processes of the same user may inspect this one (PR_SET_DUMPABLE in prctl(2)).
+/// Returns `true` if other processes of the same user may inspect this one (PR_SET_DUMPABLE in
+/// prctl(2)).
 pub fn is_dumpable() -> bool {
-    // SAFETY: the call takes numbers. nix's function would also accept the value 2, which means "only root".
+    // SAFETY: the call takes no pointers. nix's wrapper is not used because it also returns `true`
+    // for the value 2, which means "root only".
     unsafe { libc::prctl(libc::PR_GET_DUMPABLE, 0, 0, 0, 0) == 1 }
 }
 
@@ -280,7 +310,7 @@ pub fn shares_session_with(process: Pid) -> bool {
     nix::unistd::getsid(Some(process)) == nix::unistd::getsid(None)
 }
 
-/// Returns `true` if `process` is in the process group of this process. Then a terminal signals both at once.
+/// Returns `true` if `process` is in our process group, so that a terminal signals both at once.
 pub fn shares_group_with(process: Pid) -> bool {
     nix::unistd::getpgid(Some(process)) == Ok(nix::unistd::getpgrp())
 }
@@ -305,21 +335,31 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
     }
 }
 
+/// Closes the descriptors from `first` to `last`, inclusive.
 fn close_range(first: RawFd, last: RawFd) {
-    // SAFETY: the caller of `close_all_except` no longer uses these descriptors, and the calls take no pointers.
+    if first > last {
+        return;
+    }
+
+    // SAFETY: the caller of `close_all_except` no longer uses these descriptors, and the calls take
+    // no pointers.
     unsafe {
-        if first <= last && libc::syscall(libc::SYS_close_range, first, last, 0) != 0 {
-            // Before Linux 5.9.
-            for fd in first..=last.min(libc::sysconf(libc::_SC_OPEN_MAX) as RawFd) {
+        let result = libc::syscall(libc::SYS_close_range, first, last, 0);
+        if result != 0 {
+            // close_range(2) was added in Linux 5.9.
+            let limit = libc::sysconf(libc::_SC_OPEN_MAX) as RawFd;
+            for fd in first..=last.min(limit) {
                 libc::close(fd);
             }
         }
     }
 }
 
-/// The number of the signal with which the supervisor kills itself after the exit handlers, or 0 for none.
+/// The number of the signal with which the supervisor kills itself after the exit handlers, or 0
+/// for none.
 static FINAL_SIGNAL: AtomicI32 = AtomicI32::new(0);
 
+/// The exit code to use if the status of the last instance is unknown.
 const UNKNOWN_STATUS_CODE: i32 = 255;
 
 /// Exits with the status of the last instance: with the same exit code, or by the same signal but
@@ -329,8 +369,9 @@ pub fn exit_as(status: ExitStatus) -> ! {
     if let Some(signal) = status.signal() {
         FINAL_SIGNAL.store(signal.number(), Ordering::Relaxed);
     }
-    // SAFETY: exit(3) must not be called by an exit handler (POSIX), and this function is not. The application's
-    // handlers run in the same state as when the application itself calls exit(3).
+
+    // SAFETY: exit(3) must not be called by an exit handler (POSIX), and this function is not. The
+    // application's handlers run in the same state as when the application itself calls exit(3).
     unsafe { libc::exit(exit_code(status)) }
 }
 
@@ -351,38 +392,43 @@ fn exit_code(status: ExitStatus) -> i32 {
     }
 }
 
-/// Kills the supervisor with the signal that [`exit_as`] has chosen, if any. This is the destructor of the library, which
-/// runs after the exit handlers of the application.
+/// Kills the supervisor with the signal that [`exit_as`] has chosen, if any. This is the library's
+/// destructor, so it runs after the application's exit handlers.
 extern "C" fn raise_final_signal() {
     let Some(signal) = Signal::from_number(FINAL_SIGNAL.load(Ordering::Relaxed)) else {
         return;
     };
-    // SAFETY: fflush accepts NULL and flushes all streams. exit(3) does it after the destructors, which the signal prevents.
+
+    // SAFETY: fflush accepts NULL, which stands for all streams. exit(3) would flush them only
+    // after the destructors, which the signal prevents.
     unsafe { libc::fflush(ptr::null_mut()) };
     die_of(signal);
 }
 
-/// Kills this process with a signal, without a second core file. Returns where the signal does not kill: the first process of a
-/// PID namespace survives it (pid_namespaces(7)).
+/// Kills this process with `signal`, without writing a second core file.
+///
+/// Returns if the signal has no effect, as for PID 1 of a PID namespace, see pid_namespaces(7).
 pub fn die_of(signal: Signal) {
-    // The limit of core files does not apply to those that core_pattern pipes to a program (core(5)).
+    // RLIMIT_CORE alone is not enough: it is ignored if core_pattern is a pipe, see core(5).
     let _ = prctl::set_dumpable(false);
-    // SAFETY: setrlimit reads a structure. All zeros is a valid sigset_t, and the pointers are
-    // valid during the calls. The default disposition runs no handler.
+    let no_core = libc::rlimit {
+        rlim_cur: 0,
+        rlim_max: 0,
+    };
+    // SAFETY: `no_core` is valid for reads during the call.
+    unsafe { libc::setrlimit(libc::RLIMIT_CORE, &no_core) };
+
+    // SAFETY: the default disposition runs no handler. All zeros is a valid `sigset_t`, and the
+    // pointers are valid during the calls.
     unsafe {
-        libc::setrlimit(
-            libc::RLIMIT_CORE,
-            &libc::rlimit {
-                rlim_cur: 0,
-                rlim_max: 0,
-            },
-        );
         libc::signal(signal.number(), libc::SIG_DFL);
+
         let mut set = std::mem::zeroed::<libc::sigset_t>();
         libc::sigemptyset(&mut set);
         libc::sigaddset(&mut set, signal.number());
         libc::pthread_sigmask(libc::SIG_UNBLOCK, &set, ptr::null_mut());
     }
+
     signals::send_to_self(signal);
 }
 

@@ -10,18 +10,19 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 
 use crate::signal::{Pid, Received, Signal};
 
-/// Sets the signals that the calling thread blocks, and returns the former ones.
+/// Replaces the calling thread's signal mask, and returns the previous one.
 pub fn set_mask(mask: &SigSet) -> SigSet {
-    // Fails for a wrong first argument only.
+    // pthread_sigmask(3) fails only if its first argument is invalid.
     mask.thread_swap_mask(SigmaskHow::SIG_SETMASK)
         .unwrap_or(*mask)
 }
 
-/// Blocks all signals in the calling thread until it is dropped.
+/// A guard that keeps all signals blocked in the calling thread until it is dropped.
 #[derive(Debug)]
 pub struct Blocked {
+    /// The signal mask to restore.
     pub before: SigSet,
-    /// The mask is that of one thread, so this type is neither `Send` nor `Sync`.
+    /// Signal masks are per thread, so this type is neither `Send` nor `Sync`.
     _thread: PhantomData<*const ()>,
 }
 
@@ -40,8 +41,8 @@ impl Drop for Blocked {
     }
 }
 
-/// Unblocks the signals of hardware faults, such as SIGSEGV, in the calling thread, so that their handlers run. A fault
-/// whose signal is blocked kills the process.
+/// Unblocks the fault signals, such as SIGSEGV, in the calling thread so that their handlers can
+/// run. A fault kills the process if its signal is blocked.
 pub fn unblock_faults() {
     let _ = (SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS | SIGTRAP).thread_unblock();
 }
@@ -50,49 +51,59 @@ pub fn discard_pending() {
     discard(&SigSet::all());
 }
 
-/// Discards the signal that the kernel has sent with this error of the library's own call (signal(7)). The caller blocks the
-/// signal, so no handler of the application has seen it.
-pub(super) fn forget_signal_of(errno: Errno) -> Errno {
+/// Discards the signal that the kernel raises along with `errno` when one of the library's own
+/// calls fails, see signal(7). The caller must have the signal blocked, so that the application's
+/// handler has not seen it.
+pub(super) fn discard_signal_raised_with(errno: Errno) {
     match errno {
         Errno::EPIPE => discard(&SIGPIPE.into()),
         Errno::EFBIG => discard(&SIGXFSZ.into()),
         _ => {}
     }
-    errno
 }
 
+/// Discards all pending occurrences of `signals`.
 pub(super) fn discard(signals: &SigSet) {
-    /// The most signals that one call discards. Other processes may send signals without end.
-    const MOST: usize = 1 << 20;
-    let at_once = libc::timespec {
+    /// Bounds the loop, because other processes could keep sending signals forever.
+    const MAX_DISCARDED: usize = 1 << 20;
+
+    let zero_timeout = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: both pointers are valid during the call, which does not wait.
-    let take = || unsafe { libc::sigtimedwait(signals.as_ref(), ptr::null_mut(), &at_once) > 0 };
-    let _ = (0..MOST).take_while(|_| take()).count();
+    for _ in 0..MAX_DISCARDED {
+        // SAFETY: the set and the timeout are valid during the call, and the info may be null.
+        let signal =
+            unsafe { libc::sigtimedwait(signals.as_ref(), ptr::null_mut(), &zero_timeout) };
+        if signal <= 0 {
+            break;
+        }
+    }
 }
 
+/// Disarms the three interval timers of this process, see setitimer(2).
 pub fn disarm_timers() {
     for timer in [libc::ITIMER_REAL, libc::ITIMER_VIRTUAL, libc::ITIMER_PROF] {
-        // SAFETY: all zeros is a timer that is not armed; the old value is not asked for.
+        // SAFETY: all zeros is a valid `itimerval`, and the pointer for the old value may be null.
         unsafe { libc::setitimer(timer, &std::mem::zeroed(), ptr::null_mut()) };
     }
 }
 
-/// The signals for the supervisor. The supervisor blocks all signals, and the kernel keeps them until they are read
-/// here, see signalfd(2).
+/// The supervisor's pending signals. It blocks all signals, so the kernel keeps them until they are
+/// read from one of these two descriptors, see signalfd(2).
 #[derive(Debug)]
 pub struct SignalQueue {
-    /// The signals that terminate, suspend or continue the program, those of children, and SIGABRT, which the watchdog of the
-    /// service manager sends.
+    /// Signals that are read immediately: those that terminate, suspend or continue the program,
+    /// SIGCHLD, and SIGABRT, which the service manager's watchdog sends.
     pub urgent: OwnedFd,
-    /// The kernel keeps these until an instance can take them.
+    /// All other signals, which stay pending until an instance is ready for them.
     pub others: OwnedFd,
-    /// The signals of [`Signal::TERMINATION`] that the program ignored when it called `sam_register`.
+    /// The signals of [`Signal::TERMINATION`] that the program ignored when it called
+    /// `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
     end_signals: &'static [Signal],
-    /// One bit for each signal that has no default action whatever its disposition, see [`bit`].
+    /// The signals whose default action would not have affected the program, as a set of [`bit`]s.
+    /// See [`shielded_signals`].
     shielded: u128,
 }
 
@@ -121,16 +132,22 @@ impl SignalQueue {
         self.shielded & bit(signal) == 0 && disposition(signal) == Some(libc::SIG_DFL)
     }
 
+    /// Returns `true` if `signal` asks the program to shut down for good.
     fn ends_program(&self, signal: Signal) -> bool {
         self.end_signals.contains(&signal)
             || (Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)))
     }
 
-    /// Reads the signals for the program that have arrived at one of the two descriptors.
+    /// Reads the pending signals from one of the two descriptors, and skips those that concern only
+    /// the supervisor.
     pub fn read(&self, fd: &OwnedFd) -> impl Iterator<Item = Received> {
-        iter::from_fn(|| next(fd)).filter_map(|info| {
+        iter::from_fn(|| read_siginfo(fd)).filter_map(|info| {
             let signal = Signal::from_number(info.ssi_signo as i32)?;
-            (!concerns_receiver_alone(signal, info.ssi_code)).then(|| Received {
+            if concerns_only_supervisor(signal, info.ssi_code) {
+                return None;
+            }
+
+            Some(Received {
                 signal,
                 value: (info.ssi_code == libc::SI_QUEUE).then_some(info.ssi_ptr),
                 by_kernel: info.ssi_code == libc::SI_KERNEL,
@@ -142,11 +159,12 @@ impl SignalQueue {
     }
 }
 
-/// Returns the set of the signals with these numbers, and the set of all others. nix cannot add a
-/// real-time signal to a set.
+/// Returns a set of the given signals and a set of all others. This uses libc because nix cannot
+/// add a real-time signal to a set.
 fn partition(numbers: impl Iterator<Item = i32>) -> (SigSet, SigSet) {
     let mut chosen = *SigSet::empty().as_ref();
     let mut others = *SigSet::all().as_ref();
+
     // SAFETY: both sets are initialised, and the functions refuse an invalid number.
     unsafe {
         for number in numbers {
@@ -165,30 +183,32 @@ fn open_signalfd(signals: &SigSet) -> nix::Result<OwnedFd> {
     super::above_standard(SignalFd::with_flags(signals, flags)?.into())
 }
 
+/// Returns the bit that represents `signal` in a `u128` set.
 fn bit(signal: Signal) -> u128 {
     1 << (signal.number() - 1)
 }
 
-/// Returns the signals in `mask`, or all signals for PID 1, which the kernel protects from default
-/// actions (pid_namespaces(7)).
+/// Returns the signals that are blocked in `mask`. For PID 1 it returns all signals, because the
+/// kernel protects that process from default actions, see pid_namespaces(7).
 fn shielded_signals(mask: &SigSet) -> u128 {
     if nix::unistd::getpid().as_raw() == 1 {
         return u128::MAX;
     }
 
-    let is_blocked = |signal: &Signal| {
-        // SAFETY: the set is initialised, and the function refuses an invalid number.
-        unsafe { libc::sigismember(mask.as_ref(), signal.number()) == 1 }
-    };
-    (1..)
-        .map_while(Signal::from_number)
-        .filter(is_blocked)
-        .map(bit)
-        .sum()
+    let mut shielded = 0;
+    for signal in (1..).map_while(Signal::from_number) {
+        // SAFETY: the set is initialised, and the function rejects an invalid number.
+        let is_blocked = unsafe { libc::sigismember(mask.as_ref(), signal.number()) == 1 };
+        if is_blocked {
+            shielded |= bit(signal);
+        }
+    }
+    shielded
 }
 
 fn disposition(signal: Signal) -> Option<libc::sighandler_t> {
-    // SAFETY: all zeros is a valid value of this plain structure, which the kernel fills in. No action is set.
+    // SAFETY: all zeros is a valid `sigaction` for the kernel to fill in. The new action is null,
+    // so the disposition does not change.
     unsafe {
         let mut action = std::mem::zeroed::<libc::sigaction>();
         let result = libc::sigaction(signal.number(), ptr::null(), &mut action);
@@ -200,59 +220,65 @@ pub fn is_ignored(signal: Signal) -> bool {
     disposition(signal) == Some(libc::SIG_IGN)
 }
 
-/// Stops this process with `signal`, which the caller blocks, and returns when it is continued. The
-/// kernel discards a job-control signal if no shell could continue the process.
+/// Stops this process with `signal`, which the caller must have blocked, and returns when the
+/// process is continued. The kernel discards a job-control signal if no shell could continue the
+/// process.
 pub fn stop_self(signal: Signal) {
     let Ok(signal) = nix::sys::signal::Signal::try_from(signal.number()) else {
         return;
     };
 
+    // The signal stays pending until it is unblocked.
     let set = SigSet::from(signal);
     let _ = nix::sys::signal::raise(signal);
     let _ = set.thread_unblock();
     let _ = set.thread_block();
 }
 
-/// Reads a signal. nix's function would panic if a thread of the application has replaced the descriptor.
-fn next(fd: &OwnedFd) -> Option<libc::signalfd_siginfo> {
-    // SAFETY: the structure consists of numbers, and the kernel writes no more than its size.
+/// Reads one signal from a signalfd. nix's wrapper would panic if one of the application's threads
+/// had replaced the descriptor.
+fn read_siginfo(fd: &OwnedFd) -> Option<libc::signalfd_siginfo> {
+    // SAFETY: the structure contains only integers, and the kernel writes no more than its size.
     unsafe {
         let mut info = std::mem::zeroed::<libc::signalfd_siginfo>();
-        let read = libc::read(fd.as_raw_fd(), (&raw mut info).cast(), size_of_val(&info));
-        (read == size_of_val(&info) as isize).then_some(info)
+        let length = libc::read(fd.as_raw_fd(), (&raw mut info).cast(), size_of_val(&info));
+        (length == size_of_val(&info) as isize).then_some(info)
     }
 }
 
-/// Returns the pid of the process that sent a signal, if its `si_code` says that a process did (sigaction(2)).
+/// Returns the pid of the process that sent a signal, if its `si_code` says that a process did
+/// (sigaction(2)).
 fn sender(code: i32, pid: u32) -> Option<Pid> {
-    let names_sender = [libc::SI_USER, libc::SI_QUEUE, libc::SI_TKILL].contains(&code);
-    i32::try_from(pid)
-        .ok()
-        .filter(|&pid| names_sender && pid > 0)
-        .map(Pid::from_raw)
+    if ![libc::SI_USER, libc::SI_QUEUE, libc::SI_TKILL].contains(&code) {
+        return None;
+    }
+
+    // The pid is 0 if the sender is outside our PID namespace.
+    let pid = i32::try_from(pid).ok()?;
+    (pid > 0).then_some(Pid::from_raw(pid))
 }
 
-/// Returns `true` if the signal comes from a child, a timer or a resource limit of the supervisor itself.
-fn concerns_receiver_alone(signal: Signal, code: i32) -> bool {
-    let own = [
+/// Returns `true` if the signal was caused by one of the supervisor's own children, timers or
+/// resource limits.
+fn concerns_only_supervisor(signal: Signal, code: i32) -> bool {
+    let timers_and_limits = [
         Signal::ALRM,
         Signal::VTALRM,
         Signal::PROF,
         Signal::XCPU,
         Signal::XFSZ,
     ];
-    signal == Signal::CHLD
-        || code == libc::SI_TIMER
-        || own.contains(&signal) && code == libc::SI_KERNEL
+    let is_timer_or_limit = code == libc::SI_KERNEL && timers_and_limits.contains(&signal);
+
+    signal == Signal::CHLD || code == libc::SI_TIMER || is_timer_or_limit
 }
 
-/// Sends a signal to the process with this pid. A `ProcessHandle` is safer: another process may
-/// have got the pid by now.
+/// Sends a signal to a pid. Prefer a `ProcessHandle`, because the pid may have been reused.
 ///
 /// # Errors
-/// The errors of kill(2): the signal did not arrive.
+/// The errors of kill(2).
 pub fn kill(process: Pid, signal: Signal) -> nix::Result<()> {
-    // SAFETY: kill touches no memory of ours.
+    // SAFETY: the call takes no pointers.
     Errno::result(unsafe { libc::kill(process.as_raw(), signal.number()) }).map(drop)
 }
 
@@ -260,14 +286,14 @@ pub fn send_to_self(signal: Signal) {
     let _ = kill(nix::unistd::getpid(), signal);
 }
 
-/// Sends a signal with a value, see sigqueue(3).
+/// Sends a signal with an accompanying value.
 ///
 /// # Errors
-/// The errors of sigqueue(3): the signal did not arrive.
+/// The errors of sigqueue(3).
 pub fn queue(process: Pid, signal: Signal, value: u64) -> nix::Result<()> {
     let value = libc::sigval {
         sival_ptr: ptr::without_provenance_mut(value as usize),
     };
-    // SAFETY: sigqueue touches no memory of ours; the value is passed as the number that it came as.
+    // SAFETY: the pointer in `value` is passed on as an integer and never dereferenced.
     Errno::result(unsafe { libc::sigqueue(process.as_raw(), signal.number(), value) }).map(drop)
 }

@@ -19,14 +19,14 @@ use super::{clock, proc};
 use crate::signal::Pid;
 use crate::time::MonotonicTime;
 
-/// The most threads in a snapshot.
+/// The maximum number of threads in a snapshot.
 const MAX_THREADS: usize = 64;
 
 /// The threads of a process, with the main thread first.
 #[derive(Debug, Clone, Default)]
 pub struct Snapshot {
     pub threads: Vec<Thread>,
-    /// The number of threads that the process has, which may be more.
+    /// The number of threads in the process, which can exceed `threads.len()`.
     pub total: usize,
 }
 
@@ -82,7 +82,7 @@ pub fn take(process: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
 
     if reader.total > 1 {
         let directory = CString::new(format!("/proc/{process}/task")).ok()?;
-        for id in proc::iterate_numbers(&directory).filter(|&id| id != process.as_raw()) {
+        for id in proc::iter_numeric_entries(&directory).filter(|&id| id != process.as_raw()) {
             if threads.len() == threads.capacity() || clock::now() >= deadline {
                 break;
             }
@@ -95,10 +95,11 @@ pub fn take(process: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
     })
 }
 
+/// Reads the files in /proc/PID/task for one process.
 struct Reader {
     process: Pid,
     has_exec_update_lock: bool,
-    /// The number of threads, as the latest `status` has it.
+    /// The number of threads according to the most recently read `status` file.
     total: usize,
 }
 
@@ -119,7 +120,7 @@ impl Reader {
         // execve(2) takes the lock after the other threads are gone. Until it has switched to an
         // empty address space it sleeps uninterruptibly, and it unlocks before it maps the program.
         let is_outside_exec =
-            self.total > 1 || (thread.state == 'S' && !proc::is_without_code(&status));
+            self.total > 1 || (thread.state == 'S' && !proc::is_mid_exec(&status));
 
         match thread.state {
             'R' => thread.cpu_time = self.cpu_time(id),
@@ -145,18 +146,14 @@ impl Reader {
     }
 
     fn cpu_time(&self, thread: i32) -> Option<Duration> {
-        let ns = self
-            .read(thread, "schedstat")?
-            .split(' ')
-            .next()?
-            .parse()
-            .ok()?;
+        let schedstat = self.read(thread, "schedstat")?;
+        let ns = schedstat.split(' ').next()?.parse().ok()?;
         // A kernel that keeps no such statistics shows zeros.
         (ns > 0).then(|| Duration::from_nanos(ns))
     }
 
     fn wait_channel(&self, thread: i32) -> Option<String> {
-        // Without the name of a function, the file has a number, which may be an address.
+        // If the kernel cannot name the function, the file holds a number, which may be an address.
         let text = self.read(thread, "wchan")?;
         text.starts_with(|first: char| !first.is_ascii_digit())
             .then_some(text)
@@ -164,6 +161,7 @@ impl Reader {
 
     fn call(&self, thread: i32) -> Option<Call> {
         let (number, first_argument) = parse_syscall(&self.read(thread, "syscall")?)?;
+
         if let Some(&(_, name)) = DESCRIPTOR_CALLS.iter().find(|(known, _)| *known == number) {
             let fd = first_argument as i32;
             return Some(Call::OnDescriptor {
@@ -172,10 +170,12 @@ impl Reader {
                 kind: self.kind_of(thread, fd),
             });
         }
+
         let (_, call) = WAITING_CALLS.iter().find(|(known, _)| *known == number)?;
         Some(call.clone())
     }
 
+    /// Returns what kind of file a descriptor refers to, such as "pipe".
     fn kind_of(&self, thread: i32, fd: i32) -> Option<&'static str> {
         let target = fs::read_link(format!("/proc/{}/task/{thread}/fd/{fd}", self.process)).ok()?;
         let target = target.as_os_str().as_encoded_bytes();
@@ -186,8 +186,8 @@ impl Reader {
     }
 }
 
-/// Returns `true` from Linux 5.7 on. Before, `syscall` waits for the whole of an execve(2) by any
-/// thread, including the search for the file.
+/// Returns `true` on Linux 5.7 and later. On older kernels, reading `syscall` blocks for the whole
+/// of any thread's execve(2), including the path lookup.
 fn has_exec_update_lock() -> bool {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let numbers = release
@@ -199,6 +199,7 @@ fn has_exec_update_lock() -> bool {
 /// Returns the number and the first argument from the text of a `syscall` file, see
 /// proc_pid_syscall(5).
 fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
+    // The number is followed by six arguments, the stack pointer and the program counter.
     let mut fields = text.split_ascii_whitespace();
     let number = fields.next()?.parse().ok()?;
     let mut registers =
@@ -206,7 +207,8 @@ fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
     let first_argument = registers.next()?;
     let stack_pointer = registers.nth(5)?;
 
-    // A 32-bit program on a 64-bit kernel has other numbers. Its stack gives it away.
+    // A 32-bit program on a 64-bit kernel uses different system call numbers. It can be recognised
+    // by its stack pointer.
     let is_64_bit = stack_pointer > u32::MAX.into();
     (is_64_bit == cfg!(target_pointer_width = "64")).then_some((number, first_argument))
 }
@@ -275,37 +277,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn system_call_is_read_only_from_a_program_of_the_same_word_size() {
-        let line = |stack| format!("4 0x9 0x0 0x0 0x0 0x0 0x0 {stack} 0x401000\n");
-        let [narrow, wide] =
-            ["0xffd01000", "0x7ffc00001000"].map(|stack| parse_syscall(&line(stack)));
-        let (own, foreign) = if cfg!(target_pointer_width = "64") {
-            (wide, narrow)
+    fn system_call_is_parsed_only_for_a_program_of_the_same_word_size() {
+        let parse_with_stack =
+            |stack| parse_syscall(&format!("4 0x9 0x0 0x0 0x0 0x0 0x0 {stack} 0x401000\n"));
+        let (native_stack, foreign_stack) = if cfg!(target_pointer_width = "64") {
+            ("0x7ffc00001000", "0xffd01000")
         } else {
-            (narrow, wide)
+            ("0xffd01000", "0x7ffc00001000")
         };
-        assert_eq!((own, foreign), (Some((4, 9)), None));
 
+        assert_eq!(parse_with_stack(native_stack), Some((4, 9)));
+        assert_eq!(parse_with_stack(foreign_stack), None);
+    }
+
+    #[test]
+    fn thread_outside_a_system_call_has_none() {
         for text in ["running\n", "-1 0x7ffc00001000 0x401000\n", ""] {
             assert_eq!(parse_syscall(text), None, "{text:?}");
         }
     }
 
     #[test]
-    fn snapshot_that_is_out_of_time_has_only_the_main_thread() {
-        let (_stop, stopped) = std::sync::mpsc::channel::<()>();
-        std::thread::spawn(move || stopped.recv());
+    fn snapshot_past_its_deadline_has_only_the_main_thread() {
+        // Keep a second thread alive until the end of the test.
+        let (_sender, receiver) = std::sync::mpsc::channel::<()>();
+        std::thread::spawn(move || receiver.recv());
 
         let snapshot = take(Pid::this(), clock::now()).unwrap();
+
+        let ids: Vec<i32> = snapshot.threads.iter().map(|thread| thread.id).collect();
         assert!(snapshot.total > 1);
-        assert_eq!(
-            snapshot
-                .threads
-                .iter()
-                .map(|thread| thread.id)
-                .collect::<Vec<_>>(),
-            [Pid::this().as_raw()]
-        );
+        assert_eq!(ids, [Pid::this().as_raw()]);
+    }
+
+    #[test]
+    fn missing_process_has_no_snapshot() {
         assert!(take(Pid::from_raw(-1), clock::now()).is_none());
     }
 }

@@ -1,7 +1,7 @@
-//! The standard error of the program, which the supervisor shares with the instance.
+//! The program's standard error, which the supervisor shares with the instance.
 //!
-//! Standard error may be any kind of file, a socket, or closed. Its flags belong to the application as well, so this
-//! library cannot set `O_NONBLOCK`.
+//! It can be any kind of file, a socket, or closed. Its file status flags are shared with the
+//! application, so the library must not set `O_NONBLOCK`.
 
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
@@ -13,86 +13,100 @@ use super::fork::HelperNeeds;
 use super::{large_file, priority, process, signals};
 use crate::signal::{Pid, Signal};
 
-/// The device and the inode number of the file that was standard error when the library was loaded.
-static AT_START: OnceLock<Option<(u64, u64)>> = OnceLock::new();
+/// The device and inode number of standard error when the library was loaded.
+static IDENTITY_AT_LOAD: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
 pub(super) fn remember() {
-    AT_START.get_or_init(identity);
+    IDENTITY_AT_LOAD.get_or_init(identity);
 }
 
-/// Returns the device and the inode number of standard error. `None` if it is closed.
+/// Returns the device and inode number of standard error, or `None` if it is closed.
 pub fn identity() -> Option<(u64, u64)> {
-    large_file::stat(&std::io::stderr())
-        .ok()
-        .map(|stat| (stat.st_dev, stat.st_ino))
+    let stat = large_file::stat(&std::io::stderr()).ok()?;
+    Some((stat.st_dev, stat.st_ino))
 }
 
-/// Returns `true` if standard error is this file, in the form of `JOURNAL_STREAM` (systemd.exec(5)).
+/// Returns `true` if `file` identifies standard error. It has the form `device:inode`, like
+/// `JOURNAL_STREAM` in systemd.exec(5).
 pub fn is(file: &[u8]) -> bool {
     identity().is_some_and(|(device, inode)| format!("{device}:{inode}").as_bytes() == file)
 }
 
-/// Returns `true` if standard error is the same file as when the library was loaded. Returns `false` if the program has
-/// opened a file of its own in its place.
+/// Returns `true` if standard error is still the file that it was when the library was loaded, and
+/// `false` if the program has closed or replaced it.
 pub fn is_as_at_start() -> bool {
-    identity().is_some_and(|file| AT_START.get() == Some(&Some(file)))
+    identity().is_some_and(|file| IDENTITY_AT_LOAD.get() == Some(&Some(file)))
 }
 
-/// The length of the longest log line, in bytes. A pipe takes so many in one piece (`PIPE_BUF` in pipe(7)).
-const LONGEST: usize = 4096;
+/// The maximum length of a log line, in bytes. Writes of up to this size to a pipe are atomic, see
+/// `PIPE_BUF` in pipe(7).
+const MAX_LINE_LENGTH: usize = 4096;
 
-/// Forks the log writer, a process that runs [`write_lines`], so that the supervisor never waits for standard error.
-/// The log writer exits with the supervisor.
+/// Forks the log writer, a process that runs [`write_lines`], so that the supervisor never waits
+/// for standard error. The log writer exits with the supervisor.
 ///
 /// # Errors
 /// The errors of fork(2).
 pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
     let supervisor = process::own_pid();
     let kept = [libc::STDERR_FILENO, lines.as_raw_fd()];
+
     process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, || {
         priority::restore();
         process::signal_on_death_of_parent(Some(Signal::KILL));
-        // The supervisor may have exited before the line above.
+
+        // If the supervisor has already exited, the parent-death signal will never be sent.
         if process::parent().is_none_or(|parent| parent == supervisor) {
             write_lines(lines, PollTimeout::NONE);
         }
     })
 }
 
-/// Writes the log lines that arrive on `lines` to standard error, until the other end of `lines` is closed. A line that
-/// standard error does not take within `patience` is lost, and the next line is preceded by one that says so.
-pub fn write_lines(lines: &OwnedFd, patience: PollTimeout) {
-    let mut line = [0; LONGEST];
-    let mut is_missing = false;
+/// Copies log lines from `lines` to standard error until the other end of `lines` is closed.
+///
+/// A line is dropped if standard error does not accept it within `timeout`. The next line is then
+/// preceded by a notice about the gap.
+pub fn write_lines(lines: &OwnedFd, timeout: PollTimeout) {
+    const GAP_NOTICE: &[u8] = b"sam: lines are missing here, which could not be written\n";
+
+    let mut line = [0; MAX_LINE_LENGTH];
+    let mut has_gap = false;
     while let Ok(length @ 1..) = nix::unistd::read(lines, &mut line) {
-        is_missing = is_missing
-            && write(
-                b"sam: lines are missing here, which could not be written\n",
-                patience,
-            )
-            .is_err();
-        is_missing = is_missing || write(&line[..length], patience).is_err();
+        if has_gap {
+            has_gap = write(GAP_NOTICE, timeout).is_err();
+        }
+        if !has_gap {
+            has_gap = write(&line[..length], timeout).is_err();
+        }
     }
 }
 
-/// Writes a line to standard error. Gives up if standard error takes no data for the time `patience`. The caller has
-/// blocked all signals.
+/// Writes a line to standard error, and gives up if it accepts no data within `timeout`. The caller
+/// must have all signals blocked.
 ///
 /// # Errors
-/// `EAGAIN` if standard error takes no data, or the error of write(2). A part of the line may be written.
-pub fn write(mut line: &[u8], patience: PollTimeout) -> nix::Result<()> {
-    // SAFETY: the number is not -1. The application may have closed the descriptor, but the calls below only pass the
-    // number to the kernel, and then fail with EBADF. std borrows descriptor 2 in the same way (AsFd for Stderr).
+/// `EAGAIN` on a timeout, or the error of write(2). Part of the line may have been written.
+pub fn write(mut line: &[u8], timeout: PollTimeout) -> nix::Result<()> {
+    // SAFETY: the number is not -1. The application may have closed the descriptor, but the calls
+    // below only pass the number to the kernel, and then fail with EBADF. std borrows descriptor 2
+    // in the same way (AsFd for Stderr).
     let stderr = unsafe { BorrowedFd::borrow_raw(libc::STDERR_FILENO) };
+
     while !line.is_empty() {
-        if poll(&mut [PollFd::new(stderr, PollFlags::POLLOUT)], patience)? == 0 {
+        let ready = poll(&mut [PollFd::new(stderr, PollFlags::POLLOUT)], timeout)?;
+        if ready == 0 {
             return Err(Errno::EAGAIN);
         }
+
         match nix::unistd::write(stderr, line) {
             Ok(written) => line = &line[written..],
-            // The application has set O_NONBLOCK, and another process was faster.
+            // The application has set O_NONBLOCK, and another writer has filled the buffer since
+            // the poll.
             Err(Errno::EAGAIN) => {}
-            Err(errno) => return Err(signals::forget_signal_of(errno)),
+            Err(errno) => {
+                signals::discard_signal_raised_with(errno);
+                return Err(errno);
+            }
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The tests of `make models`, which run with loom's memory.
+//! The loom models that `make models` runs.
 
 pub mod doubles;
 mod models;

@@ -1,4 +1,4 @@
-//! Threads: whether the process has any, the one that the library starts, and cancellation.
+//! Threads: detecting them, starting the library's own, and controlling cancellation.
 
 use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicPtr, AtomicU8, Ordering::Relaxed};
 
 use super::proc;
 
-// SAFETY: the functions refuse an invalid number, and write only to `before`.
+// SAFETY: the functions reject invalid arguments, and write only to `before`.
 unsafe extern "C-unwind" {
-    // A thread with a pending cancellation request may be terminated in these functions, so the C library may unwind from them.
+    // These functions can act on a pending cancellation request, in which case the C library
+    // unwinds out of them.
     safe fn pthread_setcancelstate(state: c_int, before: &mut c_int) -> c_int;
     safe fn pthread_setcanceltype(kind: c_int, before: &mut c_int) -> c_int;
     safe fn pthread_testcancel();
@@ -20,8 +21,9 @@ const CANCEL_ENABLE: c_int = 0;
 const CANCEL_DISABLE: c_int = 1;
 const CANCEL_DEFERRED: c_int = 0;
 
-/// The stack size to try first, or `None` for the C library's default. glibc follows `RLIMIT_STACK`,
-/// which is usually 8 MiB. musl's default of 128 KiB is too small for many callbacks.
+/// The stack size to try first, or `None` for the C library's default. glibc follows
+/// `RLIMIT_STACK`, which is usually 8 MiB. musl's default of 128 KiB is too small for many
+/// callbacks.
 const PREFERRED_STACK: Option<usize> = if cfg!(target_env = "musl") {
     Some(8 * 1024 * 1024)
 } else {
@@ -32,11 +34,11 @@ const PREFERRED_STACK: Option<usize> = if cfg!(target_env = "musl") {
 /// `MCL_FUTURE`, a whole stack counts against `RLIMIT_MEMLOCK`, which is usually 8 MiB, too.
 const SMALLER_STACKS: [usize; 2] = [256 * 1024, 32 * 1024];
 
-/// The flag by which glibc says that the process has never had a second thread
-/// (<sys/single_threaded.h>). Null in static programs, before glibc 2.32, and with musl.
+/// glibc's flag that the process has never had a second thread, see <sys/single_threaded.h>. Null
+/// in static programs, before glibc 2.32, and with musl.
 static SINGLE_THREADED: AtomicPtr<AtomicU8> = AtomicPtr::new(ptr::null_mut());
 
-/// Looks up the flag for [`has_always_been_alone`]. Must not be called in a signal handler.
+/// Looks up the flag for [`was_always_single_threaded`]. Must not be called in a signal handler.
 pub fn look_up_symbols() {
     // SAFETY: the name is a C string.
     let flag = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) };
@@ -44,35 +46,39 @@ pub fn look_up_symbols() {
 }
 
 /// Returns `true` if the process is known never to have had a second thread. Makes no system call.
-pub fn has_always_been_alone() -> bool {
-    // SAFETY: the flag is a byte of the C library, which is never unloaded, and changes only while there is one thread.
+pub fn was_always_single_threaded() -> bool {
+    // SAFETY: the pointer is null or points to a byte in the C library, which is never unloaded.
+    // That byte only changes while there is a single thread.
     let flag = unsafe { SINGLE_THREADED.load(Relaxed).as_ref() };
     flag.is_some_and(|flag| flag.load(Relaxed) != 0)
 }
 
 /// Returns `true` if the calling thread is known to be the only one of its process.
 pub fn is_alone() -> bool {
-    has_always_been_alone() || proc::threads().len() == 1
+    was_always_single_threaded() || proc::threads().len() == 1
 }
 
-/// Keeps the calling thread from being cancelled (pthread_cancel(3)) until [`end`](Uncancelled::end) is called.
+/// Disables cancellation of the calling thread (pthread_cancel(3)) until [`end`](Uncancelled::end)
+/// is called.
 #[derive(Debug)]
 #[must_use = "the thread cannot be cancelled until end() is called"]
 pub struct Uncancelled {
     state: c_int,
     kind: c_int,
-    /// The state is that of one thread, so this type is neither `Send` nor `Sync`.
+    /// The cancellation state is per thread, so this type is neither `Send` nor `Sync`.
     _thread: PhantomData<*const ()>,
 }
 
 impl Uncancelled {
     #[inline(never)] // `sam_hc_send` would save registers for it on its fast path
     pub fn begin() -> Uncancelled {
-        // The C library cancels an asynchronously cancellable thread with a signal, which may arrive just after this
-        // call. Its handler checks only the type and not the state (glibc 2.36), so the type changes first.
-        let (mut kind, mut state) = (CANCEL_DEFERRED, CANCEL_ENABLE);
+        // Change the type before the state. Asynchronous cancellation is delivered by a signal that
+        // may arrive just after this call, and its handler checks only the type (glibc 2.36).
+        let mut kind = CANCEL_DEFERRED;
+        let mut state = CANCEL_ENABLE;
         pthread_setcanceltype(CANCEL_DEFERRED, &mut kind);
         pthread_setcancelstate(CANCEL_DISABLE, &mut state);
+
         Uncancelled {
             state,
             kind,
@@ -80,8 +86,10 @@ impl Uncancelled {
         }
     }
 
-    /// Allows the cancellation of the thread again. If a cancellation is pending, the thread may be terminated in this call: the
-    /// C library unwinds it, and the caller must have nothing left to drop. So this is no destructor.
+    /// Restores the previous cancellation state and type.
+    ///
+    /// If a cancellation is pending, the C library may unwind the thread from within this call, so
+    /// the caller must have nothing left to drop. That is why this is not a destructor.
     #[inline(never)]
     pub fn end(self) {
         pthread_setcancelstate(self.state, &mut 0);
@@ -92,10 +100,10 @@ impl Uncancelled {
     }
 }
 
-/// Runs `body`, which is code of the application, in a thread of the library. The thread can be cancelled meanwhile.
+/// Runs application code on one of the library's threads, with cancellation enabled.
 ///
-/// The C library cancels a thread by unwinding it, which aborts the process in a frame that has something to drop. The
-/// `Copy` bounds ensure that this frame has nothing, whatever the compiler optimises.
+/// The C library cancels a thread by unwinding it, which aborts the process if a frame has anything
+/// to drop. The `Copy` bounds guarantee that this frame does not, regardless of optimisation.
 pub fn cancellable<T: Copy>(body: impl FnOnce() -> T + Copy) -> T {
     pthread_setcancelstate(CANCEL_ENABLE, &mut 0);
     let result = body();
@@ -103,8 +111,11 @@ pub fn cancellable<T: Copy>(body: impl FnOnce() -> T + Copy) -> T {
     result
 }
 
-/// Starts a thread that runs `body`. The thread can be cancelled only in [`cancellable`]. Returns an `errno` if it
-/// fails.
+/// Starts a detached thread that runs `body`. The thread can only be cancelled inside
+/// [`cancellable`].
+///
+/// # Errors
+/// The error number from pthread_create(3).
 pub fn spawn_detached(body: fn()) -> Result<(), i32> {
     let mut result = spawn_with_stack(body, PREFERRED_STACK);
     for size in SMALLER_STACKS {
@@ -118,14 +129,16 @@ pub fn spawn_detached(body: fn()) -> Result<(), i32> {
 fn spawn_with_stack(body: fn(), stack_size: Option<usize>) -> Result<(), i32> {
     extern "C-unwind" fn run(body: *mut c_void) -> *mut c_void {
         pthread_setcancelstate(CANCEL_DISABLE, &mut 0);
-        // SAFETY: spawn_with_stack converted a fn() to this pointer. Both have the same size on Linux.
+        // SAFETY: spawn_with_stack converted a fn() to this pointer. Both have the same size on
+        // Linux.
         let body = unsafe { std::mem::transmute::<*mut c_void, fn()>(body) };
         body();
         ptr::null_mut()
     }
 
-    // SAFETY: this changes the ABI from C-unwind to C, as the type in the libc crate demands. Both call in the same
-    // way, and the C library, which may unwind the function when the thread exits, calls it as C code.
+    // SAFETY: the libc crate requires the "C" ABI, which has the same calling convention as
+    // "C-unwind". Only the C library calls the function, and it may unwind it when the thread
+    // exits.
     let run = unsafe {
         std::mem::transmute::<
             extern "C-unwind" fn(*mut c_void) -> *mut c_void,
@@ -135,16 +148,23 @@ fn spawn_with_stack(body: fn(), stack_size: Option<usize>) -> Result<(), i32> {
 
     let mut attributes = MaybeUninit::uninit();
     let mut thread = MaybeUninit::uninit();
-    // SAFETY: the attributes are initialised before their use, and destroyed after it. The thread gets its only
-    // argument by value, and is detached once, after pthread_create has stored its id.
+    // SAFETY: the attributes are initialised before their use, and destroyed after it. The thread
+    // gets its only argument by value, and is detached once, after pthread_create has stored its
+    // id.
     unsafe {
-        let mut chosen = ptr::null();
+        let mut attributes_ptr = ptr::null();
         if let Some(size) = stack_size {
             libc::pthread_attr_init(attributes.as_mut_ptr());
             libc::pthread_attr_setstacksize(attributes.as_mut_ptr(), size);
-            chosen = attributes.as_ptr();
+            attributes_ptr = attributes.as_ptr();
         }
-        let errno = libc::pthread_create(thread.as_mut_ptr(), chosen, run, body as *mut c_void);
+
+        let errno = libc::pthread_create(
+            thread.as_mut_ptr(),
+            attributes_ptr,
+            run,
+            body as *mut c_void,
+        );
         if stack_size.is_some() {
             libc::pthread_attr_destroy(attributes.as_mut_ptr());
         }

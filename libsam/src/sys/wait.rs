@@ -12,10 +12,10 @@ pub enum ChildChange {
     Stopped(Signal),
 }
 
-/// Returns the next child that has exited or stopped: its pid, its real user id and the change. Reaps the child if it
-/// has exited. Returns `None` if no child has changed.
+/// Returns the pid, the real user id and the change of the next child that has exited or stopped,
+/// or `None` if there is no such child. A child that has exited is reaped.
 pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
-    let info = wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
+    let info = try_wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
     // SAFETY: waitid(2) has filled in these fields, or has left them 0.
     let (pid, user, status, code) =
         unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
@@ -37,47 +37,48 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     Some((Pid::from_raw(pid), user, change))
 }
 
-/// Returns `true` if `child` has exited, or any child with the kind `P_ALL`. Does not reap the child.
+/// Returns `true` if a child that matches `id_type` and `id` has exited, without reaping it.
 ///
 /// # Errors
-/// `ECHILD` if the calling process has no such child.
-fn look_at_children(kind: libc::idtype_t, child: libc::id_t) -> nix::Result<bool> {
-    wait(kind, child, libc::WNOWAIT).map(|info| info.si_signo != 0)
+/// `ECHILD` if no child matches.
+fn has_exited(id_type: libc::idtype_t, id: libc::id_t) -> nix::Result<bool> {
+    let info = try_wait(id_type, id, libc::WNOWAIT)?;
+    Ok(info.si_signo != 0)
 }
 
-/// Calls waitid(2) without waiting. The result is all zeros if there is no news. nix's function fails for real-time signals.
-fn wait(kind: libc::idtype_t, child: libc::id_t, options: i32) -> nix::Result<libc::siginfo_t> {
-    // SAFETY: info is plain data that the kernel fills in.
+/// Calls waitid(2) without blocking. The result is all zeros if no child has changed state.
+///
+/// nix's wrapper is not used because it fails for a child that was killed by a real-time signal.
+fn try_wait(id_type: libc::idtype_t, id: libc::id_t, options: i32) -> nix::Result<libc::siginfo_t> {
+    let options = options | libc::WEXITED | libc::WNOHANG;
+
+    // SAFETY: all zeros is a valid `siginfo_t`, and `info` is valid for writes during the call.
     unsafe {
         let mut info = std::mem::zeroed();
-        Errno::result(libc::waitid(
-            kind,
-            child,
-            &mut info,
-            options | libc::WEXITED | libc::WNOHANG,
-        ))?;
+        Errno::result(libc::waitid(id_type, id, &mut info, options))?;
         Ok(info)
     }
 }
 
-/// Returns `true` if this process has a child, which may have exited and not be reaped yet.
+/// Returns `true` if this process has any children, including zombies.
 pub fn has_children() -> bool {
-    look_at_children(libc::P_ALL, 0).is_ok()
+    has_exited(libc::P_ALL, 0).is_ok()
 }
 
-/// Returns `true` if a child has exited and is not reaped yet.
+/// Returns `true` if a child has exited but has not been reaped yet.
 pub fn has_zombie() -> bool {
-    look_at_children(libc::P_ALL, 0) == Ok(true)
+    has_exited(libc::P_ALL, 0) == Ok(true)
 }
 
 /// Returns `true` if `child` is a child of this process and has not exited.
 pub fn is_alive(child: Pid) -> bool {
-    look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Ok(false)
+    has_exited(libc::P_PID, child.as_raw() as libc::id_t) == Ok(false)
 }
 
-/// Returns `true` if `child` is no longer a child of this process, because another thread has reaped it.
+/// Returns `true` if `child` is no longer a child of this process, because another thread has
+/// reaped it.
 pub fn is_reaped_by_another(child: Pid) -> bool {
-    look_at_children(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
+    has_exited(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
 }
 
 /// Waits for `child` to exit, without a timeout, and reaps it.

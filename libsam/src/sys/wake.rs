@@ -1,4 +1,4 @@
-//! Waking another thread or process: one that waits for a counter, or one that sleeps in poll(2).
+//! Ways to wake another thread or process, whether it waits on a counter or sleeps in poll(2).
 
 use std::os::fd::{BorrowedFd, IntoRawFd, OwnedFd, RawFd};
 use std::time::Duration;
@@ -10,14 +10,15 @@ use super::atomic::{AtomicU32, Ordering};
 use super::{clock, futex, large_file};
 use crate::time::MonotonicTime;
 
-/// A counter of events, in a word that other processes may share.
+/// An event counter in a word that may be shared between processes.
 ///
-/// Read the count, then check your condition, then wait until the count has changed. So no event is missed between
-/// check and wait.
+/// To wait for a condition, read the count, check the condition, and then wait for the count to
+/// change. That way, an event between the check and the wait is not missed.
 #[derive(Debug, Clone, Copy)]
 pub struct EventCount<'a>(pub &'a AtomicU32);
 
 impl EventCount<'_> {
+    /// Increments the count and wakes all waiters.
     pub fn notify(self) {
         self.0.fetch_add(1, Ordering::Release);
         futex::wake_all(self.0);
@@ -27,20 +28,20 @@ impl EventCount<'_> {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Sleeps until the count is no longer `seen`. Returns `false` if it still is at `deadline`.
+    /// Sleeps until the count differs from `seen`. Returns `false` if `deadline` passes first.
     pub fn wait(self, seen: u32, deadline: Option<MonotonicTime>) -> bool {
         while self.count() == seen {
-            let left = deadline.map(|deadline| deadline.saturating_since(clock::now()));
-            if left == Some(Duration::ZERO) {
+            let remaining = deadline.map(|deadline| deadline.saturating_since(clock::now()));
+            if remaining == Some(Duration::ZERO) {
                 return false;
             }
-            futex::wait(self.0, seen, left);
+            futex::wait(self.0, seen, remaining);
         }
         true
     }
 }
 
-/// A descriptor by which one process wakes another one that sleeps in poll(2), see eventfd(2).
+/// An eventfd(2) through which one process wakes another that sleeps in poll(2).
 #[derive(Debug)]
 pub struct EventFdWaker(pub OwnedFd);
 
@@ -51,10 +52,12 @@ impl EventFdWaker {
     }
 
     pub fn wake(&self) {
-        // Fails only if the kernel's counter would exceed 2^64 - 2. The descriptor is readable then.
+        // This fails only if the counter would overflow, and then the descriptor is already
+        // readable.
         let _ = nix::unistd::write(&self.0, &1_u64.to_ne_bytes());
     }
 
+    /// Consumes all pending wake-ups.
     pub fn drain(&self) {
         let _ = nix::unistd::read(&self.0, &mut [0; 8]);
     }
@@ -62,11 +65,13 @@ impl EventFdWaker {
 
 /// The sending end of a socket pair, which wakes the process that polls the other end.
 ///
-/// This end lives in the application, which may close it and reuse its number. So it is verified
-/// before each use, and never closed. All eventfds share one inode, and could not be verified.
+/// This end lives in the application, which may close it and reuse its number. It is therefore
+/// verified before each use, and not closed on drop. An eventfd could not be verified, because all
+/// eventfds share one inode.
 #[derive(Debug, Clone, Copy)]
 pub struct SocketWaker {
     fd: RawFd,
+    /// The device and inode number of the socket.
     identity: (u64, u64),
 }
 
@@ -87,19 +92,21 @@ impl SocketWaker {
         Ok((waker, receiver))
     }
 
-    /// Returns `false` if the application has closed the socket.
+    /// Wakes the other process. Returns `false` if that fails, for example because the application
+    /// has closed the socket.
     pub fn wake(self) -> bool {
         let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
         self.is_open() && socket::send(self.fd, &[0], flags).is_ok()
     }
 
-    /// Closes the socket, if no instance has come into being that needs it.
+    /// Closes the socket. Call this only if no instance was started that could use it.
     pub fn close(self) {
         if self.is_open() {
             let _ = nix::unistd::close(self.fd);
         }
     }
 
+    /// Returns `true` if the descriptor still refers to our socket.
     fn is_open(self) -> bool {
         // SAFETY: the number is not -1. If it is closed, fstat(2) fails with EBADF.
         let fd = unsafe { BorrowedFd::borrow_raw(self.fd) };

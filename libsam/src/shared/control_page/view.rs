@@ -1,11 +1,11 @@
-//! The format of the control page: memory that an instance shares with its supervisor. sam-status only reads the page.
+//! The layout of the control page, and a decoded copy of it for the supervisor and sam-status.
 
 use std::{fs::File, os::unix::fs::FileExt};
 
 use crate::time::MonotonicTime;
 use crate::wrapper::{Condition, ExitReport};
 
-/// The phase of health checking that the instance last entered by a call of the library.
+/// The phase of health checking, which the instance changes by calling the library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Phase {
     Registered = 0,
@@ -18,37 +18,34 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The number of low bits of a word that contain the phase. The other bits contain the time in ns.
+    /// The number of low bits that hold the phase. The rest of the word is a timestamp in ns.
     const BITS: u32 = 3;
 
-    /// Packs this phase and the time `now` at which it begins into one word for the control page. So the supervisor
-    /// reads both in a single step.
+    /// Packs this phase and its start time into one word, so that the supervisor reads both
+    /// atomically.
     pub fn since(self, now: MonotonicTime) -> u64 {
         (now.as_ns() << Phase::BITS) | self as u64
     }
 
-    /// Returns the phase in the low bits of a word of the control page. A number that stands for no phase, which only a
-    /// hostile instance stores, counts as `Finalized`.
-    pub(super) fn of(word: u64) -> Phase {
-        let phases = [
-            Phase::Registered,
-            Phase::Started,
-            Phase::Stopped,
-            Phase::Finalized,
-            Phase::Waiting,
-        ];
-        phases
-            .get(word as usize % (1 << Phase::BITS))
-            .copied()
-            .unwrap_or(Phase::Finalized)
+    /// Extracts the phase from a word made by [`since`](Self::since). An invalid number, which only
+    /// a hostile instance would store, counts as `Finalized`.
+    pub(super) fn from_word(word: u64) -> Phase {
+        match word & ((1 << Phase::BITS) - 1) {
+            0 => Phase::Registered,
+            1 => Phase::Started,
+            2 => Phase::Stopped,
+            4 => Phase::Waiting,
+            _ => Phase::Finalized,
+        }
     }
 }
 
-/// The index of each 64-bit word on the control page. The heartbeats have a cache line of their own.
+/// The index of each 64-bit word on the control page. The heartbeats have a cache line of their
+/// own.
 #[derive(Clone, Copy)]
 pub enum Word {
     Heartbeat = 0,
-    /// The oldest of the last heartbeats of all workers. 0: there are no workers.
+    /// The last heartbeat of the slowest worker, or 0 if there are no workers.
     WorkerHeartbeat = 1,
     /// The first of four words with the name of that worker.
     WorkerName = 2,
@@ -66,25 +63,25 @@ pub enum Word {
     Adopted = 17,
     ExitReport = 18,
     Delivered = 19,
-    /// The first of the words with a wrapper's evidence, which extend to the end of the page.
-    Evidence = 192,
     ForkStartsThreads = 20,
     Heir = 21,
     EndIsConditional = 22,
+    /// The first word of a wrapper's evidence, which takes up all remaining words.
+    Evidence = 192,
 }
 
-/// The values that an instance has stored on its control page, read by the supervisor or sam-status. A hostile instance
-/// may store any values.
+/// A copy of the values that an instance has stored on its control page. They cannot be trusted,
+/// because a hostile instance can store anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct View {
     pub phase: Phase,
-    /// The time at which the instance entered `phase`. 0 ns on a page on which the instance has stored nothing.
+    /// When the instance entered `phase`, or 0 ns if it has not stored a phase yet.
     pub since: MonotonicTime,
     /// The time of the last heartbeat of the instance, or of its slowest worker if that is earlier.
     pub heartbeat: Option<MonotonicTime>,
-    /// The time at which the instance's health check callback last returned "unhealthy". `None`: it never has.
+    /// When the health check callback last reported a failure, if ever.
     pub unhealthy: Option<MonotonicTime>,
-    /// 0 for no warning.
+    /// The number of the warning signal, or 0 for no warning.
     pub warn_signal: i32,
     /// `true` if the instance called `sam_mark_failed`, so that it is not restarted.
     pub marked_failed: bool,
@@ -94,15 +91,21 @@ pub struct View {
     pub stopping: bool,
     /// `true` while a wrapped program is in [`Condition::Held`].
     pub held: bool,
-    /// The time at which a wrapper last asked to put off the kill of its program.
+    /// When a wrapper last asked to postpone the kill of its program.
     pub postponed: Option<MonotonicTime>,
     pub exit_report: ExitReport,
     /// `true` if a fork handler may have started a thread in the instance.
     pub fork_starts_threads: bool,
     /// `true` if [`Phase::Finalized`] does not rule out a restart after a recent warning.
     pub end_is_conditional: bool,
-    /// The pid of the program, if a descendant of the instance runs it. A hostile instance may name any process.
+    /// The pid of the program, if it runs as a descendant of the instance. A hostile instance can
+    /// store any pid.
     pub program: Option<i32>,
+}
+
+/// Returns the pid that `word` holds, or `None` if it is 0 or too large for a pid.
+pub(super) fn pid_from_word(word: u64) -> Option<i32> {
+    i32::try_from(word).ok().filter(|&pid| pid > 0)
 }
 
 impl Default for View {
@@ -112,13 +115,14 @@ impl Default for View {
 }
 
 impl View {
-    /// The values of an instance that has stored nothing. The supervisor uses them while there is no instance.
+    /// The values of an instance that has stored nothing. The supervisor uses them while there is
+    /// no instance.
     pub const NO_INSTANCE: View = View {
         phase: Phase::Registered,
         since: MonotonicTime::from_ns(0),
         heartbeat: None,
         unhealthy: None,
-        warn_signal: 15, // SIGTERM
+        warn_signal: libc::SIGTERM,
         marked_failed: false,
         starting: false,
         stopping: false,
@@ -130,25 +134,34 @@ impl View {
         program: None,
     };
 
-    /// The number of words at the start of a control page that contain these values. sam-status reads no others.
+    /// The number of words at the start of the page that hold these values. sam-status reads no
+    /// further.
     pub const WORDS: usize = 23;
 
-    /// Reads the memory file of a control page.
+    /// Reads a control page from its memfd.
     pub fn read(file: &File) -> Option<View> {
         let mut words = [[0; 8]; View::WORDS];
         file.read_exact_at(words.as_flattened_mut(), 0).ok()?;
-        Some(View::of(|word| u64::from_ne_bytes(words[word])))
+        Some(View::of(|index| u64::from_ne_bytes(words[index])))
     }
 
-    pub fn of(word: impl Fn(usize) -> u64) -> View {
-        let word = |place: Word| word(place as usize);
-        let time = |place| MonotonicTime::from_word(word(place));
+    /// Decodes a control page. `load` returns the word at the given index.
+    pub fn of(load: impl Fn(usize) -> u64) -> View {
+        let word = |name: Word| load(name as usize);
+        let time = |name: Word| MonotonicTime::from_word(word(name));
+
+        // Load the phase first: the instance stores a heartbeat before it enters `Started`, and
+        // that heartbeat must be visible along with the phase.
         let phase = word(Word::Phase);
+        let heartbeat = time(Word::Heartbeat).map(|own| match time(Word::WorkerHeartbeat) {
+            Some(worker) => own.min(worker),
+            None => own,
+        });
+
         View {
-            phase: Phase::of(phase),
+            phase: Phase::from_word(phase),
             since: MonotonicTime::from_ns(phase >> Phase::BITS),
-            heartbeat: time(Word::Heartbeat)
-                .map(|own| own.min(time(Word::WorkerHeartbeat).unwrap_or(own))),
+            heartbeat,
             unhealthy: time(Word::Unhealthy),
             warn_signal: word(Word::WarnSignal) as i32,
             marked_failed: word(Word::MarkedFailed) != 0,
@@ -159,9 +172,7 @@ impl View {
             exit_report: ExitReport::from_bits(word(Word::ExitReport) as u8),
             fork_starts_threads: word(Word::ForkStartsThreads) != 0,
             end_is_conditional: word(Word::EndIsConditional) != 0,
-            program: i32::try_from(word(Word::Program))
-                .ok()
-                .filter(|&pid| pid > 0),
+            program: pid_from_word(word(Word::Program)),
         }
     }
 }

@@ -1,50 +1,72 @@
-//! The name of a script. It says more than that of its interpreter, so the log and sam-status show it.
+//! Finds the name of the script in an interpreter's command line. The log and sam-status show it,
+//! because it is more informative than the name of the interpreter.
 
-/// The beginnings of the names of programs that run a script.
+/// The names of known interpreters, without a version suffix.
 const INTERPRETERS: [&str; 15] = [
     "python", "pypy", "perl", "ruby", "node", "php", "lua", "tclsh", "Rscript", "guile", "bash",
     "dash", "zsh", "ksh", "sh",
 ];
 
-/// Returns `true` if a program of this name runs a script: `python3.13`, but not `shutdown`.
+/// Returns `true` for the name of an interpreter with an optional version, such as `python3.13`,
+/// but not for `shutdown`.
 fn is_interpreter(program: &[u8]) -> bool {
-    let is_version = |rest: &[u8]| {
-        rest.iter()
-            .all(|byte| byte.is_ascii_digit() || b".-".contains(byte))
-    };
-    INTERPRETERS.iter().any(|name| {
-        program
-            .strip_prefix(name.as_bytes())
-            .is_some_and(is_version)
-    })
+    INTERPRETERS
+        .iter()
+        .filter_map(|name| program.strip_prefix(name.as_bytes()))
+        .any(is_version_suffix)
 }
 
-/// Returns the file name of the script in a command line. `None` if its program is no interpreter, runs none, or has an option
-/// that may take the next word as its value. For `python3 -m name` it is the name of the module.
+fn is_version_suffix(suffix: &[u8]) -> bool {
+    suffix
+        .iter()
+        .all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-'))
+}
+
+fn is_python(interpreter: &[u8]) -> bool {
+    interpreter.starts_with(b"py")
+}
+
+/// Returns the letters of the interpreter's short options that are known to take no value.
+fn flags_without_value(interpreter: &[u8]) -> &'static [u8] {
+    if is_python(interpreter) {
+        b"BEIOPRSbdiqsuvx"
+    } else if interpreter.ends_with(b"sh") {
+        b"aefhilmnuvx"
+    } else {
+        b"wW"
+    }
+}
+
+/// Returns the file name of the script in a command line, or the module name for `python3 -m name`.
+///
+/// Returns `None` if the program is not an interpreter, if it runs no script, or if it has an
+/// option that might take the next word as its value.
 pub fn name_in<'a>(command: impl IntoIterator<Item = &'a [u8]>) -> Option<String> {
-    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     let mut words = command.into_iter();
     let program = file_name(words.next()?);
     if !is_interpreter(program) {
         return None;
     }
-    let is_python = program.starts_with(b"py");
-    // The options that take no value.
-    let flags: &[u8] = match program {
-        _ if is_python => b"BEIOPRSbdiqsuvx",
-        [.., b's', b'h'] => b"aefhilmnuvx",
-        _ => b"wW",
-    };
+
+    let is_python = is_python(program);
+    let flags = flags_without_value(program);
     loop {
         match words.next()? {
-            b"-m" if is_python => return words.next().map(text),
-            b"-W" | b"-X" if is_python => _ = words.next(),
+            b"-m" if is_python => return words.next().map(to_string),
+            b"-W" | b"-X" if is_python => {
+                words.next(); // skip the option's value
+            }
+            // Skip options that are complete in one word, such as `--name=value` and `-eu`.
             [b'-', b'-', option @ ..] if option.contains(&b'=') => {}
             [b'-', letters @ ..] if letters.iter().all(|letter| flags.contains(letter)) => {}
             [] | [b'-' | b'+', ..] => return None,
-            path => return Some(text(file_name(path))),
+            path => return Some(to_string(file_name(path))),
         }
     }
+}
+
+fn to_string(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).into_owned()
 }
 
 fn file_name(path: &[u8]) -> &[u8] {
@@ -56,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interpreter_is_known_by_its_name_with_any_version() {
+    fn interpreter_is_recognised_with_any_version_suffix() {
         for name in [
             "python3",
             "python3.13",
@@ -81,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn script_is_the_first_word_that_is_no_option() {
+    fn script_is_the_first_word_that_is_not_an_option() {
         for (line, script) in [
             (
                 "/usr/bin/python3 -u /srv/feed/feed.py --fast",

@@ -1,15 +1,15 @@
-//! Replacements for three modules of `sys` in the tests of `make models`. Loom's threads stand for processes, and
-//! loom's memory for the memory that they share.
+//! Test doubles for three modules of `sys`, used by `make models`. Loom's threads stand in for
+//! processes, and its atomics for their shared memory.
 //!
-//! Each byte of data is an atomic word without any order of its own, so the models check the order that the control
-//! page and the data store make.
+//! Every byte of data is a relaxed atomic, so any ordering that the models observe must come from
+//! the control page or the data store.
 
 pub mod futex {
     use std::time::Duration;
 
     use loom::sync::atomic::AtomicU32;
 
-    /// Switches to another thread, and returns without a wait. The caller checks its condition again.
+    /// Yields instead of sleeping, which looks like a spurious wake-up to the caller.
     pub fn wait(_word: &AtomicU32, _expected: u32, _timeout: Option<Duration>) {
         loom::thread::yield_now();
     }
@@ -24,9 +24,17 @@ pub mod shared_page {
 
     use crate::sys::robust_futex::RobustFutex;
 
-    /// A page of memory, with the words that the control page uses. A clone shares it, as a forked process does.
+    /// Just enough words for the models.
+    #[derive(Debug, Default)]
+    struct Layout {
+        words: [AtomicU64; 32],
+        futexes: [AtomicU32; 3],
+        robust_futex: RobustFutex,
+    }
+
+    /// A page of memory. A clone shares it, like a forked process.
     #[derive(Debug, Clone)]
-    pub struct SharedPage(Arc<([AtomicU64; 32], [AtomicU32; 3], RobustFutex)>);
+    pub struct SharedPage(Arc<Layout>);
 
     impl SharedPage {
         pub fn new() -> nix::Result<SharedPage> {
@@ -36,15 +44,15 @@ pub mod shared_page {
         pub fn close_file(&mut self) {}
 
         pub fn words(&self) -> &[AtomicU64] {
-            &self.0.0
+            &self.0.words
         }
 
         pub fn futexes(&self) -> &[AtomicU32] {
-            &self.0.1
+            &self.0.futexes
         }
 
         pub fn robust_futex(&self) -> &RobustFutex {
-            &self.0.2
+            &self.0.robust_futex
         }
     }
 }
@@ -60,7 +68,7 @@ pub mod memory_file {
 
     const LENGTH: usize = 2;
 
-    /// A memory file of [`LENGTH`] bytes. A clone shares them, as a forked process does.
+    /// A memfd of [`LENGTH`] bytes. A clone shares them, like a forked process.
     #[derive(Debug, Clone, Default)]
     pub struct MemoryFile(Arc<[AtomicU8; LENGTH]>);
 
@@ -70,27 +78,32 @@ pub mod memory_file {
         }
 
         pub fn write(&self, start: usize, data: InBuf<'_>) -> Result<()> {
-            self.reach(start + data.len())?;
+            self.ensure_mapped(start + data.len())?;
+
             let mut bytes = [0; LENGTH];
-            // SAFETY: `bytes` has room for LENGTH bytes, which `reach` has checked.
+            // SAFETY: the check above has shown that `data` fits into `bytes`.
             unsafe { data.copy_to(bytes.as_mut_ptr()) };
-            (0..data.len()).for_each(|place| self.0[start + place].store(bytes[place], Relaxed));
+
+            for (target, &byte) in self.0[start..].iter().zip(&bytes[..data.len()]) {
+                target.store(byte, Relaxed);
+            }
             Ok(())
         }
 
-        pub fn read(&self, start: usize, mut room: OutBuf<'_>) -> Result<()> {
-            self.reach(start + room.len())?;
+        pub fn read(&self, start: usize, mut buffer: OutBuf<'_>) -> Result<()> {
+            self.ensure_mapped(start + buffer.len())?;
+
             let bytes: Vec<u8> = self.0[start..]
                 .iter()
-                .take(room.len())
+                .take(buffer.len())
                 .map(|byte| byte.load(Relaxed))
                 .collect();
-            // SAFETY: `bytes` holds as many bytes as `room` takes.
-            unsafe { room.fill(bytes.as_ptr()) };
+            // SAFETY: `bytes` has the same length as `buffer`, and is a separate allocation.
+            unsafe { buffer.fill(bytes.as_ptr()) };
             Ok(())
         }
 
-        pub fn reach(&self, length: usize) -> Result<()> {
+        pub fn ensure_mapped(&self, length: usize) -> Result<()> {
             if length <= LENGTH {
                 Ok(())
             } else {
@@ -103,7 +116,7 @@ pub mod memory_file {
         }
 
         pub fn reserve(&self, length: usize) -> Result<()> {
-            self.reach(length)
+            self.ensure_mapped(length)
         }
 
         pub fn copy_to(&self, target: &MemoryFile, length: usize) -> Result<()> {
@@ -112,12 +125,12 @@ pub mod memory_file {
             target.write(0, bytes[..length].into())
         }
 
-        pub fn is_wasteful(&self, _length: usize) -> bool {
+        pub fn is_oversized_for(&self, _length: usize) -> bool {
             false
         }
 
-        pub fn give_back(&self, _length: usize) {}
+        pub fn shrink_to(&self, _length: usize) {}
 
-        pub fn survey(&self) {}
+        pub fn refresh_reserved(&self) {}
     }
 }

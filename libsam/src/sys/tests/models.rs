@@ -1,87 +1,100 @@
-//! Tests of the data store and the control page, in every order in which the stores of one process may become visible
-//! to another: `make models`.
+//! Tests of the data store and the control page under every order in which one process's writes can
+//! become visible to another. Run them with `make models`.
 
 use std::sync::Arc;
+
+use loom::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use loom::thread;
 
 use crate::shared::control_page::{InstanceSide, Phase, SupervisorSide};
 use crate::shared::data_store::{DataStore, Slots};
 use crate::sys::shared_page::SharedPage;
 use crate::time::MonotonicTime;
-use loom::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use loom::thread;
 
-/// Returns the store of a forked process.
+/// Returns the data store of a process that has inherited `shared` through a fork.
 fn inherited(shared: &Slots) -> DataStore {
     let store = DataStore::default();
     let mut slots = store.lock().expect("no supervisor");
-    (slots.header, slots.files) = (shared.header.clone(), shared.files.clone());
+    slots.header = shared.header.clone();
+    slots.files = shared.files.clone();
     drop(slots);
     store
 }
 
 fn both_sides() -> (InstanceSide, SupervisorSide) {
     let page = SharedPage::new().expect("a page");
-    (
-        SupervisorSide::on(page.clone()).into_instance_side(),
-        SupervisorSide::on(page),
-    )
+    let instance = SupervisorSide::on(page.clone()).into_instance_side();
+    (instance, SupervisorSide::on(page))
 }
 
 /// Returns the data that the next instance finds.
 fn restored(store: &DataStore) -> Vec<u8> {
-    let mut room = [0xee; 2];
+    const FILLER: u8 = 0xee;
+
+    let mut buffer = [FILLER; 2];
     store
-        .restore(room[..].as_mut().into())
-        .expect("room for all there is");
-    room.into_iter().take_while(|&byte| byte != 0xee).collect()
+        .restore(buffer[..].as_mut().into())
+        .expect("the data fits");
+    buffer
+        .into_iter()
+        .take_while(|&byte| byte != FILLER)
+        .collect()
 }
 
-/// Checks that another process sees a store as a whole or not at all. A store that is cut off leaves one of the states
-/// that the other process can see, so this check covers it, too.
-fn one_store_at_a_time(before: &'static [&'static [u8]], during: &'static [u8]) {
-    // Loom tries different orders depending on which thread is the new one, so run both.
-    for store_in_new_thread in [false, true] {
+/// Stores each of `earlier`, and then checks that another process sees the store of `new` either
+/// completely or not at all.
+///
+/// This also covers a store that is cut short by a crash, which leaves one of the states that a
+/// concurrent reader can see.
+fn assert_store_is_atomic(earlier: &'static [&'static [u8]], new: &'static [u8]) {
+    // Loom explores different orders depending on which thread is the spawned one, so try both.
+    for spawn_writer in [false, true] {
         loom::model(move || {
-            let slots = Slots::shared().expect("memory");
-            let [instance, next] = [(); 2].map(|()| inherited(&slots));
-            for &data in before {
-                instance.store(data.into()).expect("room");
+            let slots = Slots::shared().expect("shared memory");
+            let writer = inherited(&slots);
+            let reader = inherited(&slots);
+            for &data in earlier {
+                writer.store(data.into()).expect("the data fits");
             }
-            let old = before.last().copied().unwrap_or_default();
-            let store = move || instance.store(during.into()).expect("store succeeds");
-            let look = move || {
-                let found = restored(&next);
+            let old = earlier.last().copied().unwrap_or_default();
+
+            let write = move || writer.store(new.into()).expect("the data fits");
+            let read = move || {
+                let found = restored(&reader);
                 assert!(
-                    found == old || found == during,
-                    "found {found:?}, expected {old:?} or {during:?}"
+                    found == old || found == new,
+                    "found {found:?}, expected {old:?} or {new:?}"
                 );
-                next
+                reader
             };
-            let next = if store_in_new_thread {
-                let storing = thread::spawn(store);
-                let next = look();
-                storing.join().expect("a store");
-                next
+
+            let reader = if spawn_writer {
+                let writing = thread::spawn(write);
+                let reader = read();
+                writing.join().expect("the writer succeeds");
+                reader
             } else {
-                let looking = thread::spawn(look);
-                store();
-                looking.join().expect("a look")
+                let reading = thread::spawn(read);
+                write();
+                reading.join().expect("the reader succeeds")
             };
-            assert_eq!(restored(&next), during, "data after the store");
+
+            assert_eq!(restored(&reader), new, "data after the store");
         });
     }
 }
 
 #[test]
 fn store_is_seen_whole_with_its_own_size_or_not_at_all() {
-    one_store_at_a_time(&[], &[1, 1]);
-    one_store_at_a_time(&[&[1, 1], &[2, 2]], &[3, 3]);
-    one_store_at_a_time(&[&[1]], &[2, 2]);
-    one_store_at_a_time(&[&[1, 1]], &[2]);
-    one_store_at_a_time(&[&[1, 1]], &[]);
+    assert_store_is_atomic(&[], &[1, 1]);
+    assert_store_is_atomic(&[&[1, 1], &[2, 2]], &[3, 3]);
+    assert_store_is_atomic(&[&[1]], &[2, 2]);
+    assert_store_is_atomic(&[&[1, 1]], &[2]);
+    assert_store_is_atomic(&[&[1, 1]], &[]);
 }
 
-fn later(clock: &AtomicU64) -> MonotonicTime {
+/// Advances the simulated clock, and returns the new time.
+fn tick(clock: &AtomicU64) -> MonotonicTime {
     at(clock.fetch_add(1, Relaxed) + 1)
 }
 
@@ -90,36 +103,35 @@ fn at(ns: u64) -> MonotonicTime {
 }
 
 #[test]
-fn start_is_seen_with_its_heartbeat_and_no_time_is_seen_early() {
+fn phase_is_seen_with_its_heartbeat_and_no_timestamp_is_in_the_future() {
     loom::model(|| {
         let (page, supervisor) = both_sides();
         let clock = Arc::new(AtomicU64::new(0));
+
         let instance = {
             let clock = Arc::clone(&clock);
             thread::spawn(move || {
-                // The order of Session::start, heartbeat and stop.
-                let start = later(&clock);
+                // The same order as in Session::start, heartbeat and stop.
+                let start = tick(&clock);
                 page.heartbeat(start);
                 page.enter(Phase::Started, start);
-                page.heartbeat(later(&clock));
-                page.enter(Phase::Stopped, later(&clock));
+                page.heartbeat(tick(&clock));
+                page.enter(Phase::Stopped, tick(&clock));
             })
         };
-        // The order of the supervisor's event loop: first the page, then the clock.
+
+        // The same order as in the supervisor's event loop: first the page, then the clock.
         let view = supervisor.view();
         let now = at(clock.load(Relaxed));
-        assert!(
-            view.since <= now && view.heartbeat <= Some(now),
-            "{view:?} at {now:?}"
-        );
+
+        assert!(view.since <= now, "{view:?} at {now:?}");
+        assert!(view.heartbeat <= Some(now), "{view:?} at {now:?}");
         if view.phase != Phase::Registered {
             assert!(view.heartbeat >= Some(at(1)), "{view:?}");
         }
         if view.phase == Phase::Stopped {
-            assert!(
-                view.heartbeat == Some(at(2)) && view.since == at(3),
-                "{view:?}"
-            );
+            assert_eq!(view.heartbeat, Some(at(2)), "{view:?}");
+            assert_eq!(view.since, at(3), "{view:?}");
         }
         instance.join().expect("an instance");
     });
@@ -132,20 +144,19 @@ fn unhealthy_report_is_seen_after_last_heartbeat() {
         let instance = thread::spawn(move || {
             page.heartbeat(at(1));
             page.enter(Phase::Started, at(1));
-            // The order of callback_thread::run_checks: no heartbeat follows "unhealthy".
+            // As in the callback thread, no heartbeat follows a failed check.
             page.heartbeat(at(2));
             page.report_unhealthy(at(3));
         });
+
         let first = supervisor.view();
         let second = supervisor.view();
-        assert!(
-            second.heartbeat >= first.heartbeat && second.since >= first.since,
-            "{first:?}, {second:?}"
-        );
-        assert!(
-            first.unhealthy.is_none() || second.heartbeat == Some(at(2)),
-            "{first:?}, {second:?}"
-        );
+
+        assert!(second.heartbeat >= first.heartbeat, "{first:?}, {second:?}");
+        assert!(second.since >= first.since, "{first:?}, {second:?}");
+        if first.unhealthy.is_some() {
+            assert_eq!(second.heartbeat, Some(at(2)), "{first:?}, {second:?}");
+        }
         instance.join().expect("an instance");
     });
 }
@@ -159,9 +170,13 @@ fn released_spare_takes_over_with_given_id_and_warning_signal() {
             page.confirm_takeover(4711);
             (id, page.warn_signal())
         });
+
         supervisor.prepare(10);
         supervisor.release(7);
-        assert_eq!(spare.join().expect("a spare"), (7, 10));
+
+        let (id, warn_signal) = spare.join().expect("a spare");
+        assert_eq!(id, 7);
+        assert_eq!(warn_signal, 10);
         assert!(supervisor.wait_for_takeover(std::time::Duration::ZERO));
     });
 }
