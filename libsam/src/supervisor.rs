@@ -1,7 +1,7 @@
-//! The supervisor: the process that called `sam_register`, from then on.
+//! The supervisor, which is the process that called `sam_register`.
 //!
-//! [`event_loop`] turns what the kernel reports into events, [`machine`] answers each event with effects, and
-//! `event_loop` carries the effects out. Every decision is in `machine`, and every system call is outside of it.
+//! [`event_loop`] turns what the kernel reports into events, [`machine`] answers each event with
+//! effects, and `event_loop` carries them out. `machine` makes all decisions, and no system calls.
 
 pub mod backoff;
 pub mod children;

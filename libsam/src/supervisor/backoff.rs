@@ -1,15 +1,19 @@
-//! The pauses between repeated attempts, which grow from attempt to attempt.
+//! Exponential backoff between repeated attempts, for example to fork.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The latest pause between repeated attempts, such as to fork. The default is that before the first attempt.
 #[derive(Debug, Clone, Copy, Default, Hash)]
-pub struct Backoff(Duration);
+pub struct Backoff {
+    /// The pause that was returned last, or zero before the first.
+    last_pause: Duration,
+}
 
 impl Backoff {
-    /// Returns the next pause: `first`, or twice the one before, up to `last`.
-    pub fn advance(&mut self, [first, last]: [Duration; 2]) -> Duration {
-        self.0 = (self.0 * 2).max(first).min(last);
-        self.0
+    /// Returns the next pause, which is twice the previous one but within `limits`.
+    pub fn advance(&mut self, limits: RangeInclusive<Duration>) -> Duration {
+        let (shortest, longest) = limits.into_inner();
+        self.last_pause = (self.last_pause * 2).max(shortest).min(longest);
+        self.last_pause
     }
 }

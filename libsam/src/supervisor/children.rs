@@ -1,4 +1,5 @@
-//! The children of the supervisor that run the program: the instance, and the spare that may become the next one.
+//! The children of the supervisor that run the program: the instance, and the spare that may become
+//! the next one.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -15,37 +16,68 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
 use crate::sys::{clock, proc, signals};
 
-/// The longest wait until a spare, a process forked in advance, has become the instance. That usually takes about 50 µs.
-/// After this time the supervisor kills the spare, and forks a new instance.
+/// The longest wait for a spare to become the instance, which usually takes about 50 µs. After this
+/// time the supervisor kills the spare and forks a new instance.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The longest time that an exiting supervisor waits for the spare that it has killed. That takes a
-/// few milliseconds, unless the kernel holds the spare.
-const SPARE_END_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest wait for a killed spare to exit. That takes a few milliseconds, unless the spare is
+/// stuck in the kernel.
+const SPARE_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The time that the child of daemon(3) has to leave the session after its parent has exited.
 const SETSID_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The two ways in which a fork returns.
 pub enum ForkResult {
+    /// In the supervisor, with the pid of the new process.
     Parent(Pid),
+    /// In the new process, with its control page.
     Child(InstanceSide),
 }
 
-/// A child of the supervisor that runs the program: the instance, or the spare that may become the next one.
+/// What a forked process is for.
+enum Role {
+    Instance,
+    Spare,
+}
+
+/// What the supervisor remembers about the exit of a process.
+#[derive(Clone, Copy)]
+struct ExitRecord {
+    /// The real user ID of the process.
+    user: u32,
+    /// The time since boot.
+    at: Duration,
+}
+
+/// A child of the supervisor that runs the program: the instance, or the spare that may become the
+/// next one.
 pub struct Child {
     pub process: ProcessHandle,
     pub control_page: SupervisorSide,
-    /// The start of the instance, as the time since boot. The clock is read shortly before the start.
+    /// When the instance was started, as a time since boot. The clock is read just before the
+    /// start.
     pub born: Duration,
-    /// The real user id of the process and the time of its exit since boot. `None` while the process lives.
-    exited: Option<(u32, Duration)>,
+    /// `None` until the process has been reaped.
+    exited: Option<ExitRecord>,
     /// `true` once the pidfd was readable.
     is_zombie: bool,
-    /// The exit status of a process that had claimed the place of this one, and failed before it was adopted.
+    /// The exit status of a process that had claimed the place of this one, and failed before it
+    /// was adopted.
     heir_failure: Option<ExitStatus>,
 }
 
 impl Child {
+    fn new(pid: Pid, control_page: SupervisorSide, born: Duration) -> Child {
+        Child {
+            process: ProcessHandle::open(pid),
+            control_page,
+            born,
+            exited: None,
+            is_zombie: false,
+            heir_failure: None,
+        }
+    }
     /// Returns a descriptor that becomes readable when the process exits. `None` if it has already:
     /// a traced process cannot be reaped before its debugger lets go, so polling would spin.
     pub fn exit_notifier(&self) -> Option<BorrowedFd<'_>> {
@@ -65,26 +97,32 @@ pub struct Children {
     left_alone: Vec<Pid>,
     /// The control page for the next instance, made in advance because memory may be short later.
     next_control_page: Option<SupervisorSide>,
-    /// The duration of the last fork, until the state machine has it.
+    /// The duration of the last fork, until the event loop passes it to the state machine.
     pub fork_time: Option<Duration>,
-    /// The processor time of the supervisor up to the last fork.
-    processor_time: Duration,
-    /// `true` if the instances run in another PID namespace. Their orphans do not become children of the supervisor.
-    pub are_apart: bool,
-    /// `true` if the program had children before `sam_register`. Without /proc, `left_alone` lacks them.
+    /// The CPU time that the supervisor had used by the end of the last fork.
+    cpu_time: Duration,
+    /// `true` if the instances run in another PID namespace. Their orphans do not become children
+    /// of the supervisor.
+    pub in_other_pid_namespace: bool,
+    /// `true` if the program had children before `sam_register`. Without /proc, `left_alone` lacks
+    /// them.
     had_children: bool,
-    /// `true` if process 1 of that namespace was an instance and has exited, so that no other one can follow.
-    pub namespace_has_ended: bool,
+    /// `true` if an instance was PID 1 of that namespace and has exited, so that no process can be
+    /// created there any more.
+    pub namespace_init_has_exited: bool,
     pub oom_score: OomScore,
     robust_list: RobustList,
-    _reaping: (ChildSignal, Subreaper),
+    // These two restore the application's settings when they are dropped.
+    _child_signal: ChildSignal,
+    _subreaper: Subreaper,
 }
 
 impl Children {
     pub fn new() -> nix::Result<Children> {
         let had_children = wait::has_children();
         Ok(Children {
-            _reaping: (ChildSignal::reset_to_default()?, Subreaper::become_one()?),
+            _child_signal: ChildSignal::reset_to_default()?,
+            _subreaper: Subreaper::become_one()?,
             instance: None,
             spare: None,
             killed_spare: None,
@@ -96,9 +134,9 @@ impl Children {
             },
             next_control_page: None,
             fork_time: None,
-            processor_time: clock::processor_time(),
-            are_apart: process::children_are_apart(),
-            namespace_has_ended: false,
+            cpu_time: clock::processor_time(),
+            in_other_pid_namespace: process::children_are_apart(),
+            namespace_init_has_exited: false,
             oom_score: OomScore::current(),
             robust_list: RobustList::current(),
         })
@@ -111,17 +149,20 @@ impl Children {
             .filter(|instance| instance.exited.is_none())
     }
 
+    /// Reads the control page of the latest instance, even if it has exited.
     pub fn view(&self) -> View {
         self.instance
             .as_ref()
             .map_or(View::NO_INSTANCE, |instance| instance.control_page.view())
     }
 
+    /// Allocates the next control page in advance, unless that has been done.
     pub fn prepare_control_page(&mut self) {
         self.next_control_page = self.take_control_page().ok();
     }
 
-    /// Returns an unused page: a memory file that sam-status can read, or anonymous memory if the kernel refuses a file.
+    /// Returns an unused control page. It is a memfd that sam-status can read, or anonymous memory
+    /// if the kernel refuses a memfd.
     fn take_control_page(&mut self) -> nix::Result<SupervisorSide> {
         if let Some(page) = self.next_control_page.take() {
             return Ok(page);
@@ -135,7 +176,7 @@ impl Children {
     pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         let warn_number = warn_signal.map_or(0, Signal::number);
         if let Some(last) = &self.instance {
-            self.namespace_has_ended |= last.control_page.is_of_process_1();
+            self.namespace_init_has_exited |= last.control_page.is_of_process_1();
         }
         if let Some(pid) = self.release_spare(id, warn_number) {
             return Ok(ForkResult::Parent(pid));
@@ -145,9 +186,10 @@ impl Children {
         let control_page = self.take_control_page()?;
         control_page.prepare(warn_number);
 
-        // Before the fork, so that the instance notices a supervisor that is killed right after it.
+        // This precedes the fork, so that the instance notices even a supervisor that is killed
+        // right after it.
         control_page.mark_at_exit(&self.robust_list);
-        self.fork(control_page, false)
+        self.fork(control_page, Role::Instance)
     }
 
     /// Makes the spare the instance `id`. Returns `None` if there is none, or it does not respond.
@@ -172,19 +214,18 @@ impl Children {
 
     pub fn fork_spare(&mut self) -> nix::Result<ForkResult> {
         let control_page = self.take_control_page()?;
-        self.fork(control_page, true)
+        self.fork(control_page, Role::Spare)
     }
 
-    fn fork(
-        &mut self,
-        mut control_page: SupervisorSide,
-        is_spare: bool,
-    ) -> nix::Result<ForkResult> {
+    fn fork(&mut self, mut control_page: SupervisorSide, role: Role) -> nix::Result<ForkResult> {
         let began = clock::now();
         let born = clock::since_boot();
+
+        // The child must inherit the application's own OOM score.
         self.oom_score.restore();
-        // SAFETY: the child takes no lock of another thread before it returns from sam_register: it uses the allocator,
-        // which fork(3) keeps usable, and the session, whose lock this thread holds. All signals are blocked.
+        // SAFETY: the child takes no lock of another thread before it returns from sam_register: it
+        // uses the allocator, which fork(3) keeps usable, and the session, whose lock this thread
+        // holds. All signals are blocked.
         #[allow(unsafe_code)]
         let forked = unsafe { process::fork() };
         let pid = match forked {
@@ -195,37 +236,39 @@ impl Children {
                 return Err(errno);
             }
         };
+        let elapsed = clock::now().saturating_since(began);
 
-        let took = clock::now().saturating_since(began);
-        // The new process may wait for this processor, and the rest of the work here is less urgent.
+        // The new process may be waiting for this CPU, and the remaining work here is less urgent.
         std::thread::yield_now();
-        // On a busy machine, the supervisor may have waited for a processor for most of that time.
-        let used_before = std::mem::replace(&mut self.processor_time, clock::processor_time());
-        self.fork_time = Some(took.min(self.processor_time.saturating_sub(used_before)));
-        // An instance can free the memory that it has inherited, and the supervisor then has more than the instance.
+        self.record_fork_time(elapsed);
+
+        // An instance may free the memory that it has inherited, which would make the supervisor
+        // the larger target for the OOM killer.
         self.oom_score.lower();
 
-        let place = if is_spare {
-            &mut self.spare
-        } else {
-            &mut self.instance
-        };
-        // Keep later instances from writing to it. If the kernel refuses, they inherit a page that they never use.
+        // Keep later instances from writing to this page. If the kernel refuses, they inherit a
+        // page that they never use.
         let _ = control_page.0.keep_to_this_process();
-        *place = Some(Child {
-            process: ProcessHandle::open(pid),
-            control_page,
-            born,
-            exited: None,
-            is_zombie: false,
-            heir_failure: None,
-        });
+        let child = Child::new(pid, control_page, born);
+        match role {
+            Role::Instance => self.instance = Some(child),
+            Role::Spare => self.spare = Some(child),
+        }
 
-        // A fork handler that locks a robust mutex undoes this.
+        // Renew the robust futex, which a fork handler displaces if it locks a robust mutex.
         if let Some(instance) = &self.instance {
             instance.control_page.mark_at_exit(&self.robust_list);
         }
         Ok(ForkResult::Parent(pid))
+    }
+
+    /// Records the duration of a fork, but no more than the CPU time used since the previous one.
+    /// On a busy host, the supervisor may have spent most of `elapsed` waiting for a CPU.
+    fn record_fork_time(&mut self, elapsed: Duration) {
+        let cpu_time = clock::processor_time();
+        let used = cpu_time.saturating_sub(self.cpu_time);
+        self.cpu_time = cpu_time;
+        self.fork_time = Some(elapsed.min(used));
     }
 
     pub fn kill_spare(&mut self) {
@@ -242,7 +285,7 @@ impl Children {
 
     pub fn reap_killed_spare(&mut self) {
         if let Some(pid) = self.killed_spare.take() {
-            process::reap_until(pid, clock::now() + SPARE_END_TIMEOUT);
+            process::reap_until(pid, clock::now() + SPARE_EXIT_TIMEOUT);
         }
     }
 
@@ -269,84 +312,95 @@ impl Children {
         }
     }
 
-    /// Notes a change that waitid(2) has reported. Returns an event if it is one of the instance.
-    pub fn changed(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
-        if let (Some(instance), ChildChange::Ended(status)) = (&mut self.instance, change) {
-            let is_heir = instance.control_page.heir() == Some(pid.as_raw());
-            if is_heir && instance.exited.is_some() && status != ExitStatus::Exited(0) {
-                instance.heir_failure = Some(status);
-            }
-        }
-
-        let instance = self
-            .instance
-            .as_mut()
-            .filter(|instance| instance.process.pid == pid);
+    /// Records a change that waitid(2) has reported. Returns an event if it concerns the instance.
+    pub fn note_change(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
         match change {
-            ChildChange::Stopped(signal) => instance.map(|_| Event::Stopped(signal)),
-            ChildChange::Ended(status) => {
-                self.left_alone.retain(|&other| other != pid);
-                self.killed_spare.take_if(|spare| *spare == pid);
-                instance?.exited = Some((user, clock::since_boot()));
-                Some(Event::Died(status))
+            ChildChange::Stopped(signal) => {
+                let is_instance = self.instance.as_ref()?.process.pid == pid;
+                is_instance.then_some(Event::Stopped(signal))
             }
+            ChildChange::Ended(status) => self.note_exit(pid, user, status),
         }
     }
 
-    /// Returns events for a spare that is gone, and for an instance that another thread of the application has reaped.
-    pub fn vanished(&mut self) -> impl Iterator<Item = Event> {
-        let died = match self.living().map(|instance| instance.process.pid) {
+    fn note_exit(&mut self, pid: Pid, user: u32, status: ExitStatus) -> Option<Event> {
+        self.left_alone.retain(|&other| other != pid);
+        if self.killed_spare == Some(pid) {
+            self.killed_spare = None;
+        }
+
+        let instance = self.instance.as_mut()?;
+        let is_heir = instance.control_page.heir() == Some(pid.as_raw());
+        if is_heir && instance.exited.is_some() && status != ExitStatus::Exited(0) {
+            instance.heir_failure = Some(status);
+        }
+
+        if instance.process.pid != pid {
+            return None;
+        }
+        let at = clock::since_boot();
+        instance.exited = Some(ExitRecord { user, at });
+        Some(Event::Died(status))
+    }
+
+    /// Returns events for an instance that another thread of the application has reaped, and for a
+    /// spare that has been reaped by anyone.
+    pub fn reaped_by_others(&mut self) -> impl Iterator<Item = Event> {
+        let instance_event = match self.living().map(|instance| instance.process.pid) {
             Some(pid) if wait::is_reaped_by_another(pid) => {
-                self.changed(pid, 0, ChildChange::Ended(ExitStatus::Unknown))
+                self.note_exit(pid, 0, ExitStatus::Unknown)
             }
             _ => None,
         };
-        let spare = self
-            .spare
-            .take_if(|spare| wait::is_reaped_by_another(spare.process.pid));
-        died.into_iter().chain(spare.map(|_| Event::SpareLost))
+
+        let is_reaped = |spare: &mut Child| wait::is_reaped_by_another(spare.process.pid);
+        let lost_spare = self.spare.take_if(is_reaped);
+        let spare_event = lost_spare.map(|_| Event::SpareLost);
+
+        instance_event.into_iter().chain(spare_event)
     }
 
-    /// Looks among the orphans for the process that continues after daemon(3). `others` are the children that are not orphans.
+    /// Looks among the orphans for the process that continues after daemon(3). `others` are the
+    /// children that are not orphans.
     pub fn find_daemonized_child(&self, others: &[Pid]) -> DaemonizedChild {
-        let Some(Child {
-            control_page,
-            born,
-            exited: Some((user, ended)),
-            heir_failure,
-            ..
-        }) = &self.instance
-        else {
+        let Some(instance) = &self.instance else {
             return DaemonizedChild::None;
         };
-        if let Some(status) = heir_failure {
-            return DaemonizedChild::Failed(*status);
+        let Some(exit) = instance.exited else {
+            return DaemonizedChild::None;
+        };
+        let page = &instance.control_page;
+
+        if let Some(status) = instance.heir_failure {
+            return DaemonizedChild::Failed(status);
         }
-        if self.are_apart && !control_page.is_of_process_1() {
+        if self.in_other_pid_namespace && !page.is_of_process_1() {
             return DaemonizedChild::OutOfReach;
         }
         if !wait::has_children() {
             return DaemonizedChild::None;
         }
 
-        // After sam_stop, a worker that has merely sent heartbeats is probably about to exit.
-        let is_stopped = control_page.view().phase == Phase::Stopped;
+        // After sam_stop, a process that has only sent heartbeats is probably a worker that is
+        // about to exit, so only the stronger claim of an heir counts.
+        let is_stopped = page.view().phase == Phase::Stopped;
         let claimant = if is_stopped {
-            control_page.heir()
+            page.heir()
         } else {
-            control_page.claimant()
+            page.claimant()
         };
         let exited = ExitedInstance {
-            user: *user,
-            ended: *ended,
+            user: exit.user,
+            exited_at: exit.at,
             claimant: claimant.map(Pid::from_raw),
         };
-        let Some(mut orphans) = orphans::list(control_page, *born, others) else {
+        let Some(mut orphans) = orphans::list(page, instance.born, others) else {
             return self.choose_without_proc(exited, others);
         };
 
-        // Nor does the supervisor wait long for a worker, which may in turn be waiting for getppid() to return 1.
-        if is_stopped && clock::since_boot() > *ended + SETSID_TIMEOUT {
+        // Do not wait long for such a worker, which may itself be waiting for getppid() to return
+        // 1. A daemon has left the session by now.
+        if is_stopped && clock::since_boot() > exit.at + SETSID_TIMEOUT {
             let may_be_daemon =
                 |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);
             orphans.retain(|orphan| orphan.is_none_or(|orphan| may_be_daemon(orphan.pid)));
@@ -354,8 +408,11 @@ impl Children {
         exited.choose(&orphans)
     }
 
-    /// Accepts the claimant after chroot(2), if it must descend from an instance, and if the supervisor has no
-    /// privileges that the instance lacked. Otherwise an instance could have it signal a foreign process.
+    /// Chooses the daemonized child when /proc is unavailable, as after chroot(2).
+    ///
+    /// The claimant is accepted only if it must descend from an instance, and the supervisor has no
+    /// privileges that the instance lacked. Otherwise an instance could make the supervisor signal
+    /// an unrelated process.
     fn choose_without_proc(&self, exited: ExitedInstance, others: &[Pid]) -> DaemonizedChild {
         let is_trusted =
             !self.had_children && (exited.user == 0 || process::runs_only_as(exited.user));
@@ -367,7 +424,7 @@ impl Children {
             Some(pid) if !others.contains(&pid) && wait::is_alive(pid) => {
                 DaemonizedChild::Caller(pid)
             }
-            // Some child exists, and it is none of ours.
+            // The supervisor has no other children, so the one that exists must be an orphan.
             _ if others.is_empty() => DaemonizedChild::Silent(None),
             _ => DaemonizedChild::OutOfReach,
         }
@@ -385,14 +442,13 @@ impl Children {
 
     /// Returns the spare, and the children that the supervisor leaves alone.
     pub fn others(&self) -> impl Iterator<Item = Pid> {
-        let spare = self
-            .spare
-            .iter()
-            .map(|spare| spare.process.pid)
-            .chain(self.killed_spare);
-        spare.chain(self.left_alone.iter().copied())
+        let spare = self.spare.as_ref().map(|spare| spare.process.pid);
+        let spares = spare.into_iter().chain(self.killed_spare);
+        spares.chain(self.left_alone.iter().copied())
     }
 
+    /// Exempts `children` from being adopted or killed as orphans, if there is memory to remember
+    /// them.
     pub fn leave_alone(&mut self, children: &[Pid]) {
         if self.left_alone.try_reserve(children.len()).is_ok() {
             self.left_alone.extend(children);

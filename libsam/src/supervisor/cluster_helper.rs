@@ -1,7 +1,10 @@
-//! The supervisor's handle on the cluster helper, the process that talks to corosync. Starts the helper, and replaces
-//! one that has exited or that corosync blocks. While it supervises, the supervisor never waits for the helper.
+//! The supervisor's side of the cluster helper, which is the process that talks to corosync.
+//!
+//! This module starts the helper, and replaces one that has exited or is blocked by corosync. Once
+//! supervision has begun, the supervisor never waits for the helper.
 
-use std::os::fd::AsRawFd;
+use std::ops::RangeInclusive;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
 
 use super::backoff::Backoff;
@@ -20,38 +23,45 @@ use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
 use crate::time::MonotonicTime;
 
-/// The longest time that `sam_initialize` and `sam_register` wait for corosync. corosync answers within two seconds
-/// even while its membership changes.
+/// The longest time that `sam_initialize` and `sam_register` wait for corosync. corosync answers
+/// within two seconds even while its membership changes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest time that a failed `sam_register` waits until the keys of the program are gone from cmap.
+/// The longest time that a failed `sam_register` waits for the program's keys to be removed from
+/// cmap.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest silence of a cluster helper, after which the supervisor kills and replaces it. It is several times what
-/// a change of corosync's membership takes.
+/// A helper that is unresponsive for this long is killed and replaced. A membership change in
+/// corosync takes only a fraction of this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pauses before the supervisor starts another cluster helper. They grow if the helpers keep exiting.
-const RESTART_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+/// The pauses before the supervisor starts another cluster helper. They grow if the helpers keep
+/// exiting.
+const RESTART_PAUSES: RangeInclusive<Duration> =
+    Duration::from_millis(100)..=Duration::from_secs(5);
 
-/// The supervisor's handle on the cluster helper: the state of that process, and the memory that both share.
+/// The state of the cluster helper process, and the memory that it shares with the supervisor.
 #[derive(Debug)]
 pub struct ClusterHelper {
     pub mailbox: Mailbox,
     rules: Rules,
     /// `None` between two helpers.
     pub pid: Option<Pid>,
-    /// The time for [`check`](ClusterHelper::check). `None` while a helper that was killed has not exited.
+    /// When [`check`](ClusterHelper::check) has to be called next. `None` while waiting for a
+    /// killed helper to exit.
     pub wake_at: Option<MonotonicTime>,
     backoff: Backoff,
+    /// `true` if the connection to corosync was down at the last check.
     was_lost: bool,
 }
 
-/// Checks whether corosync's quorum service can be reached. A process of its own does this, as corosync may block it.
+/// Checks whether corosync's quorum service can be reached. A child process does this, because
+/// corosync may block the caller.
 ///
 /// # Errors
-/// The quorum service cannot be reached, or the library for it is not installed. New processes are in another PID
-/// namespace. The kernel refused memory, descriptors or the process.
+/// Fails if the quorum service cannot be reached or its client library is not installed, if child
+/// processes would be in another PID namespace, or if the kernel refuses memory, descriptors or the
+/// process.
 pub fn probe() -> Result<()> {
     let mailbox = new_mailbox()?;
     let _blocked = Blocked::all();
@@ -65,8 +75,11 @@ pub fn probe() -> Result<()> {
     })
 }
 
-/// Fails if new processes are in another PID namespace. A cluster helper there would not notice the exit of its
-/// supervisor. As PID 1 of the namespace, it would take every instance with it when it exits.
+/// Creates the mailbox for a cluster helper, unless child processes would be in another PID
+/// namespace.
+///
+/// A helper there would not notice the exit of its supervisor. As PID 1 of the namespace, it would
+/// also take every instance with it when it exits.
 fn new_mailbox() -> Result<Mailbox> {
     if process::children_are_apart() {
         Err(Error::NewNamespace("PID"))
@@ -75,11 +88,12 @@ fn new_mailbox() -> Result<Mailbox> {
     }
 }
 
-/// Runs `body` in a new process, which has no descriptors of the application.
+/// Runs `body` in a new process that holds none of the application's descriptors.
 fn fork(mailbox: &Mailbox, body: impl FnOnce()) -> nix::Result<Pid> {
     mailbox.record_sign_of_life();
-    let kept = [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
-    process::fork_cluster_helper(kept, body)
+    let kept_fds =
+        [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
+    process::fork_cluster_helper(kept_fds, body)
 }
 
 fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {
@@ -88,7 +102,7 @@ fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {
 }
 
 fn kill_and_reap(pid: Pid) {
-    // If another thread of the application has reaped the child, the pid may be another process's by now.
+    // If another thread of the application has reaped the child, its pid may have been reused.
     if wait::is_alive(pid) {
         let _ = signals::kill(pid, Signal::KILL);
     }
@@ -96,11 +110,13 @@ fn kill_and_reap(pid: Pid) {
 }
 
 impl ClusterHelper {
-    /// Starts the cluster helper. With the policy CMAP, waits until cmap has the keys of this program.
+    /// Starts the cluster helper. With the policy CMAP, waits until cmap has the keys of this
+    /// program.
     ///
     /// # Errors
-    /// The kernel refused memory, descriptors or the process, or new processes are in another PID namespace. With CMAP
-    /// also: corosync cannot be reached, or the library for it is not installed.
+    /// Fails if the kernel refuses memory, descriptors or the process, or if child processes would
+    /// be in another PID namespace. With CMAP, also fails if corosync cannot be reached or its
+    /// client library is not installed.
     pub fn new(rules: Rules) -> Result<ClusterHelper> {
         let mailbox = new_mailbox()?;
         mailbox.request(CmapRecord {
@@ -138,7 +154,8 @@ impl ClusterHelper {
         }
     }
 
-    /// Removes the keys of the program from cmap, and kills the cluster helper. To be called if `sam_register` fails.
+    /// Removes the program's keys from cmap and kills the cluster helper, after `sam_register` has
+    /// failed.
     pub fn withdraw(self) {
         if self.rules.policy.cmap {
             self.mailbox.request(CmapRecord {
@@ -156,29 +173,36 @@ impl ClusterHelper {
         }
     }
 
-    /// Lets the helper keep up with the priority of the supervisor. A helper that a real-time program starves
-    /// could not report the loss of quorum.
+    /// Raises the helper to the priority of the supervisor. A helper that is starved by a real-time
+    /// program could not report the loss of quorum.
     pub fn share_priority(&self) {
         if let Some(pid) = self.pid {
             priority::share_with(pid);
         }
     }
 
+    /// Returns a descriptor that becomes readable when the helper has a new report.
+    pub fn notifier(&self) -> BorrowedFd<'_> {
+        self.mailbox.supervisor_waker.0.as_fd()
+    }
+
+    /// Returns the helper's latest report, and resets the [`notifier`](Self::notifier).
     pub fn report(&self) -> ClusterReport {
         self.mailbox.supervisor_waker.drain();
         self.mailbox.report()
     }
 
-    /// Schedules a new cluster helper if `pid` is the current one. Call this for each child that exits.
-    pub fn ended(&mut self, pid: Pid) {
+    /// Schedules a new cluster helper if `pid` is the current one. Call this for each child that
+    /// exits.
+    pub fn note_exit(&mut self, pid: Pid) {
         if self.pid == Some(pid) {
             self.pid = None;
             self.wake_at = Some(clock::now() + self.backoff.advance(RESTART_PAUSES));
         }
     }
 
-    /// Kills a cluster helper that corosync has blocked, or replaces one that has exited. Returns an
-    /// event to log, such as a lost connection.
+    /// Kills a cluster helper that corosync has blocked, or replaces one that has exited. Returns
+    /// an event to log, such as a lost connection.
     pub fn check(&mut self) -> Option<LogKind> {
         let now = clock::now();
         let is_due = self.wake_at.is_some_and(|at| now >= at);
@@ -186,28 +210,32 @@ impl ClusterHelper {
             return self.connection_change();
         }
 
-        let last_sign = self.mailbox.last_sign_of_life();
+        let last_sign_of_life = self.mailbox.last_sign_of_life();
         match self.pid {
-            Some(pid) if now >= last_sign + STALL_TIMEOUT => {
+            Some(pid) if now >= last_sign_of_life + STALL_TIMEOUT => {
                 let _ = signals::kill(pid, Signal::KILL);
                 self.wake_at = None;
-                let silent = now.saturating_since(last_sign);
+                let silent = now.saturating_since(last_sign_of_life);
                 return Some(LogKind::CorosyncStalled { silent });
             }
             Some(_) => {
+                // The helper is responsive.
                 self.backoff = Backoff::default();
-                self.wake_at = Some(last_sign.min(now) + STALL_TIMEOUT);
+                self.wake_at = Some(last_sign_of_life.min(now) + STALL_TIMEOUT);
             }
-            None => {
-                self.pid = start(&self.mailbox, self.rules).ok();
-                let pause = match self.pid {
-                    Some(_) => STALL_TIMEOUT,
-                    None => RESTART_PAUSES[0],
-                };
-                self.wake_at = Some(now + pause);
-            }
+            None => self.restart(now),
         }
         self.connection_change()
+    }
+
+    /// Starts a new helper, and schedules the next check, which retries if the fork has failed.
+    fn restart(&mut self, now: MonotonicTime) {
+        self.pid = start(&self.mailbox, self.rules).ok();
+        let pause = match self.pid {
+            Some(_) => STALL_TIMEOUT,
+            None => *RESTART_PAUSES.start(),
+        };
+        self.wake_at = Some(now + pause);
     }
 
     /// Returns an event if the connection to corosync was lost or regained since the last call.

@@ -1,5 +1,6 @@
-//! The event loop of the supervisor. It turns what the kernel reports, such as signals and the exits of children, into events
-//! for the state machine, and carries out the effects that the state machine returns, such as the fork of an instance.
+//! The supervisor's event loop. It turns what the kernel reports, such as signals and child exits,
+//! into events for the state machine, and carries out the resulting effects, such as forking an
+//! instance.
 
 mod diagnose;
 mod effects;
@@ -26,11 +27,13 @@ use crate::sys::signals::{self, SignalQueue};
 use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, heap, proc, process};
 
-/// The most signals or child exits that the supervisor takes from one of the kernel's queues before it checks its
-/// deadlines again. An instance may cause them faster than the supervisor can handle them.
+/// The maximum number of signals or child exits that the supervisor reads from one kernel queue
+/// before it checks its deadlines again. An instance may produce them faster than the supervisor
+/// can handle them.
 const BATCH: usize = 8;
 
-/// The capacity of the event queue: a batch of each kind of signal, a batch of exits, and the results of effects.
+/// The capacity of the event queue: a batch of each kind of signal, a batch of exits, and the
+/// results of effects.
 const MAX_EVENTS: usize = 3 * BATCH + machine::MAX_EFFECTS;
 
 pub(super) struct Supervisor {
@@ -42,36 +45,37 @@ pub(super) struct Supervisor {
     pub(super) helper: Option<ClusterHelper>,
     observer: HangObserver,
     pub(super) waker: Option<SocketWaker>,
-    /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so a
-    /// hostile instance gains nothing by writing to it.
+    /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so
+    /// a hostile instance gains nothing by writing to it.
     finalize_socket: Option<OwnedFd>,
     /// `true` if there may be more children to reap. The supervisor does not sleep then.
-    is_behind: bool,
+    has_more_to_reap: bool,
     was_woken_by_socket: bool,
 }
 
 impl Supervisor {
-    #[inline(never)] // its frame would stay on the stack, whose pages each fork copies
+    // If inlined, this large frame would stay on the stack, whose pages each fork copies.
+    #[inline(never)]
     pub(super) fn new(
         mut rules: Rules,
         warn_signal: Option<Signal>,
         program_mask: &SigSet,
     ) -> Result<Supervisor> {
         if rules.settings.standby.is_none() && proc::memory_is_accounted_strictly() {
-            // All private memory of a spare would count.
+            // A spare would be charged for all of its private memory.
             rules.settings.standby = Some(false);
         }
 
-        let refused = |errno: Errno| Error::System(errno as i32);
+        let system_error = |errno: Errno| Error::System(errno as i32);
         let signals =
-            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(refused)?;
-        let children = Children::new().map_err(refused)?;
+            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(system_error)?;
+        let children = Children::new().map_err(system_error)?;
 
         let mut machine = Machine::new(rules, warn_signal);
         machine
             .restarts
             .reserve()
-            .map_err(|_| refused(Errno::ENOMEM))?;
+            .map_err(|_| system_error(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;
         let helper = if rules.policy.quorum || rules.policy.cmap {
             Some(ClusterHelper::new(rules)?)
@@ -90,14 +94,17 @@ impl Supervisor {
             observer: HangObserver::default(),
             waker,
             finalize_socket,
-            is_behind: false,
+            has_more_to_reap: false,
             was_woken_by_socket: false,
         })
     }
 
-    /// Runs the event loop until the program has exited for good. Returns in the supervisor and in each process that it forks.
+    /// Runs the event loop until the program has exited for good.
+    ///
+    /// Like fork(2), this returns both in the supervisor and in each process that it forks.
     pub(super) fn run(&mut self, first: Pid, is_only_thread: bool) -> RegisterOutcome {
-        // After the fork: an instance does not inherit timers (fork(2)), so these are for this process.
+        // The instance did not inherit the application's timers (see fork(2)), and the supervisor
+        // has no use for them.
         signals::disarm_timers();
 
         let Ok(mut events) = heap::reserve(MAX_EVENTS).map(VecDeque::from) else {
@@ -121,9 +128,10 @@ impl Supervisor {
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
 
-            // Another thread of the application can take a SIGCHLD, so that the exit of a child wakes nobody.
+            // Another thread of the application may consume a SIGCHLD, so with threads the
+            // supervisor also collects after a timeout.
             let was_woken = self.wait();
-            if was_woken || self.is_behind || !is_only_thread {
+            if was_woken || self.has_more_to_reap || !is_only_thread {
                 self.collect(&mut events);
             }
             self.check_helper(&mut events);
@@ -138,13 +146,15 @@ impl Supervisor {
             self.machine.note_fork(took);
         }
 
-        // Read the page before the clock, or a genuine heartbeat could appear to come from the future.
+        // Read the page before the clock, or a genuine heartbeat could appear to come from the
+        // future.
         let view = &self.children.view();
         let now = clock::now();
         self.machine
             .handle(event, EventContext { now, view, effects });
     }
 
+    /// Returns the outcome for a newly forked process. `id` is `None` for a spare.
     pub(super) fn child_outcome(
         &mut self,
         id: Option<u32>,
@@ -186,14 +196,11 @@ impl Supervisor {
         }
     }
 
-    /// Returns the children that no instance has left behind, such as the spare and the cluster helper.
+    /// Returns the children that are not orphans of an instance, such as the spare and the cluster
+    /// helper.
     fn other_children(&self) -> Vec<Pid> {
         let helper = self.helper.as_ref().and_then(|helper| helper.pid);
-        heap::gather(
-            self.children
-                .others()
-                .chain(helper)
-                .chain(self.reporter.log.writer.pid),
-        )
+        let log_writer = self.reporter.log.writer.pid;
+        heap::gather(self.children.others().chain(helper).chain(log_writer))
     }
 }

@@ -34,7 +34,8 @@ pub enum WarnReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForwardOutcome {
     Forwarded,
-    /// The terminal has sent the signal to the instance as well, so the supervisor did not pass it on.
+    /// The terminal has sent the signal to the instance as well, so the supervisor did not pass it
+    /// on.
     ByTerminal,
     /// The supervisor did not pass the signal on, because of SAM_FORWARD_SIGNALS=0.
     Withheld,
@@ -111,8 +112,8 @@ pub enum LogKind {
         sender: Option<Pid>,
     },
     GroupEnded {
-        ended: usize,
-        left: usize,
+        killed: usize,
+        survived: usize,
     },
     QuorumWarning {
         signal: Option<Signal>,
@@ -165,7 +166,8 @@ pub enum LogKind {
 }
 
 impl LogEvent {
-    /// Makes an event about corosync, quorum or the service manager, which belongs to no single instance.
+    /// Makes an event about corosync, quorum or the service manager, which belongs to no single
+    /// instance.
     pub const fn of_no_instance(kind: LogKind) -> LogEvent {
         LogEvent {
             id: None,
@@ -192,8 +194,9 @@ impl LogEvent {
         }
     }
 
-    /// Returns the event in the terms of the program under a wrapper such as sam-run: with its pid and its warning signal,
-    /// and without calls that only the wrapper makes. `None` if the event is about the wrapper alone.
+    /// Returns the event in the terms of the program under a wrapper such as sam-run: with its pid
+    /// and its warning signal, and without calls that only the wrapper makes. `None` if the event
+    /// is about the wrapper alone.
     pub fn for_wrapped_program(mut self, wrapper: &Wrapper, view: &View) -> Option<LogEvent> {
         // The program of a new instance has no pid yet, see `StartLine`.
         if !matches!(self.kind, LogKind::Restarted { .. }) {
@@ -210,7 +213,7 @@ impl LogEvent {
                 ..
             } => *phase = Phase::Waiting,
             LogKind::Lost { phase, .. } => *phase = Phase::Started,
-            LogKind::GroupEnded { left: 0, .. } => return None,
+            LogKind::GroupEnded { survived: 0, .. } => return None,
             _ => {}
         }
         Some(self)

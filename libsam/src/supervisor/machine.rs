@@ -1,8 +1,11 @@
-//! The state machine of the supervisor, which makes all decisions. It takes events, such as the exit of an instance, and
-//! returns effects, such as the launch of the next one. It makes no system call, and gets the time with each event.
+//! The supervisor's state machine, which makes all decisions.
 //!
-//! [`Machine::supervise`] is a table of the states of the supervisor and the events. `health.rs` decides about a living
-//! instance, `exit.rs` about one that has exited, and `daemonized.rs` about a process that continues in its place.
+//! It takes events, such as the exit of an instance, and returns effects, such as the launch of the
+//! next one. It makes no system calls, and is given the time with each event.
+//!
+//! [`Machine::supervise`] dispatches on the state and the event. `health.rs` deals with a running
+//! instance, `exit.rs` with one that has exited, and `daemonized.rs` with a process that continues
+//! in its place.
 
 mod cluster;
 mod cmap;
@@ -13,6 +16,7 @@ mod signals;
 mod spare;
 mod warned_end;
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
@@ -31,13 +35,13 @@ use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::time::MonotonicTime;
 
-/// The largest number of effects that one event can have. The event loop reserves memory for so many.
+/// The maximum number of effects of one event. The event loop reserves memory for that many.
 pub const MAX_EFFECTS: usize = 16;
 
-/// The first and the longest pause before the supervisor tries again to fork, or to find a daemonized child.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_secs(1)];
+/// The pauses before the supervisor retries a fork, or the search for a daemonized child.
+const RETRY_PAUSES: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(1);
 
-/// Something that has happened, such as the exit of the instance. The event loop reports it to the state machine.
+/// Something that the event loop reports to the state machine, such as the exit of the instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     Launched(Pid),
@@ -45,12 +49,13 @@ pub enum Event {
     LaunchFailed(i32),
     /// No instance can be launched any more, because PID 1 of its PID namespace has exited.
     LaunchImpossible,
-    /// Time has passed. The event loop sends this after each wake-up, and wakes up at [`Machine::wake_at`].
+    /// Time has passed. The event loop sends this after each wake-up, and wakes up at
+    /// [`Machine::wake_at`].
     Tick,
     Died(ExitStatus),
-    /// The result of [`Effect::FindDaemonizedChild`]: the process that continues in the place of the instance, if any.
+    /// The result of [`Effect::FindDaemonizedChild`].
     Searched(DaemonizedChild),
-    /// The process that the supervisor watches was replaced by this one, after `sam_finalize`.
+    /// After `sam_finalize`, this process has replaced the instance. See `upgrade.rs`.
     Replaced(Pid),
     SpareMade,
     /// The spare, a process forked in advance, has exited or could not be forked.
@@ -61,18 +66,22 @@ pub enum Event {
     Refused(Signal, i32),
     /// The cluster helper reports the state of quorum and of cmap, which may be unchanged.
     Corosync(ClusterReport),
-    /// The result of [`Effect::Inspect`]: `traced` if a debugger traces the instance, and its exit status if it is dying,
-    /// which means that the kernel is writing its core file or freeing its memory.
+    /// The result of [`Effect::Inspect`].
     Inspected {
+        /// `true` if a debugger is attached to the instance.
         traced: bool,
+        /// The exit status, if the kernel is still writing the instance's core file or freeing its
+        /// memory.
         dying: Option<ExitStatus>,
     },
-    /// The watchdog of the service manager has sent SIGABRT to the supervisor, because the supervisor was late.
+    /// The watchdog of the service manager has sent SIGABRT to the supervisor, because the
+    /// supervisor was late.
     Aborted,
-    /// A signal for the program has arrived. `shared` is `true` if the instance does not need it
-    /// forwarded: a terminal has sent it to both, or it is an echo of the instance's own signal.
+    /// A signal for the program has arrived.
     Signal {
         received: Received,
+        /// `true` if the signal need not be forwarded: a terminal has sent it to the instance too,
+        /// or the instance has sent it itself.
         shared: bool,
     },
 }
@@ -80,7 +89,8 @@ pub enum Event {
 /// An action that the state machine requests, and that the event loop carries out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Start the next instance. It is the spare if there is one, and a newly forked process otherwise.
+    /// Start the next instance. It is the spare if there is one, and a newly forked process
+    /// otherwise.
     Launch {
         id: u32,
         warn_signal: Option<Signal>,
@@ -91,27 +101,30 @@ pub enum Effect {
     /// No restart can follow. Drop the spare, and release the listening sockets unless a thread of
     /// the application may still use them.
     ReleaseListeners,
-    /// The instance has called `sam_finalize`. Release everything that its next version may need.
+    /// The instance has called `sam_finalize`. Release all sockets, so that a new version of the
+    /// program can bind them.
     ReleaseAll,
-    /// Look for the process that continues in the place of the instance. The answer is [`Event::Searched`].
+    /// Look for the process that continues in the place of the instance. The answer is
+    /// [`Event::Searched`].
     FindDaemonizedChild,
     /// Supervise this process as the instance, in the place of one that exited with 0.
     Adopt(Pid),
     Send(Signal),
-    /// Pass a signal that the supervisor has received on to the instance.
+    /// Forward a signal that the supervisor has received to the instance.
     Forward(Received),
     /// Find out from /proc whether a debugger traces the instance, and whether it is dying.
     Inspect,
-    /// Tell the processes left behind by this instance that supervision is over. With SAM_KILL_GROUP=1, kill them.
+    /// Close the control page of this instance, so that any processes it has left behind see that
+    /// supervision is over. With SAM_KILL_GROUP=1, kill them.
     CleanUp(u32),
-    /// Tell a wrapper of a termination signal that its program may have received directly.
+    /// Notify a wrapper of a termination signal that its program may have received directly.
     NoteDelivered(Signal),
     /// Stop the supervisor with this signal, because a terminal has stopped the program. The shell
     /// can then continue both.
     Suspend(Signal),
-    /// Let `sam_start` return, because there is quorum. The time is that at which the call began to wait.
+    /// Let the `sam_start` call that began to wait at this time return, because there is quorum.
     GrantStart(MonotonicTime),
-    /// Tell the instance that cmap shows its phase, such as started. The time is that at which the phase began.
+    /// Acknowledge the phase that the instance entered at this time, because cmap now shows it.
     AckPublished(MonotonicTime),
     /// Have the cluster helper write this state of the program to cmap.
     Publish(CmapRecord),
@@ -120,10 +133,12 @@ pub enum Effect {
     Finish(ExitStatus),
 }
 
-/// The context of one event: the time, the state of the instance, and the list to which the effects are added.
+/// The context of one event: the time, the state of the instance, and the list to which the effects
+/// are added.
 pub struct EventContext<'a> {
     pub now: MonotonicTime,
-    /// The values on the control page of the instance, read before `now`. A later time among them is forged.
+    /// The instance's control page, read before `now`. Any time on it that is later than `now` is
+    /// forged.
     pub view: &'a View,
     pub effects: &'a mut Vec<Effect>,
 }
@@ -136,9 +151,11 @@ enum State {
     /// There is no instance. The next one is launched at the time in `Machine::wake`.
     Pausing,
     Watching,
-    /// The instance exited with 0 at this time. The supervisor looks for a process that continues in its place.
+    /// The instance exited with 0 at this time. The supervisor looks for a process that continues
+    /// in its place.
     Searching(MonotonicTime),
-    /// The program has exited for good. The supervisor waits until cmap shows that, or until `Machine::wake`.
+    /// The program has exited for good. The supervisor waits until cmap shows that, or until
+    /// `Machine::wake`.
     Closing(ExitStatus),
     Finished,
 }
@@ -147,18 +164,20 @@ enum State {
 pub struct Machine {
     pub rules: Rules,
     state: State,
-    /// The time at which the present state needs an [`Event::Tick`]. `None` if it waits only for other events.
+    /// When the current state needs an [`Event::Tick`]. `None` if it waits only for other events.
     wake: Option<MonotonicTime>,
     watch: WatchedInstance,
-    /// The time from which a spare may be forked. `None` if there is one, or if no other may follow.
+    /// The earliest time at which to fork a spare. `None` if a spare exists, or if no restart can
+    /// follow.
     spare_from: Option<MonotonicTime>,
-    has_released: bool,
+    has_released_listeners: bool,
     has_finalized: bool,
     spare_retry: Backoff,
     /// The durations of the last fork and of the one before it.
     fork_times: [Duration; 2],
     /// The id of the latest instance, or of the next one once a restart is decided.
     pub id: u32,
+    /// The number of restarts so far.
     pub restarted: u64,
     /// `true` once any instance has returned from `sam_start`.
     pub has_started: bool,
@@ -167,25 +186,29 @@ pub struct Machine {
     termination: Option<Received>,
     /// The time of that signal if it is a SIGQUIT that the program may survive.
     quit_at: Option<MonotonicTime>,
-    /// The time of the last stop signal of a terminal, such as SIGTSTP after Ctrl-Z. SIGCONT and a restart clear it.
+    /// The time of the last job-control stop signal, such as SIGTSTP after Ctrl-Z. SIGCONT and a
+    /// restart clear it.
     stop_received: Option<MonotonicTime>,
     /// Until this time, the supervisor would exit without running exit handlers.
     skips_exit_handlers_until: Option<MonotonicTime>,
+    /// When the last instance that was to be restarted exited. `None` during the first instance.
     lost_at: Option<MonotonicTime>,
     pub restarts: RestartLimiter,
     /// The pauses between attempts to launch an instance, or to find its daemonized child.
     retry: Backoff,
     last_status: ExitStatus,
     quorum: QuorumState,
-    /// The last call of `sam_start` that was allowed to return, identified by the time at which it began to wait.
+    /// The last call of `sam_start` that was allowed to return, identified by the time at which it
+    /// began to wait.
     granted: MonotonicTime,
-    /// The last phase of which the instance knows that cmap shows it, identified by the time at which it began.
+    /// The last phase that was acknowledged to the instance, identified by the time at which it
+    /// began.
     acknowledged: MonotonicTime,
     cmap: CmapRequests,
 }
 
 impl Machine {
-    /// Makes the state machine of a supervisor that launches its first instance, which has the id 1.
+    /// Creates the state machine of a supervisor that is about to launch instance 1.
     pub fn new(rules: Rules, warn_signal: Option<Signal>) -> Machine {
         let restarts =
             RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay);
@@ -200,31 +223,31 @@ impl Machine {
         }
     }
 
-    /// Returns the time at which the state machine needs the next [`Event::Tick`]. `None` if it needs none.
+    /// Returns when the state machine needs the next [`Event::Tick`], if it needs one.
     pub fn wake_at(&self) -> Option<MonotonicTime> {
         if self.state != State::Watching {
-            // While no instance lives, no spare is made and no heartbeat is published.
+            // Without a running instance, no spare is forked and no heartbeat is published.
             return self.wake;
         }
-        self.wake
-            .into_iter()
-            .chain(self.spare_due())
-            .chain(self.cmap.due)
-            .min()
+
+        let deadlines = [self.wake, self.spare_due(), self.cmap.due];
+        deadlines.into_iter().flatten().min()
     }
 
+    /// Records how long a fork took, which decides whether a spare is worthwhile.
     pub fn note_fork(&mut self, took: Duration) {
         self.fork_times = [took, self.fork_times[0]];
     }
 
-    /// Returns `true` if the program was told to stop, so that no restart follows however the
+    /// Returns `true` if the program was asked to terminate, so that no restart follows however the
     /// instance exits.
     pub fn end_is_final(&self) -> bool {
         self.termination
-            .is_some_and(|told| self.is_final(told.signal))
+            .is_some_and(|received| self.is_final(received.signal))
     }
 
-    /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
+    /// Returns the activity of the supervisor for sam-status, and the time of its next step if that
+    /// is known.
     pub fn activity(&self) -> (Activity, Option<MonotonicTime>) {
         match self.state {
             State::Launching | State::Searching(_) => (Activity::Launching, None),
@@ -236,7 +259,8 @@ impl Machine {
 
     /// Handles an event: changes the state, and adds the effects to `cx`.
     pub fn handle(&mut self, event: Event, mut cx: EventContext) {
-        // sam_start stores the first heartbeat, which stays on the page whatever the instance does next.
+        // sam_start stores the first heartbeat, which stays on the page whatever the instance does
+        // next.
         self.has_started |= cx.view.heartbeat.is_some();
 
         self.supervise(event, &mut cx);
@@ -251,9 +275,9 @@ impl Machine {
         match (self.state, event) {
             (State::Finished, _) => {}
             (State::Closing(status), Event::Tick) if is_due => self.finish(status, cx),
-            (_, Event::Corosync(report)) => self.take_report(report, cx),
+            (_, Event::Corosync(report)) => self.handle_cluster_report(report, cx),
 
-            (State::Launching, Event::Launched(pid)) => self.launched(pid, cx),
+            (State::Launching, Event::Launched(pid)) => self.handle_launch(pid, cx),
             (State::Launching, Event::LaunchFailed(errno)) => {
                 let pause = self.retry.advance(RETRY_PAUSES);
                 self.pause(pause, LogKind::LaunchFailed { errno, pause }, cx);
@@ -266,47 +290,55 @@ impl Machine {
             }
             (State::Watching, Event::Tick) => self.evaluate(cx),
             (State::Watching, Event::Inspected { traced, dying }) => {
-                self.inspected(traced, dying, cx)
+                self.handle_inspection(traced, dying, cx)
             }
-            (State::Watching, Event::Refused(signal, errno)) => self.refused(signal, errno, cx),
+            (State::Watching, Event::Refused(signal, errno)) => {
+                self.handle_refusal(signal, errno, cx)
+            }
             (State::Watching, Event::Stopped(signal)) if self.follows_stop(cx.now, signal) => {
                 cx.effects.push(Effect::Suspend(Signal::STOP));
             }
             (State::Watching, Event::Died(ExitStatus::Exited(0))) => self.begin_search(cx),
-            (State::Watching, Event::Died(status)) => self.died(status, cx),
-
+            (State::Watching, Event::Died(status)) => self.handle_exit(status, cx),
             (State::Watching, Event::Replaced(pid)) => self.watch.pid = Some(pid),
 
             (State::Searching(_), Event::Tick) => cx.effects.push(Effect::FindDaemonizedChild),
-            (State::Searching(since), Event::Searched(daemon)) => self.searched(since, daemon, cx),
+            (State::Searching(since), Event::Searched(daemon)) => {
+                self.handle_search_result(since, daemon, cx)
+            }
 
-            (State::Watching, Event::Aborted) => self.aborted(cx),
+            (State::Watching, Event::Aborted) => self.handle_abort(cx),
             // There is no instance to shut down gracefully, so the supervisor dies of the signal.
             (State::Pausing, Event::Aborted) => {
                 let abort = Received {
                     ends_program: true,
                     ..Received::by_supervisor(Signal::ABRT)
                 };
-                self.signal(abort, false, cx);
+                self.handle_signal(abort, false, cx);
             }
-            (_, Event::Aborted) => self.signal(Received::by_supervisor(Signal::TERM), false, cx),
-            (_, Event::Signal { received, shared }) => self.signal(received, shared, cx),
-            // The event is about an instance that has exited, or comes early.
+            (_, Event::Aborted) => {
+                self.handle_signal(Received::by_supervisor(Signal::TERM), false, cx)
+            }
+            (_, Event::Signal { received, shared }) => self.handle_signal(received, shared, cx),
+            // The event concerns an instance that has already exited, or is a tick before the
+            // deadline.
             _ => {}
         }
     }
 
-    /// Lets go of the listening sockets and of the spare. Called as soon as no restart can follow: a program that closes its
-    /// listening socket and finishes its work wants new clients to be refused.
+    /// Releases the listening sockets and the spare, once.
+    ///
+    /// This is done as soon as no restart can follow, because a program that closes its listening
+    /// socket and finishes its work expects new clients to be refused.
     fn release_listeners(&mut self, cx: &mut EventContext) {
-        if !self.has_released {
-            self.has_released = true;
+        if !self.has_released_listeners {
+            self.has_released_listeners = true;
             self.spare_from = None;
             cx.effects.push(Effect::ReleaseListeners);
         }
     }
 
-    /// Requests a log line about the instance, or about the next one if none lives.
+    /// Requests a log line about the instance, or about the next one if none is running.
     fn log(&self, kind: LogKind, cx: &mut EventContext) {
         cx.effects
             .push(Effect::Log(LogEvent::of(self.id, self.watch.pid, kind)));
@@ -325,7 +357,7 @@ impl Machine {
         });
     }
 
-    fn launched(&mut self, pid: Pid, cx: &mut EventContext) {
+    fn handle_launch(&mut self, pid: Pid, cx: &mut EventContext) {
         let now = cx.now;
         self.watch = WatchedInstance {
             pid: Some(pid),
@@ -334,7 +366,8 @@ impl Machine {
             ..Default::default()
         };
         if let Some(lost_at) = self.lost_at {
-            // The first instance gets signals at once, as a program without a supervisor would.
+            // Only a restarted instance gets time to install its signal handlers. The first one
+            // receives signals at once, as it would without a supervisor.
             self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
             self.restarted += 1;
             let took = now.saturating_since(lost_at);
@@ -363,11 +396,12 @@ impl Machine {
         self.close(self.last_status, state, cx);
     }
 
-    /// Catches up with an instance that has exited. Only the exit is logged, not what preceded it since the last check.
+    /// Like `catch_up`, but logs nothing. For an instance that has exited, only the exit is of
+    /// interest.
     fn catch_up_quietly(&mut self, cx: &mut EventContext) {
-        let logged = cx.effects.len();
+        let count_before = cx.effects.len();
         self.catch_up(cx);
-        cx.effects.truncate(logged);
+        cx.effects.truncate(count_before);
     }
 
     /// Exits with `status`. With CMAP, first waits until cmap shows `state`, for a second at most.
@@ -376,7 +410,8 @@ impl Machine {
             state,
             last_updated: Some(cx.now),
         };
-        if self.publish(record, cx) {
+        let is_pending = self.publish(record, cx);
+        if is_pending {
             self.enter(State::Closing(status), Some(cx.now + ACK_TIMEOUT));
         } else {
             self.finish(status, cx);
@@ -388,7 +423,8 @@ impl Machine {
         cx.effects.push(Effect::Finish(status));
     }
 
-    /// Takes over the warning signal that the instance has chosen. Later instances begin with the same one.
+    /// Reads the warning signal that the instance has chosen, which later instances inherit. An
+    /// invalid number is ignored.
     fn update_warn_signal(&mut self, view: &View) {
         let signal = Signal::from_number(view.warn_signal);
         if signal.is_some() || view.warn_signal == 0 {

@@ -43,13 +43,19 @@ impl Obstacle {
     }
 }
 
-/// Something about the priority that the administrator should know.
+/// A problem that the administrator should know about. `program` is the program's real-time
+/// priority, and `chosen` is the value of SAM_PRIORITY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Warning {
+    /// The supervisor did not try to rise above the program.
     Skipped { program: i32, obstacle: Obstacle },
+    /// The kernel refused a priority above the program's.
     CannotOutrank { program: i32, errno: Errno },
+    /// The kernel refused the priority in SAM_PRIORITY.
     Refused { chosen: i32, errno: Errno },
+    /// The priority in SAM_PRIORITY is not above the program's.
     TooLow { chosen: i32, program: i32 },
+    /// The priority in SAM_PRIORITY subjects the supervisor to RLIMIT_RTTIME.
     TimeBudget { chosen: i32 },
 }
 
@@ -106,13 +112,14 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What is known about the priorities. Each instance begins with the state at `sam_register`.
+/// Decides when to raise the supervisor's priority. Each instance inherits a copy from the time of
+/// `sam_register`.
 #[derive(Debug)]
 pub struct PriorityKeeper {
     setting: SupervisorPriority,
-    /// The obstacle in the supervisor. An instance may have one of its own.
+    /// The obstacle that applies to the supervisor. An instance may have one of its own.
     obstacle: Option<Obstacle>,
-    /// The highest priority of the program that has been dealt with.
+    /// The highest priority of the program that has been handled so far.
     highest: AtomicI32,
 }
 
@@ -121,7 +128,7 @@ impl PriorityKeeper {
     pub fn new(settings: &Settings) -> PriorityKeeper {
         let obstacle = Obstacle::find();
 
-        // Under a filter, even restoring the priority may be fatal.
+        // Under a seccomp filter, even restoring the priority may be fatal.
         let is_chosen = matches!(settings.priority, SupervisorPriority::Fixed(_));
         if is_chosen || obstacle != Some(Obstacle::Seccomp) {
             priority::remember(settings.wrapper.is_some());
@@ -134,14 +141,16 @@ impl PriorityKeeper {
         }
     }
 
-    /// Raises the calling thread, which is about to fork the first instance.
+    /// Raises the priority of the calling thread, which is about to fork the first instance.
     pub fn raise_self(&self) -> [Option<Warning>; 2] {
         let program = priority::highest();
-        let of_setting = match self.setting {
+
+        let setting_warning = match self.setting {
             SupervisorPriority::Fixed(chosen) => apply_chosen(chosen),
             _ => None,
         };
-        [of_setting, self.outrank(program, THIS_THREAD)]
+        let program_warning = self.outrank(program, THIS_THREAD);
+        [setting_warning, program_warning]
     }
 
     /// Returns `true` if `program` is higher than any priority that the program has had so far.
@@ -149,9 +158,11 @@ impl PriorityKeeper {
         program > self.highest.load(Relaxed)
     }
 
-    /// Raises the thread `supervisor` above `program`, if the setting and the circumstances allow it.
+    /// Raises the thread `supervisor` above the priority `program`, if the setting and the
+    /// circumstances allow it. Does nothing for a priority that has been handled before.
     pub fn outrank(&self, program: i32, supervisor: Pid) -> Option<Warning> {
-        if self.highest.fetch_max(program, Relaxed) >= program {
+        let previous_highest = self.highest.fetch_max(program, Relaxed);
+        if program <= previous_highest {
             return None;
         }
 
@@ -159,18 +170,26 @@ impl PriorityKeeper {
             SupervisorPriority::Off => None,
             SupervisorPriority::Fixed(chosen) if chosen > program => None,
             SupervisorPriority::Fixed(chosen) => Some(Warning::TooLow { chosen, program }),
-            SupervisorPriority::Auto if priority::of(supervisor) > program => None,
-            SupervisorPriority::Auto => {
-                if let Some(obstacle) = self.obstacle.or_else(Obstacle::find) {
-                    return Some(Warning::Skipped { program, obstacle });
-                }
-                let errno = priority::set_real_time(supervisor, program + 1).err()?;
-                Some(Warning::CannotOutrank { program, errno })
-            }
+            SupervisorPriority::Auto => self.raise_above(program, supervisor),
+        }
+    }
+
+    fn raise_above(&self, program: i32, supervisor: Pid) -> Option<Warning> {
+        if priority::of(supervisor) > program {
+            return None;
+        }
+        if let Some(obstacle) = self.obstacle.or_else(Obstacle::find) {
+            return Some(Warning::Skipped { program, obstacle });
+        }
+
+        match priority::set_real_time(supervisor, program + 1) {
+            Ok(()) => None,
+            Err(errno) => Some(Warning::CannotOutrank { program, errno }),
         }
     }
 }
 
+/// Gives the calling thread the priority from SAM_PRIORITY.
 fn apply_chosen(chosen: i32) -> Option<Warning> {
     match priority::set_real_time(THIS_THREAD, chosen) {
         Err(errno) => Some(Warning::Refused { chosen, errno }),
@@ -181,8 +200,10 @@ fn apply_chosen(chosen: i32) -> Option<Warning> {
 
 /// Gives all threads of `helper` the priority of the supervisor, if that has been raised.
 pub fn share_with(helper: Pid) {
-    match priority::raised() {
-        Some(raised) if priority::of(helper) < raised => priority::set_all_threads(helper, raised),
-        _ => {}
+    let Some(raised) = priority::raised() else {
+        return;
+    };
+    if priority::of(helper) < raised {
+        priority::set_all_threads(helper, raised);
     }
 }

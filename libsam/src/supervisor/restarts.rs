@@ -1,4 +1,5 @@
-//! The limit on the number of restarts (SAM_RESTART_LIMIT), and the delay before each (SAM_RESTART_DELAY).
+//! The limit on the number of restarts (SAM_RESTART_LIMIT), and the delay before each
+//! (SAM_RESTART_DELAY).
 
 use std::collections::{TryReserveError, VecDeque};
 use std::time::Duration;
@@ -10,26 +11,34 @@ use crate::time::MonotonicTime;
 /// An instance that fails within this time after its start counts towards a crash loop.
 const LOOP_TIME: Duration = Duration::from_secs(1);
 
-/// The number of such instances that are replaced at once. If one more fails, it is a crash loop.
+/// The number of such failures that are restarted without delay. One more makes a crash loop.
 const LOOP_LENGTH: u32 = 10;
 
 /// The time for which an instance must have run for its exit with status 0 to count as a completed
 /// job. runit, s6 and supervisord draw the line at one second, too.
 pub const SHORTEST_JOB: Duration = Duration::from_secs(1);
 
-/// The past restarts of the program, which decide whether another one is allowed and how long it is delayed.
+/// How the last instance ran.
+#[derive(Debug, Clone, Copy)]
+pub struct Run {
+    pub healthy_for: Duration,
+    pub has_failed: bool,
+}
+
+/// The past restarts of the program, which decide whether another one is allowed and how long it is
+/// delayed.
 #[derive(Debug, Clone, Hash, Default)]
 pub struct RestartLimiter {
     limit: Option<RestartLimit>,
     delay: RestartDelay,
     backoff: Backoff,
-    /// The number of instances that failed within [`LOOP_TIME`], up to [`LOOP_LENGTH`], since the program was last healthy for
-    /// the time of `RestartDelay::reset`.
-    in_loop: u32,
+    /// The number of instances that have failed within [`LOOP_TIME`], up to [`LOOP_LENGTH`]. It is
+    /// reset when the program has been healthy for `RestartDelay::reset`.
+    quick_failures: u32,
     /// The total running time of the instances that have exited with 0 since the last failure.
-    succeeded: Duration,
+    successful_time: Duration,
     /// The times of the latest restarts, as many as the limit allows. Empty if there is no limit.
-    latest: VecDeque<MonotonicTime>,
+    recent_restarts: VecDeque<MonotonicTime>,
 }
 
 impl RestartLimiter {
@@ -41,99 +50,93 @@ impl RestartLimiter {
         }
     }
 
-    /// Reserves memory for as many restarts as the limit allows, because an allocation may fail later.
+    /// Reserves memory for as many restarts as the limit allows, because an allocation may fail
+    /// later.
     ///
     /// # Errors
     /// There is not enough memory.
     pub fn reserve(&mut self) -> Result<(), TryReserveError> {
-        self.latest
+        self.recent_restarts
             .try_reserve_exact(self.limit.map_or(0, |limit| limit.restarts))
     }
 
     /// Records a restart.
     ///
     /// # Errors
-    /// The limit, if this restart would exceed it.
+    /// Returns the limit if this restart would exceed it.
     pub fn count(&mut self, now: MonotonicTime) -> Result<(), RestartLimit> {
         let Some(limit) = self.limit else {
             return Ok(());
         };
 
         let has_expired = |&at: &MonotonicTime| now.saturating_since(at) >= limit.window;
-        while self.latest.front().is_some_and(has_expired) {
-            self.latest.pop_front();
+        while self.recent_restarts.front().is_some_and(has_expired) {
+            self.recent_restarts.pop_front();
         }
-        if self.latest.len() >= limit.restarts {
+        if self.recent_restarts.len() >= limit.restarts {
             return Err(limit);
         }
 
-        self.latest.push_back(now);
+        self.recent_restarts.push_back(now);
         Ok(())
     }
 
-    /// Returns the delay before the next instance. `ran` is the time for which the last one was healthy.
-    pub fn delay_after(&mut self, ran: Duration, has_failed: bool) -> Duration {
-        let RestartDelay {
-            first,
-            last,
-            reset,
-            only_loops,
-        } = self.delay;
-        if only_loops && !has_failed {
-            self.succeeded += ran;
+    /// Records `run`, and returns the delay before the next instance.
+    pub fn delay_after(&mut self, run: Run) -> Duration {
+        let delay = self.delay;
+        if delay.only_loops && !run.has_failed {
+            self.successful_time += run.healthy_for;
             return Duration::ZERO;
         }
 
-        let healthy_for = self.succeeded + ran;
-        self.succeeded = Duration::ZERO;
-        if healthy_for >= reset {
+        let healthy_for = self.successful_time + run.healthy_for;
+        self.successful_time = Duration::ZERO;
+        if healthy_for >= delay.reset {
             self.backoff = Backoff::default();
-            self.in_loop = 0;
+            self.quick_failures = 0;
         }
 
-        if only_loops && self.in_loop < LOOP_LENGTH {
-            if ran < LOOP_TIME {
-                self.in_loop += 1;
+        if delay.only_loops && self.quick_failures < LOOP_LENGTH {
+            if run.healthy_for < LOOP_TIME {
+                self.quick_failures += 1;
             }
             return Duration::ZERO;
         }
-        self.backoff.advance([first, last])
+        self.backoff.advance(delay.first..=delay.last)
     }
 
-    /// Returns the delay before the next instance under sam-run, where a completed job resets it.
+    /// Like [`delay_after`](Self::delay_after), for sam-run, where a completed job resets the
+    /// delay.
     ///
-    /// Unless the user has chosen the delay, the first restart is immediate, and a program that
-    /// keeps exiting with 0 at once is still started every second.
-    pub fn delay_of_wrapper(
-        &mut self,
-        ran: Duration,
-        has_failed: bool,
-        is_default: bool,
-    ) -> Duration {
-        if !has_failed && ran >= SHORTEST_JOB {
+    /// With the default delay, the first restart is immediate, and a program that keeps exiting
+    /// with 0 at once is still started every second.
+    pub fn delay_under_wrapper(&mut self, run: Run, is_default_delay: bool) -> Duration {
+        if !run.has_failed && run.healthy_for >= SHORTEST_JOB {
             self.backoff = Backoff::default();
         }
-        let delay = self.delay_after(ran, has_failed);
 
-        if !is_default {
+        let delay = self.delay_after(run);
+        if !is_default_delay {
             delay
         } else if delay == self.delay.first {
             Duration::ZERO
-        } else if has_failed {
+        } else if run.has_failed {
             delay
         } else {
-            delay.min(SHORTEST_JOB.saturating_sub(ran))
+            delay.min(SHORTEST_JOB.saturating_sub(run.healthy_for))
         }
     }
 }
 
-/// Returns `true` if a program that always fails at once exceeds the limit. With long delays it never does.
+/// Returns `true` if a program that always fails at once would exceed `limit`. Long delays prevent
+/// that.
 pub fn can_exceed(limit: RestartLimit, delay: RestartDelay) -> bool {
     let mut backoff = Backoff::default();
-    (0..limit.restarts)
-        .map(|_| backoff.advance([delay.first, delay.last]))
-        .sum::<Duration>()
-        < limit.window
+    let mut total_delay = Duration::ZERO;
+    for _ in 0..limit.restarts {
+        total_delay += backoff.advance(delay.first..=delay.last);
+    }
+    total_delay < limit.window
 }
 
 #[cfg(test)]
@@ -148,56 +151,75 @@ mod tests {
         MonotonicTime::from_ns(0) + Duration::from_secs(seconds)
     }
 
-    /// Returns the delays in ms after instances that ran for these times in ms, and whether each of them failed.
-    fn delays(
-        restarts: &mut RestartLimiter,
-        ends: impl IntoIterator<Item = (u64, bool)>,
-    ) -> Vec<u128> {
-        ends.into_iter()
-            .map(|(ran, has_failed)| restarts.delay_after(ms(ran), has_failed).as_millis())
+    fn failure(healthy_ms: u64) -> Run {
+        Run {
+            healthy_for: ms(healthy_ms),
+            has_failed: true,
+        }
+    }
+
+    fn success(healthy_ms: u64) -> Run {
+        Run {
+            healthy_for: ms(healthy_ms),
+            has_failed: false,
+        }
+    }
+
+    fn delay(first_ms: u64, last_ms: u64) -> RestartDelay {
+        RestartDelay::between(ms(first_ms), ms(last_ms))
+    }
+
+    /// Returns the delay in milliseconds after each of the `runs`.
+    fn delays(limiter: &mut RestartLimiter, runs: &[Run]) -> Vec<u128> {
+        runs.iter()
+            .map(|&run| limiter.delay_after(run).as_millis())
             .collect()
     }
 
     #[test]
-    fn restarts_without_limit_and_delay_come_at_once_for_ever() {
-        let mut restarts = RestartLimiter::new(None, RestartDelay::NONE);
-        assert_eq!(delays(&mut restarts, [(0, true); 10_000]), [0; 10_000]);
-        assert!((0..10_000).all(|_| restarts.count(at(0)).is_ok()));
+    fn restarts_without_limit_and_delay_are_always_immediate() {
+        let mut limiter = RestartLimiter::new(None, RestartDelay::NONE);
+
+        for _ in 0..10_000 {
+            assert_eq!(limiter.delay_after(failure(0)), Duration::ZERO);
+            assert_eq!(limiter.count(at(0)), Ok(()));
+        }
     }
 
     #[test]
-    fn crash_loop_is_delayed_by_default_until_an_instance_was_well_for_ten_seconds() {
-        let mut restarts = RestartLimiter::new(None, RestartDelay::default());
-        assert_eq!(delays(&mut restarts, [(999, true); 10]), [0; 10]);
-        let pauses = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
-        assert_eq!(delays(&mut restarts, [(0, true); 9]), pauses);
-        assert_eq!(
-            delays(&mut restarts, [(9999, true), (10_000, true)]),
-            [1000, 0]
-        );
+    fn crash_loop_is_delayed_by_default_until_an_instance_was_healthy_for_ten_seconds() {
+        let mut limiter = RestartLimiter::new(None, RestartDelay::default());
+        assert_eq!(delays(&mut limiter, &[failure(999); 10]), [0; 10]);
+
+        let growing = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
+        assert_eq!(delays(&mut limiter, &[failure(0); 9]), growing);
+
+        assert_eq!(limiter.delay_after(failure(9999)), ms(1000));
+        assert_eq!(limiter.delay_after(failure(10_000)), ms(0));
+
         // The count of quick failures starts at zero again.
-        assert_eq!(delays(&mut restarts, [(0, true); 12])[9..], [0, 10, 20]);
+        assert_eq!(delays(&mut limiter, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
     #[test]
     fn success_and_a_run_of_a_second_neither_make_nor_hide_a_crash_loop() {
-        for (end, pauses) in [((0, false), [0, 10, 0]), ((1000, true), [10, 20, 40])] {
-            let mut restarts = RestartLimiter::new(None, RestartDelay::default());
-            assert_eq!(delays(&mut restarts, [end; 1000]), [0; 1000], "{end:?}");
-            assert_eq!(
-                delays(&mut restarts, [(0, true), end].repeat(11))[19..],
-                pauses,
-                "{end:?}"
-            );
+        for (run, last_delays) in [(success(0), [0, 10, 0]), (failure(1000), [10, 20, 40])] {
+            let mut limiter = RestartLimiter::new(None, RestartDelay::default());
+            assert_eq!(delays(&mut limiter, &[run; 1000]), [0; 1000], "{run:?}");
+
+            let alternating = [failure(0), run].repeat(11);
+            let delays = delays(&mut limiter, &alternating);
+            assert_eq!(delays[19..], last_delays, "{run:?}");
         }
     }
 
     #[test]
     fn jobs_that_succeed_for_ten_seconds_end_a_crash_loop() {
-        let mut restarts = RestartLimiter::new(None, RestartDelay::default());
-        assert_eq!(delays(&mut restarts, [(0, true); 12])[10..], [10, 20]);
-        assert_eq!(delays(&mut restarts, [(500, false); 20]), [0; 20]);
-        assert_eq!(delays(&mut restarts, [(0, true); 12])[9..], [0, 10, 20]);
+        let mut limiter = RestartLimiter::new(None, RestartDelay::default());
+
+        assert_eq!(delays(&mut limiter, &[failure(0); 12])[10..], [10, 20]);
+        assert_eq!(delays(&mut limiter, &[success(500); 20]), [0; 20]);
+        assert_eq!(delays(&mut limiter, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
     #[test]
@@ -206,71 +228,69 @@ mod tests {
             restarts: 3,
             window: Duration::from_secs(10),
         };
-        let mut restarts = RestartLimiter::new(Some(limit), RestartDelay::NONE);
-        // The supervisor gives up for good; the window itself slides on.
-        let seconds = [
-            100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000,
-        ];
-        let refused = seconds
-            .into_iter()
-            .filter(|&second| restarts.count(at(second)) == Err(limit));
-        assert_eq!(refused.collect::<Vec<_>>(), [114, 118, 124, 1000]);
-    }
+        let mut limiter = RestartLimiter::new(Some(limit), RestartDelay::NONE);
 
-    fn delay(first: u64, last: u64) -> RestartDelay {
-        RestartDelay::between(ms(first), ms(last))
+        // A supervisor would exit at the first refusal. Going on shows that the window slides.
+        let mut refused = vec![];
+        for second in [
+            100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000,
+        ] {
+            if limiter.count(at(second)) == Err(limit) {
+                refused.push(second);
+            }
+        }
+
+        assert_eq!(refused, [114, 118, 124, 1000]);
     }
 
     #[test]
     fn delay_doubles_up_to_the_longest() {
-        let mut restarts = RestartLimiter::new(None, delay(100, 500));
-        assert_eq!(
-            delays(&mut restarts, [(0, true); 6]),
-            [100, 200, 400, 500, 500, 500]
-        );
-        assert_eq!(
-            delays(
-                &mut RestartLimiter::new(None, delay(70, 70)),
-                [(0, true); 5]
-            ),
-            [70; 5]
-        );
+        let mut growing = RestartLimiter::new(None, delay(100, 500));
+        let expected = [100, 200, 400, 500, 500, 500];
+        assert_eq!(delays(&mut growing, &[failure(0); 6]), expected);
+
+        let mut constant = RestartLimiter::new(None, delay(70, 70));
+        assert_eq!(delays(&mut constant, &[failure(0); 5]), [70; 5]);
     }
 
     #[test]
-    fn only_an_instance_that_ran_for_the_time_of_the_reset_brings_the_first_delay_back() {
-        let mut restarts = RestartLimiter::new(None, delay(100, 1600));
-        // Success makes no difference.
-        let ends = [
-            (0, true),
-            (9999, true),
-            (9999, false),
-            (10, true),
-            (10_000, true),
-            (0, false),
-        ];
-        assert_eq!(delays(&mut restarts, ends), [100, 200, 400, 800, 100, 200]);
+    fn chosen_delay_is_reset_by_a_long_run_but_not_by_success() {
+        let mut limiter = RestartLimiter::new(None, delay(100, 1600));
+
+        for (run, expected_ms) in [
+            (failure(0), 100),
+            (failure(9999), 200),
+            (success(9999), 400),
+            (failure(10), 800),
+            (failure(10_000), 100),
+            (success(0), 200),
+        ] {
+            assert_eq!(limiter.delay_after(run), ms(expected_ms), "{run:?}");
+        }
+    }
+
+    /// Returns the delays in milliseconds after twenty identical runs under sam-run.
+    fn wrapper_delays(run: Run, is_default_delay: bool) -> [u128; 20] {
+        let mut limiter = RestartLimiter::new(None, delay(1, 10_000));
+        [run; 20].map(|run| {
+            limiter
+                .delay_under_wrapper(run, is_default_delay)
+                .as_millis()
+        })
     }
 
     #[test]
     fn wrapper_slows_down_failures_and_instant_exits_but_not_jobs() {
-        let delays = |is_default, exits: &[(u64, bool)]| -> Vec<u128> {
-            let mut restarts = RestartLimiter::new(None, delay(1, 10_000));
-            let next = |&(ran, has_failed): &(u64, bool)| {
-                restarts
-                    .delay_of_wrapper(ms(ran), has_failed, is_default)
-                    .as_millis()
-            };
-            exits.iter().map(next).collect()
-        };
+        let with_default = |run| wrapper_delays(run, true);
+        assert_eq!(with_default(failure(0))[..4], [0, 2, 4, 8]);
+        assert_eq!(with_default(failure(0))[19], 10_000);
+        assert_eq!(with_default(success(1000)), [0; 20]);
+        assert_eq!(with_default(success(0))[19], 1000);
+        assert_eq!(with_default(success(300))[19], 700);
 
-        assert_eq!(delays(true, &[(0, true); 4]), [0, 2, 4, 8]);
-        assert_eq!(delays(true, &[(0, true); 20])[19], 10_000);
-        assert_eq!(delays(true, &[(1000, false); 20]), [0; 20]);
-        assert_eq!(delays(true, &[(0, false); 20])[19], 1000);
-        assert_eq!(delays(true, &[(300, false); 20])[19], 700);
-        assert_eq!(delays(false, &[(1000, false); 3]), [1, 1, 1]);
-        assert_eq!(delays(false, &[(0, false); 20])[19], 10_000);
+        let with_chosen = |run| wrapper_delays(run, false);
+        assert_eq!(with_chosen(success(1000)), [1; 20]);
+        assert_eq!(with_chosen(success(0))[19], 10_000);
     }
 
     #[test]
@@ -280,7 +300,7 @@ mod tests {
             window: Duration::from_secs(seconds),
         };
         assert!(can_exceed(limit(5, 60), delay(100, 5000)));
-        // 100 + 200 + 400 ms
+        // Three delays take 100 + 200 + 400 ms, and the fourth passes the second.
         assert!(can_exceed(limit(3, 1), delay(100, 5000)));
         assert!(!can_exceed(limit(4, 1), delay(100, 5000)));
         assert!(!can_exceed(limit(1, 1), delay(1000, 1000)));

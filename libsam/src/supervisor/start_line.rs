@@ -1,7 +1,7 @@
 //! The log line about the start of an instance under sam-run.
 //!
-//! Its field SAM_PID is the pid of the program, as in all later lines. That pid is known only once
-//! the wrapper has started the program, so the line waits for a moment.
+//! Its field SAM_PID should be the pid of the program, as in all later lines. That pid is not known
+//! until the wrapper has started the program, so the line is held back for a moment.
 
 use std::time::Duration;
 
@@ -24,7 +24,8 @@ pub struct StartLine {
 }
 
 impl StartLine {
-    /// Keeps `entry`, which has no field SAM_PID, about the instance `id` with the pid `wrapper`.
+    /// Holds back `entry`, which still lacks the field SAM_PID. `id` and `wrapper` are the id and
+    /// the pid of the instance.
     pub fn new(entry: Entry, id: u32, wrapper: Pid, now: MonotonicTime) -> StartLine {
         StartLine {
             id,
@@ -34,7 +35,7 @@ impl StartLine {
         }
     }
 
-    /// Returns the time at which the line must be written. `None` if it has been.
+    /// Returns when the line must be written, or `None` if it already has been.
     pub fn due(&self) -> Option<MonotonicTime> {
         self.entry.as_ref().map(|_| self.deadline)
     }
@@ -44,7 +45,7 @@ impl StartLine {
         self.write(self.wrapper, log);
     }
 
-    /// Writes the line if it is still waiting, and then one that names the program's pid.
+    /// Writes the line if it is still held back, followed by one that announces the program's pid.
     pub fn finish(mut self, program: Pid, log: &mut Log) {
         self.write(program, log);
         log.write(&Entry {

@@ -1,4 +1,5 @@
-//! Turns the caller of `sam_register` into the supervisor, or leaves it as it was.
+//! Turns the caller of `sam_register` into the supervisor. If that fails, the process is left
+//! unchanged.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,20 +27,25 @@ pub struct Caller<'a> {
     pub become_supervisor: &'a dyn Fn(),
 }
 
-/// Forks the first instance, and supervises the program until it has exited. Returns in each forked process, and
-/// finally in the supervisor. The caller has blocked all signals.
+/// Forks the first instance, and supervises the program until it has exited.
+///
+/// This returns in each forked process, and finally in the supervisor. The caller must have blocked
+/// all signals.
 ///
 /// # Errors
-/// The first instance could not be made, and the process is as it was. In a forked process: `Internal` after a panic.
+/// Fails if the first instance could not be started, and leaves the process unchanged. In a forked
+/// process, returns [`Error::Internal`] after a panic.
 pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
-    // Borrowed, because a move would leave a second copy on the stack.
-    let mut made = Supervisor::new(*rules, caller.warn_signal, caller.mask);
-    let supervisor = made.as_mut().map_err(|error| *error)?;
+    // The result is borrowed, because `?` would move it and leave a second copy on the stack.
+    let mut result = Supervisor::new(*rules, caller.warn_signal, caller.mask);
+    let supervisor = result.as_mut().map_err(|error| *error)?;
     upgrade::remove_middle_supervisor();
 
-    // Both before the fork: a thread may exit as soon as the instance runs, and an instance with the same priority
-    // could keep the supervisor from ever running again.
+    // Count before the fork, because a thread may exit as soon as the instance runs.
     let threads = proc::threads().len();
+
+    // An instance with the same real-time priority could keep the supervisor from ever running
+    // again.
     let warnings = caller.priorities.raise_self();
     if let Some(helper) = &supervisor.helper {
         helper.share_priority();
@@ -59,12 +65,13 @@ pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
 
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         log_start(supervisor, first, threads, warnings);
-        supervisor.run(first, threads == 1)
+        let is_only_thread = threads == 1;
+        supervisor.run(first, is_only_thread)
     }));
     outcome.or_else(|panic| handle_panic(supervisor, &*panic))
 }
 
-/// Reverts the changes to the process that dropping the supervisor does not.
+/// Reverts those changes to the process that dropping the supervisor would leave in place.
 fn undo(supervisor: &mut Supervisor) {
     priority::restore();
     supervisor.children.oom_score.restore();
@@ -76,7 +83,8 @@ fn undo(supervisor: &mut Supervisor) {
     }
 }
 
-#[inline(never)] // its frame would stay on the stack, whose pages each fork copies
+// If inlined, this frame would stay on the stack, whose pages each fork copies.
+#[inline(never)]
 fn log_start(
     supervisor: &mut Supervisor,
     first: Pid,
@@ -93,7 +101,8 @@ fn log_start(
     }
 }
 
-/// Kills the program. No error may reach the caller in the supervisor, where the application must not go on.
+/// Kills the program after a panic in the supervisor, and makes the supervisor abort. An error is
+/// returned only in a forked process, because the application must not continue in the supervisor.
 fn handle_panic(supervisor: &mut Supervisor, panic: &(dyn Any + Send)) -> Result<RegisterOutcome> {
     if process::own_pid() != supervisor.pid {
         return Err(Error::Internal);

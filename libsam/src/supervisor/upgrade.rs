@@ -1,14 +1,17 @@
-//! Programs that call `sam_finalize` and then execute themselves again, as daemons do to run a new version.
+//! Support for programs that call `sam_finalize` and then execute themselves again, as daemons do
+//! to upgrade.
 //!
-//! Such a program registers again, and becomes a supervisor itself. The first supervisor only waits for it to exit: it has the
-//! pid that the service manager knows. With the next upgrade there is a second one that only waits, between the two. The new
-//! supervisor kills it, and the first one goes on with the new supervisor, which is its child then.
+//! The new version registers again, and so becomes a supervisor under the old one. The *outer*
+//! supervisor is idle from then on, but has to stay, because the service manager knows its pid. A
+//! further upgrade would leave a second idle supervisor in the *middle*. To keep the chain from
+//! growing, the new supervisor kills the middle one, and the outer one adopts the new one.
 //!
-//! If the first supervisor failed to recognise its new child, it would take the kill for the exit of the program. So in
-//! any doubt the supervisor in the middle stays, as it does with corosync's libsam.
+//! If the outer supervisor failed to recognise its new child, it would mistake the kill for the
+//! exit of the program. So in case of doubt the middle supervisor stays, as it does with corosync's
+//! libsam.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::shared::control_page::{self, Phase, View};
@@ -17,47 +20,63 @@ use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, is_memory_file};
 use crate::sys::{clock, process, signals};
 
-/// The longest wait until the first supervisor goes on with this process.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for the outer supervisor to adopt this process.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Kills the parent of this process, a new supervisor, if the parent and its own parent are supervisors that only wait. Called
-/// before the first instance exists, which may execute the next version soon.
+/// The two idle supervisors above this process.
+struct IdleSupervisors {
+    /// The parent of `middle`.
+    outer: Pid,
+    /// The parent of this process.
+    middle: Pid,
+}
+
+/// Kills the parent of this new supervisor, if both the parent and the grandparent are idle
+/// supervisors.
+///
+/// This must be called before the first instance is forked, which may soon upgrade again.
 pub fn remove_middle_supervisor() {
-    let Some((first, between)) = waiting_supervisors() else {
+    let Some(IdleSupervisors { outer, middle }) = idle_supervisors() else {
         return;
     };
 
-    // The exit of the parent is not that of the program.
+    // The death of our parent must not terminate us this time.
     process::signal_on_death_of_parent(None);
-    if signals::kill(between, Signal::KILL).is_ok() {
-        clock::poll_until(TIMEOUT, || finalized(first, process::own_pid()).is_some());
+    if signals::kill(middle, Signal::KILL).is_ok() {
+        let is_adopted = || status_if_finalized(outer, process::own_pid()).is_some();
+        clock::poll_until(ADOPTION_TIMEOUT, is_adopted);
     }
-
-    // The first supervisor may have died while the signal was off.
     process::signal_on_death_of_parent(Some(Signal::TERM));
-    if process::parent().is_none_or(|parent| ![first, between].contains(&parent)) {
+
+    // The outer supervisor may have died while the parent-death signal was off.
+    let parent = process::parent();
+    if parent != Some(outer) && parent != Some(middle) {
         signals::send_to_self(Signal::TERM);
     }
 }
 
-/// Returns the supervisor of the supervisor of this process, and the supervisor of this process. `None` unless both only
-/// wait, the one in the middle has nothing to clean up, and the first one can go on with this process.
-fn waiting_supervisors() -> Option<(Pid, Pid)> {
-    let between = process::parent().filter(|&parent| is_supervisor(parent))?;
-    let first = proc::parent_of(between)?;
+/// Returns the parent and the grandparent of this process if both are idle supervisors, the parent
+/// has nothing to clean up, and the grandparent is able to adopt this process.
+fn idle_supervisors() -> Option<IdleSupervisors> {
+    let middle = process::parent()?;
+    if !is_supervisor(middle) {
+        return None;
+    }
+    let outer = proc::parent_of(middle)?;
 
-    // Only the supervisor in the middle would remove its keys from cmap.
-    let policy = finalized(between, process::own_pid())?.policy?;
-    if policy.contains("cmap") {
+    // Nobody else would remove the middle supervisor's keys from cmap.
+    let middle_status = status_if_finalized(middle, process::own_pid())?;
+    if middle_status.policy?.contains("cmap") {
         return None;
     }
 
-    let takes_successor = finalized(first, between)?.takes_successor?;
-    (takes_successor && is_visible_to(first)).then_some((first, between))
+    let outer_status = status_if_finalized(outer, middle)?;
+    let can_adopt = outer_status.takes_successor? && is_visible_to(outer);
+    can_adopt.then_some(IdleSupervisors { outer, middle })
 }
 
-/// Returns `true` if `observer` is certain to be allowed to read the mappings of this process, by which
-/// [`find_successor`] recognises it. See "Ptrace access mode checking" in ptrace(2).
+/// Returns `true` if `observer` is certain to be allowed to read the mappings of this process, by
+/// which [`find_successor`] recognises it. See "Ptrace access mode checking" in ptrace(2).
 fn is_visible_to(observer: Pid) -> bool {
     let own = proc::read(process::own_pid(), "status");
     let theirs = proc::read(observer, "status");
@@ -69,26 +88,31 @@ fn is_visible_to(observer: Pid) -> bool {
     process::is_dumpable() && ["Uid", "Gid", "CapPrm", "CapEff"].into_iter().all(is_same)
 }
 
-/// Returns the child of this supervisor that is a supervisor itself and continues after the instance has exited. `others` are
-/// the children that no instance has left behind.
+/// Returns the new supervisor that has killed the instance, and has thereby become a child of this
+/// one. `others` are the children that are not orphans of an instance.
 pub fn find_successor(others: &[Pid]) -> Option<Pid> {
     proc::children()
         .into_iter()
         .find(|pid| !others.contains(pid) && is_supervisor(*pid))
 }
 
-/// Returns `true` if `process` is a child of `supervisor`, or of a later supervisor under it.
+/// Returns `true` if `process` is a child of `supervisor`, or is linked to it by a chain of later
+/// supervisors.
 pub fn is_supervised_by(mut process: Pid, supervisor: Pid) -> bool {
     /// The supervisor must not spend unlimited time on one signal.
     const MAX_DEPTH: usize = 32;
 
     for _ in 0..MAX_DEPTH {
-        match proc::parent_of(process) {
-            Some(parent) if !is_supervisor(parent) => return false,
-            Some(parent) if parent == supervisor => return true,
-            Some(parent) => process = parent,
-            None => return false,
+        let Some(parent) = proc::parent_of(process) else {
+            return false;
+        };
+        if !is_supervisor(parent) {
+            return false;
         }
+        if parent == supervisor {
+            return true;
+        }
+        process = parent;
     }
     false
 }
@@ -97,23 +121,32 @@ fn is_supervisor(process: Pid) -> bool {
     proc::has_mapped_memory_file(process, status_page::FILE)
 }
 
-/// Returns the status of `supervisor` if its instance is `instance`, and has called `sam_finalize`.
-fn finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>> {
-    let directory = PathBuf::from(format!("/proc/{supervisor}/fd"));
-    let page = fs::read_dir(&directory)
-        .ok()?
-        .flatten()
-        .map(|entry| entry.path())
-        .find(|path| is_memory_file(path, status_page::FILE))?;
-    let status = Status::read(&fs::read(page).ok()?);
+/// Returns the status page of `supervisor`, provided that `instance` is its instance and has called
+/// `sam_finalize`.
+fn status_if_finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>> {
+    let descriptors = PathBuf::from(format!("/proc/{supervisor}/fd"));
+    let status = read_status_page(&descriptors)?;
     if status.pid != Some(instance.as_raw()) {
         return None;
     }
 
-    let link = directory.join(status.control_page_fd?.to_string());
+    let link = descriptors.join(status.control_page_fd?.to_string());
     if !is_memory_file(&link, control_page::FILE) {
         return None;
     }
-    let view = View::read(&File::open(&link).ok()?)?;
+    let file = File::open(&link).ok()?;
+    let view = View::read(&file)?;
+
     (view.phase == Phase::Finalized).then_some(status)
+}
+
+/// Finds and reads the status page among `descriptors`, a directory /proc/PID/fd.
+fn read_status_page(descriptors: &Path) -> Option<Status<String>> {
+    let link = fs::read_dir(descriptors)
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path())
+        .find(|link| is_memory_file(link, status_page::FILE))?;
+    let contents = fs::read(link).ok()?;
+    Some(Status::read(&contents))
 }

@@ -8,20 +8,21 @@ use crate::sys::clock;
 use crate::time::MonotonicTime;
 
 impl Supervisor {
-    /// Returns the time at which the observer wants its first look at a silent program.
+    /// Returns when the observer needs to take its first snapshot of a silent program.
     pub(super) fn baseline_due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let warning = self.machine.pending_warning(&self.children.view(), now)?;
         hang_observer::baseline_due(warning).filter(|&due| due > now)
     }
 
-    /// Lets the observer look at the program if its warning is near.
+    /// Lets the observer take a snapshot of the program if its warning is near.
     pub(super) fn observe_silence(&mut self) {
         let view = self.children.view();
         let now = clock::now();
-        if let (Some(warning), Some(program)) = (
-            self.machine.pending_warning(&view, now),
-            self.program(&view),
-        ) {
+        let Some(warning) = self.machine.pending_warning(&view, now) else {
+            return;
+        };
+
+        if let Some(program) = self.program(&view) {
             self.observer.observe(warning, program, now);
         }
     }
@@ -54,7 +55,7 @@ impl Supervisor {
         match self.machine.rules.settings.wrapper {
             None => Some(instance.process.pid),
             // A pid from another namespace would name an unrelated process here.
-            Some(_) if self.children.are_apart => None,
+            Some(_) if self.children.in_other_pid_namespace => None,
             Some(_) => view.program.map(Pid::from_raw),
         }
     }

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use nix::errno::Errno;
 
 use super::{BATCH, Supervisor};
-use crate::shared::control_page::Phase;
+use crate::cluster::record::CmapRecord;
+use crate::shared::control_page::{Phase, SupervisorSide};
 use crate::signal::{Received, Signal};
 use crate::supervisor::children::ForkResult;
 use crate::supervisor::log_event::{LogEvent, LogKind};
@@ -15,112 +16,154 @@ use crate::supervisor::outcome::RegisterOutcome;
 use crate::sys::{clock, listeners, proc, signals, thread, wait};
 
 impl Supervisor {
-    /// Carries out an effect of the state machine. A result, such as the pid of a new instance, becomes the next event.
-    /// Returns an outcome in a new process, and when the supervisor exits.
+    /// Carries out an effect. Its result, such as the pid of a new instance, becomes the next
+    /// event.
+    ///
+    /// Returns an outcome if this process has to leave the event loop: in a newly forked process,
+    /// and when the supervisor exits.
     pub(super) fn apply(
         &mut self,
         effect: Effect,
         events: &mut VecDeque<Event>,
     ) -> Option<RegisterOutcome> {
-        match (effect, &self.children.instance) {
-            (Effect::Launch { id, warn_signal }, _) => match self.launch(id, warn_signal) {
+        match effect {
+            Effect::Launch { id, warn_signal } => match self.launch(id, warn_signal) {
                 Ok(ForkResult::Child(page)) => return Some(self.child_outcome(Some(id), page)),
                 Ok(ForkResult::Parent(pid)) => events.push_front(Event::Launched(pid)),
-                Err(Errno::ENOMEM) if self.children.namespace_has_ended => {
-                    events.push_front(Event::LaunchImpossible)
-                }
-                Err(errno) => events.push_front(Event::LaunchFailed(errno as i32)),
+                Err(errno) => events.push_front(self.launch_failure(errno)),
             },
-            (Effect::MakeSpare, _) => match self.children.fork_spare() {
+            Effect::MakeSpare => match self.children.fork_spare() {
                 Ok(ForkResult::Child(page)) => return Some(self.child_outcome(None, page)),
                 Ok(ForkResult::Parent(_)) => events.push_front(Event::SpareMade),
                 Err(_) => events.push_front(Event::SpareLost),
             },
-            (Effect::DropSpare, _) => self.children.kill_spare(),
-            (Effect::ReleaseListeners, _) => self.release_listeners(),
-            (Effect::ReleaseAll, _) => self.release_all(),
-            (Effect::FindDaemonizedChild, _) => {
+            Effect::DropSpare => self.children.kill_spare(),
+            Effect::ReleaseListeners => self.release_listeners(),
+            Effect::ReleaseAll => self.release_all(),
+            Effect::FindDaemonizedChild => {
                 events.push_front(Event::Searched(self.find_daemonized_child()));
             }
-            (Effect::Adopt(pid), _) => self.children.adopt(pid),
-            (Effect::Send(signal), _) => {
-                if signal == Signal::KILL && self.machine.rules.settings.wrapper.is_some() {
-                    self.leave_strangers_alone();
-                }
-                if let Err(errno) = self.children.forward(Received::by_supervisor(signal)) {
-                    events.push_front(Event::Refused(signal, errno as i32));
-                }
-            }
-            (Effect::Forward(received), _) => match self.children.forward(received) {
-                Ok(()) => self.reporter.note_signal(received),
-                Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),
-            },
-            (Effect::Inspect, Some(instance)) => {
-                let found = proc::inspect(instance.process.pid);
-                events.push_front(Event::Inspected {
-                    traced: found.traced,
-                    dying: found.dying,
-                });
-            }
-            (Effect::CleanUp(id), Some(instance)) => {
-                instance.control_page.close();
-                let settings = &self.machine.rules.settings;
-                let is_clean = settings.wrapper.is_some()
-                    && instance.control_page.view().exit_report.has_cleaned_up;
-                if settings.kill_group && !is_clean {
-                    self.kill_orphans(id);
-                }
-            }
-            (Effect::GrantStart(since), Some(instance)) => instance.control_page.grant_start(since),
-            (Effect::AckPublished(since), Some(instance)) => {
-                instance.control_page.ack_published(since)
-            }
-            (Effect::NoteDelivered(signal), Some(instance)) => {
-                instance.control_page.note_delivered(signal);
-                let _ = self.children.forward(Received::by_supervisor(Signal::CHLD));
-            }
-            (Effect::Suspend(signal), _) => signals::stop_self(signal),
-            (Effect::Publish(record), _) => {
-                if let Some(helper) = &self.helper {
-                    helper.mailbox.request(record);
-                    // If cmap shows the record already, the helper does not wake the supervisor.
-                    events.push_back(Event::Corosync(helper.report()));
-                }
-            }
-            (Effect::Log(event), _) => self.log(event),
-            (Effect::Finish(status), _) => {
+            Effect::Adopt(pid) => self.children.adopt(pid),
+            Effect::Send(signal) => self.send(signal, events),
+            Effect::Forward(received) => self.forward(received, events),
+            Effect::Inspect => self.inspect(events),
+            Effect::CleanUp(id) => self.clean_up(id),
+            Effect::GrantStart(since) => self.control_page()?.grant_start(since),
+            Effect::AckPublished(since) => self.control_page()?.ack_published(since),
+            Effect::NoteDelivered(signal) => self.notify_wrapper(signal),
+            Effect::Suspend(signal) => signals::stop_self(signal),
+            Effect::Publish(record) => self.publish(record, events),
+            Effect::Log(event) => self.log(event),
+            Effect::Finish(status) => {
                 self.finish();
                 return Some(self.exit_outcome(status));
             }
-            // The loop begins after the fork of the first instance.
-            (_, None) => {}
         }
         None
     }
 
-    /// Starts the next instance. If the limit of processes prevents the fork, stops the process that writes log lines to
-    /// standard error, and tries again.
+    /// Returns the control page of the latest instance. There always is one, because the event loop
+    /// starts after the first fork.
+    fn control_page(&self) -> Option<&SupervisorSide> {
+        Some(&self.children.instance.as_ref()?.control_page)
+    }
+
+    /// Starts the next instance. If the process limit prevents the fork, kills the log writer to
+    /// make room, and tries again.
     fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         match self.children.launch(id, warn_signal) {
             Err(Errno::EAGAIN) if self.reporter.log.writer.pid.is_some() => {
-                self.reporter.log.writer.make_room();
+                self.reporter.log.writer.kill();
                 self.children.launch(id, warn_signal)
             }
-            launched => launched,
+            result => result,
+        }
+    }
+
+    fn launch_failure(&self, errno: Errno) -> Event {
+        // fork(2) fails with ENOMEM in a PID namespace whose init process has exited.
+        if errno == Errno::ENOMEM && self.children.namespace_init_has_exited {
+            Event::LaunchImpossible
+        } else {
+            Event::LaunchFailed(errno as i32)
+        }
+    }
+
+    /// Sends the instance a signal of the supervisor's own, such as the warning.
+    fn send(&mut self, signal: Signal, events: &mut VecDeque<Event>) {
+        if signal == Signal::KILL && self.machine.rules.settings.wrapper.is_some() {
+            self.leave_unrelated_orphans_alone();
+        }
+        if let Err(errno) = self.children.forward(Received::by_supervisor(signal)) {
+            events.push_front(Event::Refused(signal, errno as i32));
+        }
+    }
+
+    fn forward(&mut self, received: Received, events: &mut VecDeque<Event>) {
+        match self.children.forward(received) {
+            Ok(()) => self.reporter.note_signal(received),
+            Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),
+        }
+    }
+
+    /// Puts a termination signal on the wrapper's control page, and wakes the wrapper with SIGCHLD.
+    fn notify_wrapper(&self, signal: Signal) {
+        if let Some(page) = self.control_page() {
+            page.note_delivered(signal);
+            let _ = self.children.forward(Received::by_supervisor(Signal::CHLD));
+        }
+    }
+
+    fn inspect(&self, events: &mut VecDeque<Event>) {
+        let Some(instance) = &self.children.instance else {
+            return;
+        };
+
+        let found = proc::inspect(instance.process.pid);
+        events.push_front(Event::Inspected {
+            traced: found.traced,
+            dying: found.dying,
+        });
+    }
+
+    fn publish(&self, record: CmapRecord, events: &mut VecDeque<Event>) {
+        let Some(helper) = &self.helper else { return };
+        helper.mailbox.request(record);
+
+        // If cmap already shows the record, the helper will not wake the supervisor.
+        events.push_back(Event::Corosync(helper.report()));
+    }
+
+    /// Closes the control page of the exited instance `id`. With SAM_KILL_GROUP=1, kills its
+    /// orphans.
+    fn clean_up(&mut self, id: u32) {
+        let Some(page) = self.control_page() else {
+            return;
+        };
+        page.close();
+
+        let settings = &self.machine.rules.settings;
+        let wrapper_has_cleaned_up =
+            settings.wrapper.is_some() && page.view().exit_report.has_cleaned_up;
+        if settings.kill_group && !wrapper_has_cleaned_up {
+            self.kill_orphans(id);
         }
     }
 
     fn find_daemonized_child(&mut self) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
-        // Killing the log writer may cost a line, which is too much for every clean exit.
         let is_stopped = self.children.view().phase == Phase::Stopped;
+
+        // Without /proc, the supervisor can only find out whether it has any child at all, so it
+        // has to get rid of its own. It does not after sam_stop, because killing the log writer may
+        // lose a line, which is too high a price for every clean exit.
         if has_own_children && !is_stopped && proc::children().is_empty() {
-            // Without /proc the supervisor sees only that it has some child, which must not be one of its own.
-            self.reporter.log.writer.make_room();
+            self.reporter.log.writer.kill();
             self.children.kill_spare();
             self.children.reap_killed_spare();
         }
+
         self.children.find_daemonized_child(&self.other_children())
     }
 
@@ -139,39 +182,45 @@ impl Supervisor {
         listeners::release();
         listeners::release_udp_ports();
 
-        // The next version reads the status page. The spare and a new log writer have the sockets, too.
+        // The next version reads the status page, so bring it up to date. Then wait for the spare
+        // and a newly forked log writer, which also hold the sockets.
         self.reporter.report(&self.machine, &self.children);
         self.children.reap_killed_spare();
         self.reporter.log.finish();
     }
 
-    /// Remembers the supervisor's orphans while the wrapper is still alive.
+    /// Exempts the supervisor's current orphans from SAM_KILL_GROUP, before the wrapper is killed.
     ///
-    /// The wrapper is the subreaper of its program, so these are somebody else's, such as the
-    /// background jobs of `docker exec` when sam-run is process 1.
-    fn leave_strangers_alone(&mut self) {
-        let mut strangers = proc::children();
+    /// A running wrapper is the subreaper of its program, so these orphans belong to somebody else.
+    /// Examples are the background jobs of `docker exec` when sam-run is PID 1.
+    fn leave_unrelated_orphans_alone(&mut self) {
+        let mut orphans = proc::children();
         let Some(wrapper) = self.children.living().map(|instance| instance.process.pid) else {
             return;
         };
 
         if wait::is_alive(wrapper) {
             let known = self.other_children();
-            strangers.retain(|pid| *pid != wrapper && !known.contains(pid));
-            self.children.leave_alone(&strangers);
+            orphans.retain(|pid| *pid != wrapper && !known.contains(pid));
+            self.children.leave_alone(&orphans);
         }
     }
 
     fn kill_orphans(&mut self, id: u32) {
-        let mut others = self.other_children();
-        let (ended, left) = orphans::kill_all_children(&mut others);
-        self.children
-            .leave_alone(&others[others.len().saturating_sub(left)..]);
-        if (ended, left) != (0, 0) {
-            self.log(LogEvent::of(id, None, LogKind::GroupEnded { ended, left }));
+        let mut exempt = self.other_children();
+        let (killed, survived) = orphans::kill_all_children(&mut exempt);
+
+        // The survivors have been appended to `exempt`.
+        let survivors = &exempt[exempt.len().saturating_sub(survived)..];
+        self.children.leave_alone(survivors);
+
+        if killed > 0 || survived > 0 {
+            let kind = LogKind::GroupEnded { killed, survived };
+            self.log(LogEvent::of(id, None, kind));
         }
     }
 
+    /// Prepares for the exit of the supervisor.
     fn finish(&mut self) {
         // The instance may have exited before the supervisor read its own copy of the same signal.
         for queue in [&self.signals.urgent, &self.signals.others] {
@@ -179,11 +228,12 @@ impl Supervisor {
                 self.machine.note_fatal_signal(received, clock::now());
             }
         }
-        // So that the exit handlers of the application do not receive them.
+        // The application's exit handlers must not receive any that are left.
         signals::discard_pending();
 
         self.children.kill_spare();
-        // In another PID namespace, PID 1 cannot exit before the spare is reaped (pid_namespaces(7)).
+        // In another PID namespace, PID 1 cannot exit before the spare is reaped
+        // (pid_namespaces(7)).
         self.children.reap_killed_spare();
 
         self.reporter.report(&self.machine, &self.children);

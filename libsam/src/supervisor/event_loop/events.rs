@@ -11,6 +11,7 @@ use super::{BATCH, Supervisor};
 use crate::shared::control_page::Phase;
 use crate::signal::{Pid, Received, Signal};
 use crate::supervisor::children::Child;
+use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::Event;
 use crate::supervisor::{forwarding, upgrade};
@@ -18,17 +19,20 @@ use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
 use crate::time::MonotonicTime;
 
-/// The longest sleep after the kernel has refused ppoll(2). Nothing else wakes the supervisor then.
+/// The longest sleep if ppoll(2) fails, in which case nothing can wake the supervisor.
 const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 
-/// The pause between two looks at an instance that has no pidfd, because the kernel refused one or another thread had already
-/// reaped the instance. Such a thread can also take the SIGCHLD. Also used while a debugger holds the dead instance.
+/// How often to check an instance whose pidfd cannot be polled. The kernel may have refused the
+/// pidfd, another thread may have reaped the instance first (and consumed the SIGCHLD), or a
+/// debugger may be holding the zombie.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
 impl Supervisor {
+    /// Returns the time from which the signals that can wait are forwarded too.
     fn takes_signals_from(&self) -> Option<MonotonicTime> {
+        let instance = self.children.living()?;
         self.machine
-            .takes_signals_from(&self.children.living()?.control_page.view())
+            .takes_signals_from(&instance.control_page.view())
     }
 
     /// Returns the time until the next deadline, or `None` if there is none.
@@ -37,7 +41,7 @@ impl Supervisor {
         now: MonotonicTime,
         takes_signals_from: Option<MonotonicTime>,
     ) -> Option<Duration> {
-        if self.is_behind {
+        if self.has_more_to_reap {
             return Some(Duration::ZERO);
         }
 
@@ -57,6 +61,7 @@ impl Supervisor {
         Some(earliest.saturating_since(now))
     }
 
+    /// Returns the socket that becomes readable at `sam_finalize`, unless it already has.
     fn finalize_notifier(&self) -> Option<BorrowedFd<'_>> {
         if self.was_woken_by_socket {
             return None;
@@ -64,105 +69,116 @@ impl Supervisor {
         self.finalize_socket.as_ref().map(AsFd::as_fd)
     }
 
-    /// Sleeps until a signal arrives, a child exits, another process has news, or a deadline is reached. Returns
-    /// `false` in the last case.
+    /// Sleeps until a signal arrives, a child exits, another process wakes the supervisor, or a
+    /// deadline is reached. Returns `false` in the last case.
     pub(super) fn wait(&mut self) -> bool {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
         let timeout = self.timeout(now, takes_signals_from);
 
         let takes_signals = takes_signals_from.is_some_and(|from| from <= now);
-        let sources = [
-            takes_signals.then_some(self.signals.others.as_fd()),
-            self.helper
-                .as_ref()
-                .map(|helper| helper.mailbox.supervisor_waker.0.as_fd()),
-            self.children.living().and_then(Child::exit_notifier),
-            self.finalize_notifier(),
-        ];
+        let urgent_signals = self.signals.urgent.as_fd();
+        let other_signals = takes_signals.then_some(self.signals.others.as_fd());
+        let helper = self.helper.as_ref().map(ClusterHelper::notifier);
+        let exit = self.children.living().and_then(Child::exit_notifier);
+        let finalize = self.finalize_notifier();
 
-        // An absent descriptor is replaced by `urgent`, so that the array has a fixed size and needs no allocation.
-        let urgent = self.signals.urgent.as_fd();
-        let mut fds = [urgent; 5].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
-        for (slot, source) in fds.iter_mut().zip(sources) {
-            *slot = PollFd::new(source.unwrap_or(urgent), PollFlags::POLLIN);
-        }
-
-        let ready = ppoll(&mut fds, timeout.map(clock::time_spec), None);
-        if ready.is_err() {
-            // The limit of descriptors (RLIMIT_NOFILE) was lowered below the number that poll(2) is given.
+        // `urgent_signals` stands in for any absent descriptor, so that the array has a fixed size
+        // and needs no allocation.
+        let mut fds = [other_signals, helper, exit, finalize, Some(urgent_signals)]
+            .map(|fd| PollFd::new(fd.unwrap_or(urgent_signals), PollFlags::POLLIN));
+        let ready_count = ppoll(&mut fds, timeout.map(clock::time_spec), None);
+        if ready_count.is_err() {
+            // This happens if RLIMIT_NOFILE has been lowered below the number of descriptors.
             std::thread::sleep(timeout.unwrap_or(NO_POLL_PAUSE).min(NO_POLL_PAUSE));
         }
 
-        let [_, _, has_exited, was_woken] =
-            std::array::from_fn(|index| sources[index].is_some() && fds[index].any() == Some(true));
-        self.was_woken_by_socket |= was_woken;
+        let [_, _, exit_result, finalize_result, _] = fds;
+        let has_exited = exit.is_some() && exit_result.any() == Some(true);
+        let has_finalized = finalize.is_some() && finalize_result.any() == Some(true);
+        self.was_woken_by_socket |= has_finalized;
         if has_exited {
             self.children.note_zombie();
         }
-        ready != Ok(0)
+
+        ready_count != Ok(0)
     }
 
-    /// Adds events for the signals that have arrived, and for the exit of the instance.
-    /// Termination signals come first: the state machine has to know of them before it learns of the exit.
+    /// Queues events for the signals that have arrived, and for the children that have exited.
+    ///
+    /// Termination signals come first, because the state machine has to know about them before it
+    /// handles the exit that they have caused.
     pub(super) fn collect(&mut self, events: &mut VecDeque<Event>) {
         for received in self.signals.read(&self.signals.urgent).take(BATCH) {
             if self.reporter.is_abort(received) {
                 events.push_back(Event::Aborted);
             } else {
-                events.push_back(self.signal(received));
+                events.push_back(self.signal_event(received));
             }
         }
 
         self.collect_children(events);
 
-        // The kernel keeps the other signals until an instance takes them.
-        if self
-            .takes_signals_from()
-            .is_some_and(|from| from <= clock::now())
-        {
+        // The other signals stay pending in the kernel until an instance is ready for them.
+        let ready_at = self.takes_signals_from();
+        if ready_at.is_some_and(|at| at <= clock::now()) {
             for received in self.signals.read(&self.signals.others).take(BATCH) {
-                events.push_back(self.signal(received));
+                events.push_back(self.signal_event(received));
             }
         }
     }
 
+    /// Queues the cluster helper's report, and replaces the helper if it has exited or is blocked.
     pub(super) fn check_helper(&mut self, events: &mut VecDeque<Event>) {
         let Some(helper) = &mut self.helper else {
             return;
         };
-        if let Some(pid) = helper.pid.filter(|&pid| wait::is_reaped_by_another(pid)) {
-            helper.ended(pid);
+
+        if let Some(pid) = helper.pid {
+            if wait::is_reaped_by_another(pid) {
+                helper.note_exit(pid);
+            }
         }
         events.push_back(Event::Corosync(helper.report()));
 
-        let news = helper.check();
+        let to_log = helper.check();
         helper.share_priority();
-        if let Some(kind) = news {
+        if let Some(kind) = to_log {
             self.log(LogEvent::of_no_instance(kind));
         }
     }
 
-    /// Reaps the children that have exited, and adds events for the instance and the spare. Also notices if another
-    /// thread of the application has reaped one of these two.
+    /// Reaps the children that have exited, and queues events for the instance and the spare. Also
+    /// notices if another thread of the application has reaped one of those two.
     fn collect_children(&mut self, events: &mut VecDeque<Event>) {
         let mut count = 0;
         for (pid, user, change) in iter::from_fn(wait::next_change).take(BATCH) {
             count += 1;
-            if let Some(successor) = self.successor(pid, change) {
-                self.children.adopt(successor);
-                events.push_back(Event::Replaced(successor));
-            } else if let Some(event) = self.children.changed(pid, user, change) {
-                events.push_back(event);
-            } else if let (Some(helper), ChildChange::Ended(_)) = (&mut self.helper, change) {
-                helper.ended(pid);
-            }
+            events.extend(self.handle_child_change(pid, user, change));
         }
-        self.is_behind = count == BATCH;
-        events.extend(self.children.vanished());
+        self.has_more_to_reap = count == BATCH;
+
+        events.extend(self.children.reaped_by_others());
     }
 
-    /// Returns the supervisor that has killed the instance `pid` to take its place, see [`upgrade`].
+    /// Handles one result of waitid(2). Returns an event if it concerns the instance.
+    fn handle_child_change(&mut self, pid: Pid, user: u32, change: ChildChange) -> Option<Event> {
+        if let Some(successor) = self.successor(pid, change) {
+            self.children.adopt(successor);
+            return Some(Event::Replaced(successor));
+        }
+        if let Some(event) = self.children.note_change(pid, user, change) {
+            return Some(event);
+        }
+
+        if let (Some(helper), ChildChange::Ended(_)) = (&mut self.helper, change) {
+            helper.note_exit(pid);
+        }
+        None
+    }
+
+    /// Returns the supervisor that has killed the instance `pid` to take its place, see
+    /// [`upgrade`].
     fn successor(&self, pid: Pid, change: ChildChange) -> Option<Pid> {
         let ChildChange::Ended(status) = change else {
             return None;
@@ -177,7 +193,7 @@ impl Supervisor {
         upgrade::find_successor(&self.other_children())
     }
 
-    fn signal(&self, received: Received) -> Event {
+    fn signal_event(&self, received: Received) -> Event {
         let shared = self
             .children
             .living()

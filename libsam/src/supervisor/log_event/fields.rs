@@ -95,7 +95,7 @@ fn classify(kind: LogKind) -> (Priority, LogId) {
         LogKind::Lost { planned: false, .. } => (Error, LogId::Lost),
         LogKind::Left { .. } => (Notice, LogId::Left),
         LogKind::Adopted { .. } => (Notice, LogId::Adopted),
-        LogKind::GroupEnded { left: 0, .. } => (Notice, LogId::GroupEnded),
+        LogKind::GroupEnded { survived: 0, .. } => (Notice, LogId::GroupEnded),
         LogKind::GroupEnded { .. } => (Warning, LogId::GroupEnded),
 
         LogKind::Restarted { .. } => (Notice, LogId::Restarted),

@@ -213,10 +213,10 @@ impl Display for LogEvent {
                 "{instance} exited 0 and may go on in another process without supervision, the \
                  supervisor ends (start it in the foreground)"
             ),
-            LogKind::GroupEnded { ended, left } => {
-                write!(f, "ended {} that {instance} left behind", processes(ended))?;
-                if left > 0 {
-                    write!(f, ", {} could not be ended", processes(left))?;
+            LogKind::GroupEnded { killed, survived } => {
+                write!(f, "ended {} that {instance} left behind", processes(killed))?;
+                if survived > 0 {
+                    write!(f, ", {} could not be ended", processes(survived))?;
                 }
                 Ok(())
             }

@@ -8,14 +8,15 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::time::MonotonicTime;
 
 impl Machine {
-    /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is no quorum.
+    /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is
+    /// no quorum.
     pub(super) fn lacks_quorum(&self) -> bool {
         self.rules.policy.quorum && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
     }
 
-    /// Handles a report of the cluster helper about quorum and cmap. A supervisor that was only waiting for
-    /// cmap to show the program's final state exits now.
-    pub(super) fn take_report(&mut self, report: ClusterReport, cx: &mut EventContext) {
+    /// Handles a report of the cluster helper about quorum and cmap. A supervisor that was only
+    /// waiting for cmap to show the program's final state exits now.
+    pub(super) fn handle_cluster_report(&mut self, report: ClusterReport, cx: &mut EventContext) {
         self.cmap.published = report.published;
         if let State::Closing(status) = self.state {
             if self.cmap.is_done() {
@@ -23,24 +24,23 @@ impl Machine {
             }
             return;
         }
-        let lacked = self.lacks_quorum();
+
+        let lacked_quorum = self.lacks_quorum();
         self.quorum = report.quorum;
-        if self.lacks_quorum() == lacked {
-            return;
-        }
-        let kind = if lacked {
-            LogKind::QuorumBack
-        } else {
-            LogKind::QuorumLost
+        let kind = match (lacked_quorum, self.lacks_quorum()) {
+            (false, true) => LogKind::QuorumLost,
+            (true, false) => LogKind::QuorumBack,
+            _ => return,
         };
+
         cx.effects.push(Effect::Log(LogEvent::of_no_instance(kind)));
         if self.state == State::Watching {
             self.evaluate(cx);
         }
     }
 
-    /// Has the cluster helper write a state and the time of the last sign of life to cmap. Returns `false` if there is
-    /// nothing new to write, or if the policy does not include CMAP.
+    /// Asks the cluster helper to write `current` to cmap. Returns `false` if there is nothing new
+    /// to write, or if the policy does not include CMAP.
     pub(super) fn publish(&mut self, current: CmapRecord, cx: &mut EventContext) -> bool {
         if !self.rules.policy.cmap {
             return false;
@@ -53,51 +53,63 @@ impl Machine {
         true
     }
 
-    /// Publishes the phase of the instance in cmap, and answers its calls that wait for cmap or for quorum.
+    /// Publishes the phase of the instance in cmap, and answers any of its calls that are waiting
+    /// for the supervisor.
     pub(super) fn answer_instance(&mut self, cx: &mut EventContext) {
         self.review_end(cx);
 
-        let view = cx.view;
-        let phase = self.watch.phase(view);
+        let phase = self.watch.phase(cx.view);
         let state = match phase {
             Phase::Started => CmapState::Running,
             Phase::Waiting => CmapState::Waiting,
             Phase::Registered | Phase::Stopped | Phase::Finalized => CmapState::Stopped,
         };
-        let last_updated = self.last_updated(cx);
-        self.publish(
-            CmapRecord {
-                state,
-                last_updated,
-            },
-            cx,
-        );
+        let record = CmapRecord {
+            state,
+            last_updated: self.last_updated(cx),
+        };
+        self.publish(record, cx);
 
-        let is_finalized = phase == Phase::Finalized;
-        if is_finalized && !self.has_finalized {
+        if phase == Phase::Finalized && !self.has_finalized {
             self.has_finalized = true;
             self.release_listeners(cx);
             cx.effects.push(Effect::ReleaseAll);
         }
 
+        self.acknowledge_phase(phase, cx);
+        if phase == Phase::Waiting && self.quorum == QuorumState::Yes {
+            self.grant_start(cx);
+        }
+    }
+
+    /// Lets the call that entered `phase` return, once cmap shows the phase. Without CMAP, only
+    /// `sam_finalize` and `Instance::end` wait for this.
+    fn acknowledge_phase(&mut self, phase: Phase, cx: &mut EventContext) {
         let is_done = if self.rules.policy.cmap {
             self.cmap.is_done()
         } else {
-            is_finalized || matches!(self.watch.health, Health::ShuttingDown { .. })
+            phase == Phase::Finalized || matches!(self.watch.health, Health::ShuttingDown { .. })
         };
-        if is_done && self.acknowledged != view.since {
-            self.acknowledged = view.since;
-            cx.effects.push(Effect::AckPublished(view.since));
-        }
 
-        let may_start = state == CmapState::Waiting && self.quorum == QuorumState::Yes;
-        if may_start && self.granted != view.since {
-            self.granted = view.since;
-            // Withdraw a warning for the loss of quorum now, because by the next check the instance
-            // may have started again.
-            self.catch_up(cx);
-            cx.effects.push(Effect::GrantStart(view.since));
+        let since = cx.view.since;
+        if is_done && self.acknowledged != since {
+            self.acknowledged = since;
+            cx.effects.push(Effect::AckPublished(since));
         }
+    }
+
+    /// Lets a `sam_start` call that is waiting for quorum return.
+    fn grant_start(&mut self, cx: &mut EventContext) {
+        let since = cx.view.since;
+        if self.granted == since {
+            return;
+        }
+        self.granted = since;
+
+        // Withdraw a warning for the loss of quorum now, because by the next check the instance may
+        // have started again.
+        self.catch_up(cx);
+        cx.effects.push(Effect::GrantStart(since));
     }
 
     /// Returns the time that cmap should show as the last heartbeat, or `None` if corosync's
@@ -107,7 +119,7 @@ impl Machine {
         if watch.traced || watch.dying.is_some() {
             return None;
         }
-        if watch.end_decided_at.is_some() {
+        if watch.kill_decided_at.is_some() {
             // Heartbeats after the decision to kill the instance do not count.
             return Some(watch.last_activity);
         }

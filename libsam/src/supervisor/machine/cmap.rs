@@ -1,5 +1,4 @@
-//! The updates of cmap, the key-value store of corosync: the state of the program that cmap is to show, and the times
-//! at which a heartbeat is worth an update.
+//! Decides when to update the program's state and heartbeat in cmap, corosync's key-value store.
 
 use std::time::Duration;
 
@@ -7,24 +6,28 @@ use crate::cluster::record::{CmapRecord, CmapState};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::time::MonotonicTime;
 
-/// The longest interval with which heartbeats are published in cmap. With a longer one, corosync's watchdog service
-/// still checks every 6 s (measured with corosync 3.1.10), and would take a healthy process for failed.
+/// The longest interval for which heartbeats are published in cmap. With a longer one, corosync's
+/// watchdog service still checks every 6 s (measured with corosync 3.1.10), and would consider a
+/// healthy process failed.
 const LONGEST_INTERVAL: Duration = Duration::from_millis(120_000);
 
-/// The shortest pause between two heartbeats that the supervisor publishes in cmap. corosync's watchdog service looks
-/// twice per second at most.
-const LEAST_PAUSE: Duration = Duration::from_millis(125);
+/// The shortest pause between two published heartbeats. corosync's watchdog service checks at most
+/// twice per second.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(125);
 
-/// The record that the supervisor last requested for cmap, and the state that cmap shows. A new state is requested
-/// once, and a new heartbeat four times per interval at most.
+/// The record that the supervisor last requested for cmap, and the state that cmap shows. A new
+/// state is requested once, and a new heartbeat four times per interval at most.
 #[derive(Debug, Clone, Hash, Default)]
 pub struct CmapRequests {
-    /// The interval for which heartbeats are published. `None` if there is none, or one above `LONGEST_INTERVAL`.
+    /// The interval for which heartbeats are published. `None` if there is none, or one above
+    /// `LONGEST_INTERVAL`.
     interval: Option<Duration>,
     requested: Option<CmapRecord>,
-    /// The state that cmap shows, as the cluster helper has reported it. `None` if that is not known.
+    /// The state that cmap shows, as the cluster helper has reported it. `None` if that is not
+    /// known.
     pub published: Option<CmapState>,
-    /// The time at which the next heartbeat is to be published. `None` while no heartbeats are published.
+    /// The time at which the next heartbeat is to be published. `None` while no heartbeats are
+    /// published.
     pub due: Option<MonotonicTime>,
 }
 
@@ -45,12 +48,14 @@ impl CmapRequests {
             && self.published == self.requested.map(|requested| requested.state)
     }
 
-    /// Returns the record to request now, or `None` if cmap needs no update. `current` has the time of the last
-    /// sign of life, which cmap shows as that of the last heartbeat. An earlier time than before has no effect.
+    /// Returns the record to request now, or `None` if cmap needs no update.
+    ///
+    /// `current.last_updated` is the last sign of life, which cmap shows as the last heartbeat.
+    /// Within one state, the published time never goes backwards.
     pub fn publish(&mut self, now: MonotonicTime, current: CmapRecord) -> Option<CmapRecord> {
         let state = current.state;
-        let same_state = self.requested.filter(|requested| requested.state == state);
-        if same_state.is_some() && self.due.is_none_or(|due| now < due) {
+        let same_state_request = self.requested.filter(|requested| requested.state == state);
+        if same_state_request.is_some() && self.due.is_none_or(|due| now < due) {
             return None;
         }
 
@@ -59,17 +64,17 @@ impl CmapRequests {
             _ => None,
         };
         self.due =
-            interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(LEAST_PAUSE));
-        if same_state.is_none() {
+            interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(SHORTEST_PAUSE));
+        if same_state_request.is_none() {
             // The cluster helper will report the new state when cmap shows it.
             self.published = None;
         }
 
-        // Without a time, the watchdog service ignores the age of the heartbeat.
-        let has_age = state == CmapState::Failed || interval.is_some();
-        let previous = same_state.and_then(|requested| requested.last_updated);
+        // If no time is published, the watchdog service does not check the age of the heartbeat.
+        let shows_heartbeat = state == CmapState::Failed || interval.is_some();
+        let previous = same_state_request.and_then(|requested| requested.last_updated);
         let last_updated = match current.last_updated {
-            Some(at) if has_age => previous.max(Some(at)),
+            Some(at) if shows_heartbeat => previous.max(Some(at)),
             _ => None,
         };
 
@@ -87,6 +92,7 @@ impl CmapRequests {
 
 #[cfg(test)]
 mod tests {
+    use super::CmapState::{Failed, Running, Stopped, Waiting};
     use super::*;
 
     fn ms(ms: u64) -> Duration {
@@ -97,7 +103,7 @@ mod tests {
         MonotonicTime::from_ns(ms * 1_000_000)
     }
 
-    fn showing(state: CmapState, last_updated: Option<MonotonicTime>) -> CmapRecord {
+    fn record(state: CmapState, last_updated: Option<MonotonicTime>) -> CmapRecord {
         CmapRecord {
             state,
             last_updated,
@@ -105,85 +111,67 @@ mod tests {
     }
 
     #[test]
-    fn running_process_with_an_interval_that_the_watchdog_supports_has_an_age() {
-        for (state, interval, aged) in [
-            (CmapState::Stopped, 1000, false),
-            (CmapState::Waiting, 1000, false),
-            (CmapState::Running, 1000, true),
-            (CmapState::Running, 1, true),
-            (CmapState::Running, 120_000, true),
-            (CmapState::Running, 120_001, false),
-            (CmapState::Running, 0, false),
-            (CmapState::Failed, 0, true),
-            (CmapState::Failed, 1000, true),
+    fn heartbeat_time_is_published_only_if_the_watchdog_should_check_it() {
+        for (state, interval, shows_heartbeat) in [
+            (Stopped, Some(ms(1000)), false),
+            (Waiting, Some(ms(1000)), false),
+            (Running, Some(ms(1000)), true),
+            (Running, Some(ms(1)), true),
+            (Running, Some(ms(120_000)), true),
+            (Running, Some(ms(120_001)), false),
+            (Running, None, false),
+            (Failed, None, true),
+            (Failed, Some(ms(1000)), true),
         ] {
-            let interval = (interval != 0).then_some(ms(interval));
-            let record =
-                CmapRequests::new(interval).publish(at(5000), showing(state, Some(at(4900))));
-            let last_updated = aged.then_some(at(4900));
-            assert_eq!(
-                record,
-                Some(CmapRecord {
-                    state,
-                    last_updated
-                }),
-                "{state:?}, {interval:?}"
-            );
+            let heartbeat = at(4900);
+            let mut requests = CmapRequests::new(interval);
+
+            let request = requests.publish(at(5000), record(state, Some(heartbeat)));
+
+            let expected = record(state, shows_heartbeat.then_some(heartbeat));
+            assert_eq!(request, Some(expected), "{state:?}, {interval:?}");
         }
     }
 
     #[test]
-    fn state_is_published_at_once_and_once_and_heartbeats_four_times_per_interval() {
+    fn state_is_published_once_and_heartbeats_four_times_per_interval() {
+        let running = |heartbeat_ms| record(Running, Some(at(heartbeat_ms)));
+        let stopped = |heartbeat_ms| record(Stopped, Some(at(heartbeat_ms)));
+
         for (interval, pause) in [(1000, 250), (10_000, 2500), (100, 125)] {
             let mut requests = CmapRequests::new(Some(ms(interval)));
-            assert!(
-                requests
-                    .publish(at(1), showing(CmapState::Stopped, None))
-                    .is_some()
-            );
-            assert!(
-                requests
-                    .publish(at(2), showing(CmapState::Stopped, Some(at(2))))
-                    .is_none()
-            );
-            let mut published = vec![];
-            for now in (1000..1000 + 4 * pause).step_by(5) {
-                let record =
-                    requests.publish(at(now), showing(CmapState::Running, Some(at(now - 1))));
-                published.extend(record.and_then(|record| record.last_updated));
-            }
-            assert_eq!(
-                published,
-                [0, 1, 2, 3].map(|beat| at(1000 + beat * pause - 1))
-            );
+            assert!(requests.publish(at(1), record(Stopped, None)).is_some());
+            assert!(requests.publish(at(2), stopped(2)).is_none());
+
+            // The instance sends a heartbeat every 5 ms.
             let due = 1000 + 4 * pause;
+            let mut published = vec![];
+            for now in (1000..due).step_by(5) {
+                published.extend(requests.publish(at(now), running(now - 1)));
+            }
+            let expected = [0, 1, 2, 3].map(|n| running(999 + n * pause));
+            assert_eq!(published, expected);
             assert_eq!(requests.due, Some(at(due)));
-            // A heartbeat that is not new is not published, and is asked for again.
-            assert!(
-                requests
-                    .publish(
-                        at(due),
-                        showing(CmapState::Running, published.last().copied())
-                    )
-                    .is_none()
-            );
+
+            // An unchanged heartbeat is not published again, but the next check is scheduled.
+            assert!(requests.publish(at(due), published[3]).is_none());
             assert_eq!(requests.due, Some(at(due + pause)));
-            assert!(
-                requests
-                    .publish(at(due + 1), showing(CmapState::Stopped, Some(at(due))))
-                    .is_some()
-            );
+
+            // A new state does not wait for that check.
+            assert!(requests.publish(at(due + 1), stopped(due)).is_some());
             assert_eq!(requests.due, None);
         }
     }
 
     #[test]
-    fn state_is_done_when_cmap_shows_it_and_not_before() {
+    fn request_is_done_only_when_cmap_shows_its_state() {
         let mut requests = CmapRequests::new(None);
         assert!(!requests.is_done());
-        for state in [CmapState::Stopped, CmapState::Running, CmapState::Stopped] {
-            requests.publish(at(1), showing(state, Some(at(1))));
+
+        for state in [Stopped, Running, Stopped] {
+            requests.publish(at(1), record(state, Some(at(1))));
             assert!(!requests.is_done());
+
             requests.published = Some(state);
             assert!(requests.is_done());
         }

@@ -1,4 +1,5 @@
-//! The search for the process that continues in the place of an instance which exited with 0, as after daemon(3).
+//! The search for the process that continues in the place of an instance which exited with 0, as
+//! after daemon(3).
 
 use std::time::Duration;
 
@@ -6,78 +7,97 @@ use super::health::{Health, QUORUM_GRACE, past};
 use super::signals::NEW_INSTANCE_AGE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
-use crate::shared::control_page::Phase;
+use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::sys::proc::ChildInfo;
 use crate::time::MonotonicTime;
 
-/// The shortest wait before the supervisor adopts a process that has not called the library. Until then the process may
-/// still execute another program, as the children of a shell do.
+/// The shortest wait before the supervisor adopts a process that has not called the library. Until
+/// then the process may still execute another program, as the children of a shell do.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// The longest search for the process that continues after daemon(3), if the program was told to stop or the supervisor
-/// cannot see the children of the instance.
+/// The time limit of the search if the program is shutting down, or if the supervisor cannot see
+/// the children of the instance.
 const SEARCH_LIMIT: Duration = QUORUM_GRACE;
 
-/// The longest time between the fork of a daemon and the exit of the instance. daemon(3) exits right after its fork, so
-/// a process that was forked earlier is probably a worker.
-const FRESH: Duration = Duration::from_secs(2);
+/// The longest time between the fork of a daemon and the exit of the instance. The parent in
+/// daemon(3) exits right after the fork, so an older process is probably a worker.
+const MAX_DAEMON_AGE: Duration = Duration::from_secs(2);
 
-/// The result of a search for the process that continues after daemon(3), where the instance exits with 0.
+/// The result of a search for the process that continues after daemon(3), where the instance exits
+/// with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum DaemonizedChild {
     #[default]
     None,
     /// This process is the daemonized child: it has called the library since it was forked.
     Caller(Pid),
-    /// No process has called the library yet, but some may still do so. The pid is given if there is only one.
+    /// No process has called the library yet, but some still may. The pid is given if there is only
+    /// one candidate.
     Silent(Option<Pid>),
     /// The daemonized child has called the library, and failed before it could be adopted.
     Failed(ExitStatus),
-    /// The daemonized child cannot be found: the instance's children are not those of the supervisor, or /proc is unreadable.
+    /// The search is impossible: the instance's orphans are not reparented to the supervisor, or
+    /// /proc is unreadable.
     OutOfReach,
 }
 
 /// An instance that exited with 0.
 #[derive(Debug, Clone, Copy)]
 pub struct ExitedInstance {
+    /// Its real user ID.
     pub user: u32,
-    pub ended: Duration,
-    /// The process that has asked to take the place of the instance. A hostile instance may name any process.
+    /// The time of its exit, since boot.
+    pub exited_at: Duration,
+    /// The process that has asked to take the place of the instance. A hostile instance may name
+    /// any process.
     pub claimant: Option<Pid>,
 }
 
 impl ExitedInstance {
-    /// Chooses the process that continues in the place of the instance: a descendant that the instance could signal. `None`
-    /// stands for an orphan that has just exited.
+    /// Chooses the daemonized child among the `orphans`, where `None` stands for an orphan that has
+    /// just exited.
     pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
-        let descendants = orphans
-            .iter()
-            .flatten()
-            .filter(|orphan| orphan.is_as_forked);
-        let candidates =
-            descendants.filter(|orphan| self.user == 0 || orphan.users.contains(&self.user));
-        if let Some(caller) = candidates
-            .clone()
-            .find(|orphan| Some(orphan.pid) == self.claimant)
-        {
-            return DaemonizedChild::Caller(caller.pid);
+        let mut daemon = None;
+        let mut daemon_count = 0;
+        for orphan in orphans.iter().flatten() {
+            if !self.may_be_replaced_by(orphan) {
+                continue;
+            }
+            if self.claimant == Some(orphan.pid) {
+                return DaemonizedChild::Caller(orphan.pid);
+            }
+            if self.looks_like_daemon(orphan) {
+                daemon = Some(orphan.pid);
+                daemon_count += 1;
+            }
         }
-        let mut daemons =
-            candidates.filter(|it| it.leads_session || it.started + FRESH >= self.ended);
-        match (daemons.next(), daemons.next()) {
-            (Some(only), None) => DaemonizedChild::Silent(Some(only.pid)),
-            // An orphan that has just exited may have left children of its own, which the next look finds.
-            (None, _) if orphans.iter().all(Option::is_some) => DaemonizedChild::None,
+
+        // An orphan that has just exited may have left children, which the next search will find.
+        let may_find_more = orphans.iter().any(Option::is_none);
+        match daemon_count {
+            0 if !may_find_more => DaemonizedChild::None,
+            1 => DaemonizedChild::Silent(daemon),
             _ => DaemonizedChild::Silent(None),
         }
+    }
+
+    /// Returns `true` if `orphan` is a fork of the instance, which the instance was allowed to
+    /// signal.
+    fn may_be_replaced_by(&self, orphan: &ChildInfo) -> bool {
+        let could_signal = self.user == 0 || orphan.users.contains(&self.user);
+        orphan.is_as_forked && could_signal
+    }
+
+    fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
+        orphan.leads_session || orphan.started + MAX_DAEMON_AGE >= self.exited_at
     }
 }
 
 impl Machine {
-    /// Handles an instance that exited with 0. Starts the search for a process that continues in its place, unless the
-    /// instance was warned before or has clearly finished.
+    /// Handles an exit with 0. Starts the search for a daemonized child, unless the instance has
+    /// failed or has clearly finished.
     pub(super) fn begin_search(&mut self, cx: &mut EventContext) {
         let phase = self.watch.phase(cx.view);
         self.catch_up_quietly(cx);
@@ -92,7 +112,7 @@ impl Machine {
             || self.watch.reason.is_some()
             || self.watch.health != Health::Healthy;
         if has_finished || has_failed {
-            return self.died(ExitStatus::Exited(0), cx);
+            return self.handle_exit(ExitStatus::Exited(0), cx);
         }
 
         self.retry = Backoff::default();
@@ -100,66 +120,92 @@ impl Machine {
         cx.effects.push(Effect::FindDaemonizedChild);
     }
 
-    /// Handles the result of a look for the daemonized child, the process that continues in the place of the instance.
+    /// Handles the result of a search that began when the instance exited, at `exited_at`.
     ///
-    /// Adopts a process that has called the library. Where no heartbeat is due, also adopts the only process that may
-    /// still call it, because nobody else would pass signals on to that process. After `sam_stop`, such a process is
-    /// more likely a worker that is about to exit, so the supervisor only waits for it.
-    pub(super) fn searched(
+    /// A process that has called the library is adopted. If no heartbeat is due, so is the only
+    /// process that still might call it, because nobody else would forward signals to that process.
+    /// After `sam_stop`, such a process is more likely a worker that is about to exit, so the
+    /// supervisor only waits for it.
+    pub(super) fn handle_search_result(
         &mut self,
-        since: MonotonicTime,
-        daemon: DaemonizedChild,
+        exited_at: MonotonicTime,
+        found: DaemonizedChild,
         cx: &mut EventContext,
     ) {
         self.watch.note_activity(self.watch.last_activity_in(cx));
-        let is_stopped = cx.view.phase == Phase::Stopped;
-        let due_interval = match cx.view.phase {
-            Phase::Started => self.rules.interval,
-            _ => None,
-        };
 
-        let adopts_silent = due_interval.is_none() && !is_stopped && cx.now >= since + SETTLE_TIME;
-        match daemon {
-            DaemonizedChild::Caller(pid) => return self.adopt(pid, cx),
-            DaemonizedChild::Silent(Some(pid)) if adopts_silent => return self.adopt(pid, cx),
-            DaemonizedChild::Failed(status) => return self.died(status, cx),
-            _ => {}
-        }
-
-        let limit = self.search_limit(daemon, due_interval, is_stopped);
-        let until = limit.map(|limit| since + limit);
-        let may_live_on = due_interval.is_none() || past(cx.now, cx.view.heartbeat) > Some(since);
-        if until.is_none_or(|until| cx.now < until) {
-            if self.wake.is_none() {
-                self.log(LogKind::Left { limit }, cx);
-            }
-            self.wake = until
-                .into_iter()
-                .chain([cx.now + self.retry.advance(RETRY_PAUSES)])
-                .min();
-        } else if daemon == DaemonizedChild::OutOfReach && may_live_on && !is_stopped {
-            // A restart would run the program twice.
-            self.watch.pid = None;
-            self.log(LogKind::OutOfReach, cx);
-            cx.effects.push(Effect::CleanUp(self.id));
-            self.close(ExitStatus::Exited(0), CmapState::Gone, cx);
-        } else {
-            self.died(ExitStatus::Exited(0), cx);
+        let adopts_silent = self.interval_in_force(cx.view).is_none()
+            && cx.view.phase != Phase::Stopped
+            && cx.now >= exited_at + SETTLE_TIME;
+        match found {
+            DaemonizedChild::Caller(pid) => self.adopt(pid, cx),
+            DaemonizedChild::Silent(Some(pid)) if adopts_silent => self.adopt(pid, cx),
+            DaemonizedChild::Failed(status) => self.handle_exit(status, cx),
+            _ => self.continue_search(exited_at, found, cx),
         }
     }
 
+    /// Returns the interval if heartbeats are currently due.
+    fn interval_in_force(&self, view: &View) -> Option<Duration> {
+        match view.phase {
+            Phase::Started => self.rules.interval,
+            _ => None,
+        }
+    }
+
+    /// Schedules another search, or gives up if the time limit has passed.
+    fn continue_search(
+        &mut self,
+        exited_at: MonotonicTime,
+        found: DaemonizedChild,
+        cx: &mut EventContext,
+    ) {
+        let limit = self.search_limit(found, cx.view);
+        let deadline = limit.map(|limit| exited_at + limit);
+        if deadline.is_some_and(|deadline| cx.now >= deadline) {
+            return self.give_up_search(exited_at, found, cx);
+        }
+
+        let is_first_search = self.wake.is_none();
+        if is_first_search {
+            self.log(LogKind::Left { limit }, cx);
+        }
+
+        let retry_at = cx.now + self.retry.advance(RETRY_PAUSES);
+        self.wake = Some(deadline.map_or(retry_at, |deadline| deadline.min(retry_at)));
+    }
+
+    /// Treats the exit like any other, unless the program may still be running out of the
+    /// supervisor's reach. A restart would then run it twice, so the supervisor exits.
+    fn give_up_search(
+        &mut self,
+        exited_at: MonotonicTime,
+        found: DaemonizedChild,
+        cx: &mut EventContext,
+    ) {
+        let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
+        let may_be_running = found == DaemonizedChild::OutOfReach
+            && cx.view.phase != Phase::Stopped
+            && (has_new_heartbeat || self.interval_in_force(cx.view).is_none());
+        if !may_be_running {
+            return self.handle_exit(ExitStatus::Exited(0), cx);
+        }
+
+        self.watch.pid = None;
+        self.log(LogKind::OutOfReach, cx);
+        cx.effects.push(Effect::CleanUp(self.id));
+        self.close(ExitStatus::Exited(0), CmapState::Gone, cx);
+    }
+
     /// Returns how long the search may take, or `None` if it lasts for as long as candidates exist.
-    fn search_limit(
-        &self,
-        daemon: DaemonizedChild,
-        due_interval: Option<Duration>,
-        is_stopped: bool,
-    ) -> Option<Duration> {
-        let limit = match daemon {
+    fn search_limit(&self, found: DaemonizedChild, view: &View) -> Option<Duration> {
+        let interval = self.interval_in_force(view);
+        let is_stopped = view.phase == Phase::Stopped;
+        let limit = match found {
             DaemonizedChild::None => Some(Duration::ZERO),
             DaemonizedChild::OutOfReach if is_stopped => Some(Duration::ZERO),
-            DaemonizedChild::OutOfReach => due_interval.or(Some(SEARCH_LIMIT)),
-            _ => due_interval,
+            DaemonizedChild::OutOfReach => interval.or(Some(SEARCH_LIMIT)),
+            _ => interval,
         };
 
         let is_shutting_down =
@@ -170,112 +216,104 @@ impl Machine {
         limit
     }
 
+    /// Supervises `pid` in place of the instance that has exited.
     fn adopt(&mut self, pid: Pid, cx: &mut EventContext) {
         cx.effects.push(Effect::Adopt(pid));
         let before = self.watch.pid.replace(pid);
         self.log(LogKind::Adopted { before }, cx);
-        let now = cx.now;
-        // A termination signal may have come too late for the process that exited.
-        let told = self
-            .termination
-            .filter(|&told| self.delivery(told, now) == ForwardOutcome::Forwarded);
-        if let Some(received) = told {
-            cx.effects.push(Effect::Forward(received));
-            let (signal, sender, delivery) =
-                (received.signal, received.sender, ForwardOutcome::Forwarded);
-            self.log(
-                LogKind::StopRequested {
-                    signal,
-                    sender,
-                    delivery,
-                },
-                cx,
-            );
+
+        // A termination signal may have arrived too late for the process that exited.
+        if let Some(received) = self.termination {
+            let delivery = self.delivery(received, cx.now);
+            if delivery == ForwardOutcome::Forwarded {
+                cx.effects.push(Effect::Forward(received));
+                self.log_stop_request(received, delivery, cx);
+            }
         }
-        if std::mem::take(&mut self.watch.traced) {
-            self.watch.note_activity(now);
+
+        // If a debugger held the instance, the silence of its child begins now.
+        if self.watch.traced {
+            self.watch.traced = false;
+            self.watch.note_activity(cx.now);
         }
-        (self.state, self.watch.ready_at) = (State::Watching, now + NEW_INSTANCE_AGE);
+
+        self.state = State::Watching;
+        self.watch.ready_at = cx.now + NEW_INSTANCE_AGE;
         self.evaluate(cx);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::DaemonizedChild::{Caller, Silent};
     use super::*;
 
+    const ROOT: u32 = 0;
+    const PID: Pid = Pid::from_raw(71);
+    const EXITED_AT: Duration = Duration::from_secs(200);
+
+    /// A process that was forked just before the instance exited.
+    const DAEMON: ChildInfo = ChildInfo {
+        pid: PID,
+        is_as_forked: true,
+        leads_session: false,
+        started: Duration::from_secs(199),
+        users: [1, 7],
+    };
+    const OTHER_DAEMON: ChildInfo = ChildInfo {
+        pid: Pid::from_raw(70),
+        ..DAEMON
+    };
+    const OTHER_PROGRAM: ChildInfo = ChildInfo {
+        is_as_forked: false,
+        ..DAEMON
+    };
+    const WORKER: ChildInfo = ChildInfo {
+        started: Duration::from_secs(150),
+        ..DAEMON
+    };
+    const SESSION_LEADER: ChildInfo = ChildInfo {
+        leads_session: true,
+        ..WORKER
+    };
+
     #[test]
-    fn caller_or_only_daemon_is_chosen_among_descendants_that_the_instance_could_signal() {
-        let (pid, at) = (Pid::from_raw(71), Duration::from_secs);
-        let fresh = ChildInfo {
-            pid,
-            is_as_forked: true,
-            leads_session: false,
-            started: at(199),
-            users: [1, 7],
+    fn claimant_is_chosen_if_it_is_a_fork_that_the_instance_could_signal() {
+        for (user, orphans, expected) in [
+            (ROOT, vec![Some(OTHER_DAEMON), Some(WORKER)], Caller(PID)),
+            (7, vec![Some(DAEMON)], Caller(PID)),
+            (65534, vec![Some(DAEMON)], DaemonizedChild::None),
+            (ROOT, vec![Some(OTHER_PROGRAM)], DaemonizedChild::None),
+        ] {
+            let instance = ExitedInstance {
+                user,
+                exited_at: EXITED_AT,
+                claimant: Some(PID),
+            };
+
+            assert_eq!(instance.choose(&orphans), expected, "{user}, {orphans:?}");
+        }
+    }
+
+    #[test]
+    fn without_a_claimant_only_a_sole_daemon_is_chosen() {
+        let instance = ExitedInstance {
+            user: ROOT,
+            exited_at: EXITED_AT,
+            claimant: None,
         };
-        let (worker, foreign) = (
-            ChildInfo {
-                started: at(150),
-                ..fresh
-            },
-            ChildInfo {
-                is_as_forked: false,
-                ..fresh
-            },
-        );
-        let (leader, other) = (
-            ChildInfo {
-                leads_session: true,
-                ..worker
-            },
-            ChildInfo {
-                pid: Pid::from_raw(70),
-                ..fresh
-            },
-        );
-        for (user, claimant, orphans, expected) in [
+
+        for (orphans, expected) in [
             (
-                0,
-                Some(pid),
-                &[Some(other), Some(worker)][..],
-                DaemonizedChild::Caller(pid),
-            ),
-            (7, Some(pid), &[Some(fresh)], DaemonizedChild::Caller(pid)),
-            (65534, Some(pid), &[Some(fresh)], DaemonizedChild::None),
-            (0, Some(pid), &[Some(foreign)], DaemonizedChild::None),
-            (
-                0,
-                None,
-                &[Some(foreign), Some(worker)],
+                vec![Some(OTHER_PROGRAM), Some(WORKER)],
                 DaemonizedChild::None,
             ),
-            (
-                0,
-                None,
-                &[Some(worker), Some(leader)],
-                DaemonizedChild::Silent(Some(pid)),
-            ),
-            (
-                0,
-                None,
-                &[Some(worker), Some(fresh)],
-                DaemonizedChild::Silent(Some(pid)),
-            ),
-            (
-                0,
-                None,
-                &[Some(leader), Some(other)],
-                DaemonizedChild::Silent(None),
-            ),
-            (0, None, &[None], DaemonizedChild::Silent(None)),
+            (vec![Some(WORKER), Some(SESSION_LEADER)], Silent(Some(PID))),
+            (vec![Some(WORKER), Some(DAEMON)], Silent(Some(PID))),
+            (vec![Some(SESSION_LEADER), Some(OTHER_DAEMON)], Silent(None)),
+            (vec![None], Silent(None)),
         ] {
-            let exited = ExitedInstance {
-                user,
-                ended: at(200),
-                claimant,
-            };
-            assert_eq!(exited.choose(orphans), expected, "{exited:?}, {orphans:?}");
+            assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");
         }
     }
 }

@@ -7,12 +7,24 @@ use super::health::{Health, WatchedInstance};
 use super::{Effect, EventContext, Machine};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
+use crate::settings::RestartLimit;
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::backoff::Backoff;
 use crate::supervisor::log_event::{LogKind, WarnReason};
+use crate::supervisor::restarts::Run;
 use crate::time::MonotonicTime;
 use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, is_answer_to_quit};
+
+/// What follows the exit of an instance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Decision {
+    Restart,
+    /// The policy calls for a restart, but the limit forbids it.
+    LimitReached(RestartLimit),
+    /// The policy calls for no restart.
+    Finish,
+}
 
 /// The facts about the exit of an instance.
 struct Exit {
@@ -22,7 +34,7 @@ struct Exit {
     reason: Option<WarnReason>,
     /// `true` if the instance called `sam_mark_failed`.
     marked_failed: bool,
-    /// `true` if the exit is the answer to a termination signal.
+    /// `true` if the instance exited in response to a termination signal.
     on_request: bool,
     /// `true` if the instance answered a warning with `Instance::end`.
     ended_after_warning: bool,
@@ -51,26 +63,26 @@ impl Exit {
     }
 }
 
+/// Returns the id that follows `id`. It wraps around early, so that it always fits into a C `int`.
+fn next_id(id: u32) -> u32 {
+    if id >= i32::MAX as u32 { 0 } else { id + 1 }
+}
+
 impl Machine {
-    /// Handles the exit of the instance.
-    pub(super) fn died(&mut self, status: ExitStatus, cx: &mut EventContext) {
+    /// Logs the exit of the instance, and either restarts it or lets the supervisor exit.
+    pub(super) fn handle_exit(&mut self, status: ExitStatus, cx: &mut EventContext) {
         self.update_warn_signal(cx.view);
         self.catch_up_quietly(cx);
         let exit = self.describe_exit(status, cx);
         self.last_status = exit.status;
 
-        let wants_restart = self.wants_restart(&exit);
-        let allowed = if wants_restart {
-            Some(self.restarts.count(cx.now))
-        } else {
-            None
-        };
+        let decision = self.decide_restart(&exit, cx.now);
         let lost = LogKind::Lost {
             status: exit.status,
             phase: exit.phase,
             reason: exit.reason,
-            planned: !wants_restart && exit.is_intended(),
-            restarts: allowed == Some(Ok(())),
+            planned: decision == Decision::Finish && exit.is_intended(),
+            restarts: decision == Decision::Restart,
         };
         self.log(lost, cx);
 
@@ -78,33 +90,52 @@ impl Machine {
         self.watch = WatchedInstance::default();
         self.retry = Backoff::default();
 
-        match allowed {
-            Some(Ok(())) => self.begin_restart(&exit, cx),
-            Some(Err(limit)) => {
+        match decision {
+            Decision::Restart => self.begin_restart(&exit, cx),
+            Decision::LimitReached(limit) => {
                 self.log(LogKind::LimitReached { limit }, cx);
                 self.close(self.final_status(&exit), CmapState::Failed, cx);
             }
-            None => self.close(self.final_status(&exit), self.final_cmap_state(&exit), cx),
+            Decision::Finish => {
+                self.close(self.final_status(&exit), self.final_cmap_state(&exit), cx)
+            }
         }
     }
 
-    fn describe_exit(&self, mut status: ExitStatus, cx: &EventContext) -> Exit {
+    /// Decides whether a restart follows `exit`, and if so, counts it towards the restart limit.
+    fn decide_restart(&mut self, exit: &Exit, now: MonotonicTime) -> Decision {
+        if !self.wants_restart(exit) {
+            return Decision::Finish;
+        }
+        match self.restarts.count(now) {
+            Ok(()) => Decision::Restart,
+            Err(limit) => Decision::LimitReached(limit),
+        }
+    }
+
+    /// Returns the exit status of the program, where `status` alone would be misleading.
+    fn true_status(&self, mut status: ExitStatus, report: ExitReport) -> ExitStatus {
+        // A SIGKILL that cuts a core dump short hides the signal of the crash.
+        if status.signal() == Some(Signal::KILL) {
+            match self.watch.dying {
+                None | Some(ExitStatus::Unknown) => {}
+                Some(crash) => status = crash,
+            }
+        }
+
+        // A wrapper dies of the same signal as its program, but does not dump core itself.
+        if let ExitStatus::Killed { core, .. } = &mut status {
+            *core |= report.dumped_core;
+        }
+        status
+    }
+
+    fn describe_exit(&self, status: ExitStatus, cx: &EventContext) -> Exit {
         let report = match self.rules.settings.wrapper {
             Some(_) => cx.view.exit_report,
             None => ExitReport::NONE,
         };
-
-        // A SIGKILL that cuts a core dump short hides the signal of the crash.
-        let crash = self
-            .watch
-            .dying
-            .filter(|&crash| crash != ExitStatus::Unknown);
-        if status.signal() == Some(Signal::KILL) {
-            status = crash.unwrap_or(status);
-        }
-        if let ExitStatus::Killed { core, .. } = &mut status {
-            *core |= report.dumped_core;
-        }
+        let status = self.true_status(status, report);
 
         let reason = match self.watch.reason {
             None if report.was_unhealthy => Some(WarnReason::Unhealthy),
@@ -119,7 +150,7 @@ impl Machine {
             reason.is_none() && self.answers_quit(status, cx.now)
         };
 
-        // Neither a hang nor a core dump is time in which the instance was healthy.
+        // Time spent in a hang or a core dump does not count as healthy.
         let healthy_until = match reason {
             None if self.watch.dying.is_none() => cx.now,
             Some(WarnReason::NoQuorum) => cx.now,
@@ -163,35 +194,36 @@ impl Machine {
         }
     }
 
+    /// Launches the next instance, now or after the restart delay.
     fn begin_restart(&mut self, exit: &Exit, cx: &mut EventContext) {
-        self.publish(
-            CmapRecord {
-                state: CmapState::Stopped,
-                last_updated: None,
-            },
-            cx,
-        );
+        let stopped = CmapRecord {
+            state: CmapState::Stopped,
+            last_updated: None,
+        };
+        self.publish(stopped, cx);
+
         self.lost_at = Some(cx.now);
         self.forget_quit();
-        // An id is an int in C.
-        self.id = if self.id >= i32::MAX as u32 {
-            0
-        } else {
-            self.id + 1
-        };
+        self.id = next_id(self.id);
 
-        let (ran, has_failed) = (exit.healthy_for, exit.has_failed());
-        let pause = match self.rules.settings.wrapper {
-            Some(wrapper) => {
-                self.restarts
-                    .delay_of_wrapper(ran, has_failed, wrapper.has_default_delay)
-            }
-            None => self.restarts.delay_after(ran, has_failed),
-        };
+        let pause = self.restart_delay(exit);
         if pause.is_zero() {
             self.launch(cx);
         } else {
             self.pause(pause, LogKind::Delayed { pause }, cx);
+        }
+    }
+
+    fn restart_delay(&mut self, exit: &Exit) -> Duration {
+        let run = Run {
+            healthy_for: exit.healthy_for,
+            has_failed: exit.has_failed(),
+        };
+        match self.rules.settings.wrapper {
+            Some(wrapper) => self
+                .restarts
+                .delay_under_wrapper(run, wrapper.has_default_delay),
+            None => self.restarts.delay_after(run),
         }
     }
 
@@ -217,8 +249,9 @@ impl Machine {
     /// Returns what cmap shows after an exit that calls for no restart.
     fn final_cmap_state(&self, exit: &Exit) -> CmapState {
         let has_obeyed = exit.on_request && matches!(exit.reason, None | Some(WarnReason::Aborted));
-        let has_quit = self.rules.policy.recovery == Recovery::Quit && exit.phase == Phase::Started;
-        if exit.marked_failed || (has_quit && !has_obeyed) {
+        let failed_under_quit =
+            self.rules.policy.recovery == Recovery::Quit && exit.phase == Phase::Started;
+        if exit.marked_failed || (failed_under_quit && !has_obeyed) {
             CmapState::Failed
         } else {
             CmapState::Gone

@@ -6,23 +6,26 @@ use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
-use crate::signal::{ExitStatus, Pid, Signal};
+use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
 
-/// The time between a loss of quorum and SIGKILL for an instance that has no interval. Otherwise it is the interval.
+/// The time between a loss of quorum and SIGKILL if there is no interval. If there is one, the
+/// interval is used.
 pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
 
-/// The shortest and the longest pause between two checks for a debugger. Each check reads a file of /proc.
+/// The shortest and the longest pause between two checks for a debugger. Each check reads a file in
+/// /proc.
 const MIN_DEBUGGER_POLL: Duration = Duration::from_millis(10);
 const MAX_DEBUGGER_POLL: Duration = Duration::from_secs(1);
 
-/// The time that an instance has to exit after SIGTERM if the service manager aborts the program. SIGKILL follows.
-/// systemd itself kills all processes much later (TimeoutAbortSec= in systemd.service(5)).
+/// The time that an instance has to exit after SIGTERM if the service manager aborts the program.
+/// SIGKILL follows. systemd itself kills all processes much later (TimeoutAbortSec= in
+/// systemd.service(5)).
 const ABORT_GRACE: Duration = Duration::from_secs(5);
 
-/// The pause before the supervisor sends SIGKILL again after the kernel has refused it. The most likely reason is that
-/// the instance runs as another user.
+/// The pause before the supervisor sends SIGKILL again after the kernel has refused it. The most
+/// likely reason is that the instance runs as another user.
 const KILL_RETRY: Duration = Duration::from_secs(1);
 
 /// How long before a warning the supervisor checks in /proc whether the instance has crashed. A
@@ -35,23 +38,27 @@ pub(super) enum Health {
     /// The instance sends its heartbeats in time, or does not have to send any.
     #[default]
     Healthy,
-    /// The instance was warned at `at`, because it was silent or failed its own health check. A sign of life after
-    /// `last_activity` cancels the kill.
+    /// The instance was warned at `at`, because it was silent or failed its own health check. A
+    /// sign of life after `last_activity` cancels the kill.
     Warned {
         at: MonotonicTime,
         last_activity: MonotonicTime,
     },
-    /// The instance was warned at `at`, because quorum was lost. A heartbeat does not cancel the kill.
+    /// The instance was warned at `at`, because quorum was lost. A heartbeat does not cancel the
+    /// kill.
     QuorumLost { at: MonotonicTime },
     /// The instance hangs, and was sent the signal of SAM_HANG_SIGNAL. SIGKILL follows at `until`.
     HangSignalSent { until: MonotonicTime },
-    /// The kernel writes the core file of the instance, or frees its memory. SIGKILL follows at `until`.
+    /// The kernel is writing the instance's core file, or freeing its memory. SIGKILL follows at
+    /// `until`.
     Dying { until: MonotonicTime },
-    /// The service manager aborts the program, and the instance was sent SIGTERM. SIGKILL follows at `until`.
+    /// The service manager has aborted the program, and the instance was sent SIGTERM. SIGKILL
+    /// follows at `until`.
     Aborted { until: MonotonicTime },
     /// The instance has answered a warning with `Instance::end`. SIGKILL follows at `until`.
     ShuttingDown { until: MonotonicTime },
-    /// The instance was sent SIGKILL. If the kernel refused that, the supervisor tries again at `retry_at`.
+    /// The instance was sent SIGKILL. If the kernel refused that, the supervisor tries again at
+    /// `retry_at`.
     Killed { retry_at: Option<MonotonicTime> },
 }
 
@@ -79,29 +86,34 @@ pub struct PendingWarning {
     pub interval: Duration,
 }
 
-/// The state of a living instance in the view of the supervisor: its health, and the signs of life that it has given.
+/// What the supervisor knows about the running instance: its health and its signs of life.
 #[derive(Debug, Clone, Copy, Hash, Default)]
 pub(super) struct WatchedInstance {
     /// `None` between two instances.
     pub(super) pid: Option<Pid>,
     pub(super) born: MonotonicTime,
-    /// The time from which the instance gets all signals, even if it has not called `sam_start` yet.
+    /// The time from which the instance gets all signals, even if it has not called `sam_start`
+    /// yet.
     pub(super) ready_at: MonotonicTime,
-    /// `true` while a debugger traces the instance, so that its silence does not count (SAM_DEBUG_HOLD).
+    /// `true` while a debugger traces the instance, so that its silence does not count
+    /// (SAM_DEBUG_HOLD).
     pub(super) traced: bool,
     /// The exit status that /proc shows for an instance that is dying.
     pub(super) dying: Option<ExitStatus>,
-    /// `true` between the inspection that precedes a warning and the deadline, see [`INSPECTION_LEAD`].
+    /// `true` between the inspection that precedes a warning and the deadline, see
+    /// [`INSPECTION_LEAD`].
     pub(super) is_inspected: bool,
     pub(super) health: Health,
-    /// The time of the last sign of life: the start, a heartbeat, a new phase, or the presence of a debugger.
+    /// The time of the last sign of life: the start, a heartbeat, a new phase, or the presence of a
+    /// debugger.
     pub(super) last_activity: MonotonicTime,
     /// The time of the last failed health check that the supervisor has seen.
     pub(super) last_unhealthy: Option<MonotonicTime>,
-    /// The earliest time at which the supervisor acts on silence. Set after the supervisor was late or stopped, because
-    /// the instance may have been, too.
+    /// The earliest time at which the supervisor acts on silence. It is set when the supervisor was
+    /// delayed or stopped, because the same may have happened to the instance.
     pub(super) not_before: Option<MonotonicTime>,
-    /// `true` if `not_before` has already postponed the present deadline. Each deadline is postponed only once.
+    /// `true` if `not_before` has already postponed the present deadline. Each deadline is
+    /// postponed only once.
     pub(super) extension_used: bool,
     /// The reason for which the instance was warned or killed, such as silence.
     pub(super) reason: Option<WarnReason>,
@@ -109,21 +121,28 @@ pub(super) struct WatchedInstance {
     pub(super) last_warning: Option<Warning>,
     /// The time at which the supervisor last received a termination signal.
     pub(super) stop_requested_at: Option<MonotonicTime>,
-    /// The time at which the supervisor decided to kill the instance. Later signs of life do not count.
-    pub(super) end_decided_at: Option<MonotonicTime>,
-    /// `true` if the kernel has refused to send a signal to the instance. Only the first refusal is logged.
-    pub(super) is_refusing: bool,
+    /// The time at which the supervisor decided to kill the instance. Later signs of life do not
+    /// count.
+    pub(super) kill_decided_at: Option<MonotonicTime>,
+    /// `true` once the kernel has refused to send a signal to the instance. Only the first refusal
+    /// is logged.
+    pub(super) has_logged_refusal: bool,
 }
 
 impl WatchedInstance {
-    /// Returns the time of the last sign of life, which may be a new heartbeat or phase on the control page.
+    /// Returns the time of the last sign of life, which may be a new heartbeat or phase on the
+    /// control page.
     pub(super) fn last_activity_in(&self, cx: &EventContext) -> MonotonicTime {
         self.last_activity_at(cx.view, cx.now)
     }
 
     fn last_activity_at(&self, view: &View, now: MonotonicTime) -> MonotonicTime {
-        let signs = past(now, Some(view.since)).max(past(now, view.heartbeat));
-        signs.map_or(self.last_activity, |sign| sign.max(self.last_activity))
+        let phase_change = past(now, Some(view.since));
+        let heartbeat = past(now, view.heartbeat);
+        match phase_change.max(heartbeat) {
+            Some(latest) => latest.max(self.last_activity),
+            None => self.last_activity,
+        }
     }
 
     pub(super) fn note_activity(&mut self, at: MonotonicTime) {
@@ -133,10 +152,10 @@ impl WatchedInstance {
         }
     }
 
-    /// Returns the phase of the instance, such as started or stopped. Ignores a change after the decision to kill the
-    /// instance: a handler of the hang signal could otherwise prevent the restart by `sam_stop`.
+    /// Returns the phase of the instance, ignoring any change after the decision to kill it. A
+    /// handler of the hang signal could otherwise prevent the restart by calling `sam_stop`.
     pub(super) fn phase(&self, view: &View) -> Phase {
-        if self.end_decided_at.is_none_or(|at| view.since <= at) {
+        if self.kill_decided_at.is_none_or(|at| view.since <= at) {
             view.phase
         } else {
             Phase::Started
@@ -158,28 +177,28 @@ impl WatchedInstance {
 }
 
 impl Machine {
-    pub(super) fn next_tick(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.rules.interval.map(|interval| now + interval)
+    pub(super) fn one_interval_after(&self, time: MonotonicTime) -> Option<MonotonicTime> {
+        self.rules.interval.map(|interval| time + interval)
     }
 
     pub(super) fn quorum_grace(&self) -> Duration {
         self.rules.interval.unwrap_or(QUORUM_GRACE)
     }
 
-    /// Returns the signal for an instance that was warned and stays silent: that of SAM_HANG_SIGNAL, or else SIGKILL.
+    /// Returns the signal for an instance that stays silent after its warning.
     fn kill_signal(&self) -> Signal {
-        self.rules
-            .settings
-            .hang_signal
-            .map_or(Signal::KILL, |hang| hang.signal)
+        match self.rules.settings.hang_signal {
+            Some(hang) => hang.signal,
+            None => Signal::KILL,
+        }
     }
 
+    /// Returns the health of an instance whose time to exit after the hang signal begins `now`.
     fn hang_signal_sent(&self, now: MonotonicTime) -> Health {
-        let timeout = self
-            .rules
-            .settings
-            .hang_signal
-            .map_or(Duration::ZERO, |hang| hang.timeout);
+        let timeout = match self.rules.settings.hang_signal {
+            Some(hang) => hang.timeout,
+            None => Duration::ZERO,
+        };
         Health::HangSignalSent {
             until: now + timeout,
         }
@@ -189,8 +208,8 @@ impl Machine {
         self.rules.settings.debug_hold && self.rules.interval.is_some()
     }
 
-    /// Returns `true` if the event loop has to carry out [`Effect::Inspect`] before `evaluate`: to find a debugger, or
-    /// because an instance that is silent may have crashed.
+    /// Returns `true` if [`Effect::Inspect`] must precede `evaluate`, either to look for a debugger
+    /// or because a silent instance may have crashed.
     pub(super) fn must_inspect(&self, cx: &EventContext) -> bool {
         let is_on_time = self
             .wake
@@ -201,9 +220,9 @@ impl Machine {
 
     /// Returns when to inspect an instance that stays silent after `last_activity`.
     pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
-        self.rules
-            .interval
-            .map(|interval| last_activity + (interval - INSPECTION_LEAD.min(interval / 10)))
+        let interval = self.rules.interval?;
+        let lead = INSPECTION_LEAD.min(interval / 10);
+        Some(last_activity + (interval - lead))
     }
 
     /// Returns the warning that follows if the instance stays silent, unless it has been warned.
@@ -230,7 +249,8 @@ impl Machine {
         acts_at.is_some_and(|at| cx.now >= at)
     }
 
-    /// Returns the activity of the supervisor for sam-status, and the time of its next step if that is known.
+    /// Returns the activity of the supervisor for sam-status, and the time of its next step if that
+    /// is known.
     pub(super) fn activity_while_watching(&self) -> (Activity, Option<MonotonicTime>) {
         let until = self.deadline(None);
         match self.watch.health {
@@ -248,12 +268,12 @@ impl Machine {
         }
     }
 
-    /// Returns the time at which the supervisor acts if the instance does nothing until then. `if_healthy` is this time
-    /// for a healthy instance.
+    /// Returns the time at which the supervisor acts unless the instance does something first. For
+    /// a healthy instance, the caller supplies that time in `if_healthy`.
     fn deadline(&self, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
         match self.watch.health {
             Health::Healthy => if_healthy.max(self.watch.not_before),
-            Health::Warned { at, .. } => self.next_tick(at).max(self.watch.not_before),
+            Health::Warned { at, .. } => self.one_interval_after(at).max(self.watch.not_before),
             Health::QuorumLost { at } => Some(at + self.quorum_grace()),
             Health::HangSignalSent { until }
             | Health::Dying { until }
@@ -263,8 +283,9 @@ impl Machine {
         }
     }
 
-    /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with `evaluate`.
-    pub(super) fn inspected(
+    /// Handles the result of [`Effect::Inspect`]: notes a debugger or a crash, and continues with
+    /// `evaluate`.
+    pub(super) fn handle_inspection(
         &mut self,
         traced: bool,
         dying: Option<ExitStatus>,
@@ -295,10 +316,11 @@ impl Machine {
         self.evaluate(cx);
     }
 
-    /// Handles a signal that the kernel refused to send. Logs the first refusal, and has SIGKILL sent again later.
-    pub(super) fn refused(&mut self, signal: Signal, errno: i32, cx: &mut EventContext) {
-        if !self.watch.is_refusing {
-            self.watch.is_refusing = true;
+    /// Handles a signal that the kernel refused to send. Logs the first refusal, and schedules
+    /// another attempt if the signal was SIGKILL.
+    pub(super) fn handle_refusal(&mut self, signal: Signal, errno: i32, cx: &mut EventContext) {
+        if !self.watch.has_logged_refusal {
+            self.watch.has_logged_refusal = true;
             self.log(LogKind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {
@@ -308,10 +330,10 @@ impl Machine {
         }
     }
 
-    /// Stops the program after the service manager has sent SIGABRT to the supervisor. The instance gets SIGTERM: it may
-    /// be healthy, and SIGABRT would make it dump core.
-    pub(super) fn aborted(&mut self, cx: &mut EventContext) {
-        self.termination = Some(super::Received::by_supervisor(Signal::TERM));
+    /// Stops the program after the service manager has sent SIGABRT to the supervisor. The instance
+    /// gets SIGTERM: it may be healthy, and SIGABRT would make it dump core.
+    pub(super) fn handle_abort(&mut self, cx: &mut EventContext) {
+        self.termination = Some(Received::by_supervisor(Signal::TERM));
         self.quit_at = None;
         self.release_listeners(cx);
         if matches!(
@@ -360,7 +382,7 @@ impl Machine {
             now
         };
         let inspection = self.inspection_after(interval_start).filter(|&at| at > now);
-        self.wake = self.deadline(inspection.or(self.next_tick(interval_start)));
+        self.wake = self.deadline(inspection.or(self.one_interval_after(interval_start)));
 
         let warning_is_imminent =
             self.watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
@@ -375,7 +397,8 @@ impl Machine {
         }
     }
 
-    /// Takes in what the instance has done since the last check, such as a heartbeat or a new phase.
+    /// Updates the health from what the instance has done since the last check, such as a heartbeat
+    /// or a change of phase.
     pub(super) fn catch_up(&mut self, cx: &mut EventContext) {
         self.review_end(cx);
         if self.watch.health.is_beyond_recovery() {
@@ -419,7 +442,7 @@ impl Machine {
         }
     }
 
-    /// Takes note of a failed health check. The instance has sent itself the warning signal.
+    /// Handles a failed health check. The instance has already sent itself the warning signal.
     fn note_failed_check(&mut self, cx: &mut EventContext) {
         let Some(interval) = self.rules.interval else {
             return;
@@ -429,8 +452,10 @@ impl Machine {
         };
 
         let last_activity = self.watch.last_activity;
-        if at < last_activity {
-            if Some(at) > self.watch.last_unhealthy {
+        let has_recovered = at < last_activity;
+        if has_recovered {
+            let is_new_failure = Some(at) > self.watch.last_unhealthy;
+            if is_new_failure {
                 self.log(LogKind::BrieflyUnhealthy, cx);
             }
         } else if self.watch.health == Health::Healthy && !self.end_is_final() {
@@ -510,7 +535,7 @@ impl Machine {
     fn kill_for_silence(&mut self, cx: &mut EventContext) {
         let hang_signal = self.rules.settings.hang_signal;
         let signal = self.kill_signal();
-        self.watch.end_decided_at = Some(cx.now);
+        self.watch.kill_decided_at = Some(cx.now);
 
         let kind = LogKind::Killed {
             silent: cx.now.saturating_since(self.watch.last_activity),
@@ -531,7 +556,7 @@ impl Machine {
         };
     }
 
-    /// Sends SIGKILL to an instance that was given a time in which to exit, once that has passed.
+    /// Sends SIGKILL if the instance was given time to exit, and that time is up.
     fn kill_when_grace_is_over(&mut self, cx: &mut EventContext) {
         let now = cx.now;
         self.adjust_grace(now);
@@ -541,7 +566,7 @@ impl Machine {
 
         match self.watch.health {
             Health::QuorumLost { at } => {
-                self.watch.end_decided_at = Some(now);
+                self.watch.kill_decided_at = Some(now);
                 let kind = LogKind::KilledForQuorum {
                     warned_by: self.warn_signal,
                     after: now.saturating_since(at),
@@ -551,7 +576,7 @@ impl Machine {
             Health::HangSignalSent { .. } => {
                 let kind = LogKind::KilledAfterHangSignal {
                     hang_signal: self.kill_signal(),
-                    after: now.saturating_since(self.watch.end_decided_at.unwrap_or(now)),
+                    after: now.saturating_since(self.watch.kill_decided_at.unwrap_or(now)),
                 };
                 self.log(kind, cx);
             }
@@ -567,7 +592,8 @@ impl Machine {
         self.watch.health = Health::Killed { retry_at: None };
     }
 
-    /// Shortens the time for a core file if quorum is lost, or else renews it for a debugger.
+    /// Shortens the time for a core dump if quorum is lost. Otherwise, restarts the timeout of the
+    /// hang signal while a debugger is attached.
     fn adjust_grace(&mut self, now: MonotonicTime) {
         if self.lacks_quorum() {
             let latest = now + self.quorum_grace();
@@ -582,7 +608,7 @@ impl Machine {
     }
 }
 
-/// Returns `time`, or `None` if it is later than `now`. Such a time on the control page is forged.
+/// Returns a time from the control page, unless it is later than `now` and therefore forged.
 pub(super) fn past(now: MonotonicTime, time: Option<MonotonicTime>) -> Option<MonotonicTime> {
     time.filter(|&time| time <= now)
 }

@@ -1,7 +1,7 @@
-//! The decisions about signals for the program, which arrive at the supervisor.
+//! Decides what to do with the signals that the supervisor receives on behalf of the program.
 //!
-//! A signal that has to wait for an instance stays in the kernel: the event loop does not read it before the time that
-//! [`Machine::takes_signals_from`] returns.
+//! A signal that has to wait for an instance stays pending in the kernel: the event loop does not
+//! read it before the time that [`Machine::takes_signals_from`] returns.
 
 use std::time::Duration;
 
@@ -13,17 +13,18 @@ use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
 use crate::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME};
 
-/// The longest time between a stop signal of a terminal, such as SIGTSTP, and a SIGSTOP that counts as the answer of
-/// the instance. Some programs save the state of their terminal in a handler, and then stop themselves by SIGSTOP.
+/// For this long after a job-control signal such as SIGTSTP, a SIGSTOP of the instance counts as
+/// its response. Some programs handle the signal by saving the terminal state, and then stop
+/// themselves with SIGSTOP.
 const STOP_ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// The age below which an instance is new. Its signal handlers may not be installed yet, and a sender that signals
-/// every process of the program may have missed it.
+/// The age below which an instance is new. Its signal handlers may not be installed yet, and a
+/// sender that signals every process of the program may have missed it.
 pub(super) const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
 
 impl Machine {
-    /// Returns the time from which the supervisor passes all signals on to the instance. Signals that terminate or suspend the
-    /// program do not wait for this time. `None` if there is no instance.
+    /// Returns the time from which all signals are forwarded, or `None` if there is no instance.
+    /// Signals that terminate or suspend the program do not wait for that time.
     pub fn takes_signals_from(&self, view: &View) -> Option<MonotonicTime> {
         match self.state {
             State::Watching if view.phase == Phase::Registered => {
@@ -34,10 +35,19 @@ impl Machine {
         }
     }
 
-    /// Handles a signal for the program: passes it on to the instance, and remembers a termination signal. `shared` is
-    /// `true` if the instance has received the signal, too.
-    pub(super) fn signal(&mut self, received: Received, shared: bool, cx: &mut EventContext) {
-        let is_new_stop_request = received.ends_program && self.note_termination(received, cx.now);
+    /// Forwards a signal to the instance, and remembers it if it is a termination signal. `shared`
+    /// is `true` if the instance has received the signal too.
+    pub(super) fn handle_signal(
+        &mut self,
+        received: Received,
+        shared: bool,
+        cx: &mut EventContext,
+    ) {
+        let is_new_stop_request = if received.ends_program {
+            self.note_termination(received, cx.now)
+        } else {
+            false
+        };
         self.note_fatal_signal(received, cx.now);
         if self.end_is_final() {
             self.release_listeners(cx);
@@ -63,7 +73,7 @@ impl Machine {
         }
     }
 
-    /// Passes a signal on to the running instance, unless it gets the signal in another way.
+    /// Forwards a signal to the running instance, unless it receives the signal in another way.
     fn forward(
         &mut self,
         received: Received,
@@ -98,14 +108,14 @@ impl Machine {
     /// with the supervisor. It gets that only once per deadline, because any process of the session
     /// can send SIGCONT, including a hung instance.
     fn allow_for_suspension(&mut self, cx: &EventContext) {
-        if self.watch.end_decided_at.is_some() {
+        if self.watch.kill_decided_at.is_some() {
             return;
         }
 
         self.watch.note_activity(self.watch.last_activity_in(cx));
         if !self.watch.extension_used {
             self.watch.extension_used = true;
-            self.watch.not_before = self.next_tick(cx.now);
+            self.watch.not_before = self.one_interval_after(cx.now);
         }
     }
 
@@ -128,12 +138,13 @@ impl Machine {
             };
             self.close(status, CmapState::Gone, cx);
         } else if is_job_control && received.is_default {
-            // Only by default: some servers treat SIGTTIN as a command, and nobody would continue them.
+            // A program that handles the signal may treat it as a command, as some servers do with
+            // SIGTTIN. Nobody would then continue the supervisor.
             cx.effects.push(Effect::Suspend(signal));
         }
     }
 
-    fn log_stop_request(
+    pub(super) fn log_stop_request(
         &mut self,
         received: Received,
         delivery: ForwardOutcome,
@@ -150,15 +161,15 @@ impl Machine {
     /// Returns `true` if a supervisor that exits now runs the exit handlers of the application.
     ///
     /// They would work on the memory as it was at `sam_register`, and could overwrite what the
-    /// instance has just saved. Programs rely on the signal that stops them to prevent that, because
-    /// it kills the parent process of corosync's libsam.
+    /// instance has just saved. Programs rely on the signal that stops them to prevent that,
+    /// because it kills the parent process of corosync's libsam.
     pub fn runs_exit_handlers(&self, now: MonotonicTime) -> bool {
         self.skips_exit_handlers_until
             .is_none_or(|until| now > until)
     }
 
-    /// Remembers a signal that would have killed the parent process of corosync's libsam. SIGHUP and
-    /// the like often mean "reload", so they count only while a shutdown may be under way.
+    /// Remembers a signal that would have killed the parent process of corosync's libsam. SIGHUP
+    /// and the like often mean "reload", so they count only while a shutdown may be under way.
     pub fn note_fatal_signal(&mut self, received: Received, now: MonotonicTime) {
         if !received.is_fatal_by_default() {
             return;
@@ -192,7 +203,9 @@ impl Machine {
         }
 
         self.termination = Some(received);
-        self.quit_at.replace(now).is_none()
+        let is_first_quit = self.quit_at.is_none();
+        self.quit_at = Some(now);
+        is_first_quit
     }
 
     /// Forgets a SIGQUIT that the program has survived.
@@ -226,19 +239,23 @@ impl Machine {
                 || (delivery == ForwardOutcome::Withheld && !self.end_is_final()))
     }
 
-    /// Decides whether to pass a signal on. With SAM_FORWARD_SIGNALS=0, senders signal the instance themselves, so only
-    /// signals of the kernel are passed on, and termination signals that a new instance may have missed.
+    /// Decides whether to forward a signal.
+    ///
+    /// With SAM_FORWARD_SIGNALS=0, senders are expected to signal the instance themselves. Only
+    /// signals from the kernel are forwarded then, and termination signals that a new instance may
+    /// have missed.
     pub(super) fn delivery(&self, received: Received, now: MonotonicTime) -> ForwardOutcome {
-        let withheld = self.rules.settings.withhold_signals && !received.by_kernel;
-        let missed = received.ends_program && now < self.watch.born + NEW_INSTANCE_AGE;
-        if withheld && !missed {
+        let is_withheld = self.rules.settings.withhold_signals && !received.by_kernel;
+        let may_have_missed = received.ends_program && now < self.watch.born + NEW_INSTANCE_AGE;
+        if is_withheld && !may_have_missed {
             ForwardOutcome::Withheld
         } else {
             ForwardOutcome::Forwarded
         }
     }
 
-    /// Returns `true` if the supervisor has to stop together with its instance, as after Ctrl-Z in a terminal.
+    /// Returns `true` if the supervisor has to stop together with its instance, as after Ctrl-Z in
+    /// a terminal.
     pub(super) fn follows_stop(&self, now: MonotonicTime, signal: Signal) -> bool {
         let Some(stop_received) = self.stop_received else {
             return false;

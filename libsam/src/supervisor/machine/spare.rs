@@ -10,7 +10,8 @@ use crate::time::MonotonicTime;
 /// more reach it. For others, a spare would only add to the load.
 const SLOW_FORK: Duration = Duration::from_millis(2);
 
-/// The time from the launch of an instance to the fork of the next spare, which would delay the start of the instance.
+/// How long after the launch of an instance the next spare is forked. An earlier fork would slow
+/// down the start of the instance.
 const HEAD_START: Duration = Duration::from_millis(2);
 
 impl Machine {
@@ -23,8 +24,9 @@ impl Machine {
         }
     }
 
-    /// Returns `true` after two slow forks in a row, unless SAM_STANDBY decides. For a warned instance one is enough, if
-    /// the fork is over well before the kill.
+    /// Returns `true` after two slow forks in a row, unless SAM_STANDBY says otherwise. For a
+    /// warned instance one slow fork is enough, provided that the spare would be ready well before
+    /// the kill.
     fn wants_spare(&self) -> bool {
         if let Some(standby) = self.rules.settings.standby {
             return standby;
@@ -36,14 +38,15 @@ impl Machine {
         last >= SLOW_FORK && (previous >= SLOW_FORK || (is_warned && is_ready_in_time))
     }
 
-    /// Requests a spare if one is due, and drops it when it is no longer wanted. To be called after each event.
+    /// Requests a spare if one is due, and drops it when it is no longer wanted. This is called
+    /// after each event.
     pub(super) fn maintain_spare(&mut self, event: Event, cx: &mut EventContext) {
         if cx.view.fork_starts_threads {
             // Such a thread would run in the spare, too, and take requests away from the instance.
             self.rules.settings.standby.get_or_insert(false);
         }
 
-        if self.has_released {
+        if self.has_released_listeners {
             return;
         }
 
@@ -56,11 +59,13 @@ impl Machine {
             _ => {}
         }
 
+        let is_due = self.spare_due().is_some_and(|at| cx.now >= at);
+        let has_spare = self.spare_from.is_none();
         let is_healthy = self.activity().0 == Activity::Watched;
-        if self.state == State::Watching && self.spare_due().is_some_and(|at| cx.now >= at) {
+        if self.state == State::Watching && is_due {
             self.spare_from = None;
             cx.effects.push(Effect::MakeSpare);
-        } else if self.spare_from.is_none() && is_healthy && !self.wants_spare() {
+        } else if has_spare && is_healthy && !self.wants_spare() {
             self.spare_from = Some(cx.now);
             cx.effects.push(Effect::DropSpare);
         }

@@ -42,7 +42,7 @@ impl Machine {
         }
 
         // From here on, `WatchedInstance::phase` reports the instance as started.
-        self.watch.end_decided_at = Some(warning.at);
+        self.watch.kill_decided_at = Some(warning.at);
         self.watch.reason = Some(warning.reason);
         self.watch.health = Health::ShuttingDown {
             until: cx.now + SHUTDOWN_TIME,
@@ -58,12 +58,15 @@ impl Machine {
     fn latest_warning(&self, cx: &EventContext) -> Option<Warning> {
         // An instance whose health check fails warns itself, and may have shut down before the
         // supervisor looks at the control page.
-        let own = past(cx.now, cx.view.unhealthy).map(|at| Warning {
+        let failed_check = past(cx.now, cx.view.unhealthy).map(|at| Warning {
             at,
             reason: WarnReason::Unhealthy,
         });
 
-        let warnings = [self.watch.last_warning, own];
-        warnings.into_iter().flatten().max_by_key(|it| it.at)
+        let warnings = [self.watch.last_warning, failed_check];
+        warnings
+            .into_iter()
+            .flatten()
+            .max_by_key(|warning| warning.at)
     }
 }
