@@ -1,7 +1,8 @@
 //! The twelve functions of `<corosync/sam.h>`, in header order.
 //!
 //! Each function checks the arguments, calls the session and converts the result to a `cs_error_t`.
-//! cbindgen prints the comments of this file into the header, so they are written for C programmers.
+//! cbindgen prints the comments of this file into the header, so they are written for C
+//! programmers.
 #![allow(non_camel_case_types)]
 
 pub mod corotypes;
@@ -11,7 +12,7 @@ mod log;
 use core::ffi::{c_int, c_uint, c_void};
 
 use self::corotypes::cs_error_t::{self, *};
-use self::guard::{guarded, guarded_store};
+use self::guard::{guarded, guarded_cancellable};
 use libsam::engine::error::Error;
 use libsam::engine::ffi::{HealthCheck, InBuf, OutBuf};
 use libsam::engine::log::{Log, log_panics};
@@ -30,13 +31,15 @@ pub enum sam_recovery_policy_t {
     SAM_RECOVERY_POLICY_QUIT = 1,
     /// The supervisor forks the next instance, which returns from the same sam_register() call.
     SAM_RECOVERY_POLICY_RESTART = 2,
-    /// Flag: sam_start() waits for quorum, and an instance that loses quorum is killed. Not a policy by itself.
+    /// Flag: sam_start() waits for quorum, and an instance that loses quorum is killed. Not a
+    /// policy by itself.
     SAM_RECOVERY_POLICY_QUORUM = 0x08,
     /// QUIT | QUORUM.
     SAM_RECOVERY_POLICY_QUORUM_QUIT = 0x09,
     /// RESTART | QUORUM.
     SAM_RECOVERY_POLICY_QUORUM_RESTART = 0x0a,
-    /// Flag: the supervisor publishes the state of the instance in corosync's cmap. Not a policy by itself.
+    /// Flag: the supervisor publishes the state of the instance in corosync's cmap. Not a policy by
+    /// itself.
     SAM_RECOVERY_POLICY_CMAP = 0x10,
     /// The former name of SAM_RECOVERY_POLICY_CMAP.
     SAM_RECOVERY_POLICY_CONFDB = 0x10,
@@ -100,12 +103,13 @@ pub extern "C-unwind" fn sam_initialize(
         if session::current().is_some() {
             return Err(Error::WrongState);
         }
-        let settings = log::settings()?;
-        let explain =
-            |error: &_| log::explain(Log::of_program(settings.log), "sam_initialize", *error);
-        session::initialize(time_interval, policy, settings)
-            .map(drop)
-            .inspect_err(explain)
+
+        let settings = log::read_settings()?;
+        if let Err(error) = session::initialize(time_interval, policy, settings) {
+            log::explain(Log::of_program(settings.log), "sam_initialize", error);
+            return Err(error);
+        }
+        Ok(())
     })
 }
 
@@ -162,9 +166,9 @@ pub extern "C-unwind" fn sam_stop() -> cs_error_t {
 
 /// Sets the warning signal, which an instance receives one interval before the supervisor kills it.
 ///
-/// warn_signal: a signal number, 0 to SIGRTMAX. The default is SIGTERM. 0 means no warning: the instance is
-/// killed when it would have been killed after a warning. SIGKILL means no warning and no further wait: the
-/// instance is killed when the warning would have been sent.
+/// warn_signal: a signal number, 0 to SIGRTMAX. The default is SIGTERM. 0 means no warning: the
+/// instance is killed when it would have been killed after a warning. SIGKILL means no warning and
+/// no further wait: the instance is killed when the warning would have been sent.
 ///
 /// Returns:
 /// - CS_OK: the signal is set, for this instance and for later ones.
@@ -178,7 +182,8 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
     guarded(|| session::get()?.set_warn_signal(warn_signal))
 }
 
-/// Forks: the calling process becomes the supervisor, and the call returns in its child, the instance.
+/// Forks: the calling process becomes the supervisor, and the call returns in its child, the
+/// instance.
 ///
 /// The call never returns in the supervisor. After each restart, it returns in the next instance.
 ///
@@ -193,8 +198,8 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
 ///   indicates the cause.
 /// - CS_ERR_NOT_SUPPORTED: the program has called unshare(2) for a time namespace, or with QUORUM
 ///   or CMAP for a PID namespace, and has not forked since. This is logged.
-/// - CS_ERR_NOT_SUPPORTED: with CMAP, corosync's client library is not installed. A log line names the
-///   missing file.
+/// - CS_ERR_NOT_SUPPORTED: with CMAP, corosync's client library is not installed. A log line names
+///   the missing file.
 ///
 /// An error is returned in the calling process. There is no instance and no supervisor, and
 /// *instance_id is unchanged. The call can be retried once the cause is resolved.
@@ -207,13 +212,19 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
 pub unsafe extern "C-unwind" fn sam_register(instance_id: *mut c_uint) -> cs_error_t {
     guarded(|| {
         let session = session::get()?;
-        // SAFETY: the caller accepts that the instance has only the calling thread, as after fork(2).
-        let registered = unsafe { session::register_unchecked(session) };
-        let id = registered
-            .inspect_err(|error| log::explain(session::open_log(), "sam_register", *error))?;
+
+        // SAFETY: the caller accepts that the instance has only the calling thread, as after
+        // fork(2).
+        let id = match unsafe { session::register_unchecked(session) } {
+            Ok(id) => id,
+            Err(error) => {
+                log::explain(session::open_log(), "sam_register", error);
+                return Err(error);
+            }
+        };
         // SAFETY: the caller promises NULL or room for one unsigned int.
-        if let Some(place) = unsafe { instance_id.as_mut() } {
-            *place = id;
+        if let Some(instance_id) = unsafe { instance_id.as_mut() } {
+            *instance_id = id;
         }
         Ok(())
     })
@@ -234,7 +245,7 @@ pub extern "C-unwind" fn sam_hc_send() -> cs_error_t {
     if session::is_forked() {
         guarded(|| session::get()?.heartbeat_of_forked())
     } else {
-        guarded_store(|| session::get()?.heartbeat())
+        guarded_cancellable(|| session::get()?.heartbeat())
     }
 }
 
@@ -249,8 +260,8 @@ pub extern "C-unwind" fn sam_hc_send() -> cs_error_t {
 /// - CS_OK: the function is registered in this instance. The next instance must register its own.
 /// - CS_ERR_BAD_HANDLE: the process is not registered, health checking is active, or the session is
 ///   closed.
-/// - CS_ERR_INVALID_PARAM: the interval is 0, or cb is NULL and this instance has never registered a
-///   function.
+/// - CS_ERR_INVALID_PARAM: the interval is 0, or cb is NULL and this instance has never registered
+///   a function.
 /// - CS_ERR_LIBRARY: the thread could not be created, and errno indicates the cause; or the
 ///   supervisor has died.
 ///
@@ -302,8 +313,10 @@ pub unsafe extern "C-unwind" fn sam_data_getsize(size: *mut usize) -> cs_error_t
 /// size: the size of the buffer in bytes, at least the size reported by sam_data_getsize().
 ///
 /// Returns:
-/// - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has died.
-/// - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too small.
+/// - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has
+///   died.
+/// - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too
+///   small.
 /// - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
 /// - CS_ERR_NO_MEMORY: the stored data does not fit in the address space of the process.
 /// - CS_ERR_LIBRARY: the program closed or replaced the file descriptor that the library uses to
@@ -333,8 +346,8 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
 ///
 /// data: the data, or NULL to remove the stored data.
 ///
-/// size: the size of the data in bytes, 0 to SSIZE_MAX - 1; ignored if data is NULL. 0 removes the stored
-/// data.
+/// size: the size of the data in bytes, 0 to SSIZE_MAX - 1; ignored if data is NULL. 0 removes the
+/// stored data.
 ///
 /// Returns:
 /// - CS_OK: the data is stored, or removed.
@@ -387,7 +400,7 @@ impl From<Error> for cs_error_t {
             Error::TooBig => CS_ERR_TOO_BIG,
             Error::NoMemory => CS_ERR_NO_MEMORY,
             Error::NotInstalled(_) | Error::NewNamespace(_) => CS_ERR_NOT_SUPPORTED,
-            Error::Corosync(code) => of_corosync(code),
+            Error::Corosync(code) => from_corosync(code),
             Error::SupervisorLost | Error::DescriptorLost | Error::System(_) | Error::Internal => {
                 CS_ERR_LIBRARY
             }
@@ -395,9 +408,9 @@ impl From<Error> for cs_error_t {
     }
 }
 
-/// Converts an error code that corosync's client library returned to a `cs_error_t` for the program. The twelve
-/// codes that tell why corosync cannot be used stay as they are. Every other one becomes `CS_ERR_LIBRARY`.
-fn of_corosync(code: i32) -> cs_error_t {
+/// Converts an error code from corosync's client library. The codes that say why corosync cannot be
+/// used are passed through, and all others become `CS_ERR_LIBRARY`.
+fn from_corosync(code: i32) -> cs_error_t {
     let known = [
         CS_ERR_LIBRARY,
         CS_ERR_VERSION,

@@ -39,11 +39,12 @@
 #define CS_PRI_RING_ID_SEQ "%" PRIx64
 #define CS_PRI_RING_ID "%" PRIx32 ".%" PRIx64
 
-/* The largest length of a name in a cs_name_t, in bytes. */
+/* The maximum length of a name in a cs_name_t, in bytes. */
 #define CS_MAX_NAME_LENGTH 256
 
 /*
- The result of a call of any of corosync's client libraries, such as libcmap, libquorum and libsam.
+ The result of a call of any of corosync's client libraries, such as libcmap, libquorum and
+ libsam.
 
  sam.h lists the codes that each function of libsam returns. The other codes are only returned by
  corosync's other libraries.
@@ -51,7 +52,7 @@
 typedef enum {
   /* The call succeeded. */
   CS_OK = 1,
-  /* The library failed, or a system call that it needs. */
+  /* The library, or a system call that it needs, has failed. */
   CS_ERR_LIBRARY = 2,
   /* The versions of the library and of the service do not match. */
   CS_ERR_VERSION = 3,
@@ -112,8 +113,8 @@ typedef enum {
 } cs_error_t;
 
 /*
- The kinds of dispatch that a program passes to functions such as cmap_dispatch(3): how many events the
- call handles, and whether it waits for them. No function of libsam takes this type.
+ Tells functions such as cmap_dispatch(3) how many events to handle, and whether to wait for
+ them. No function of libsam takes this type.
  */
 typedef enum {
   /* The call waits for one event and handles it. */
@@ -133,8 +134,8 @@ typedef enum {
 typedef int64_t cs_time_t;
 
 /*
- A name of at most CS_MAX_NAME_LENGTH bytes, without a terminating zero byte. No function of libsam
- takes this type.
+ A name of at most CS_MAX_NAME_LENGTH bytes, without a terminating zero byte. No function of
+ libsam takes this type.
  */
 typedef struct {
   /* The length of the name in bytes. The bytes of value beyond it have no meaning. */
@@ -144,15 +145,15 @@ typedef struct {
 } cs_name_t;
 
 /*
- The version of a service of the corosync daemon. Only corosync's other libraries use this type; it is here because
- programs find it in this header.
+ The version of a service of the corosync daemon. Only corosync's other libraries use this type;
+ it is here because programs find it in this header.
  */
 typedef struct {
-  /* The release letter of the version of a service of the corosync daemon. */
+  /* The release letter. */
   char releaseCode;
-  /* The major version number of a service of the corosync daemon. */
+  /* The major version number. */
   uint8_t majorVersion;
-  /* The minor version number of a service of the corosync daemon. */
+  /* The minor version number. */
   uint8_t minorVersion;
 } cs_version_t;
 

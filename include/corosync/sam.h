@@ -17,13 +17,19 @@ typedef enum {
   SAM_RECOVERY_POLICY_QUIT = 1,
   /* The supervisor forks the next instance, which returns from the same sam_register() call. */
   SAM_RECOVERY_POLICY_RESTART = 2,
-  /* Flag: sam_start() waits for quorum, and an instance that loses quorum is killed. Not a policy by itself. */
+  /*
+   Flag: sam_start() waits for quorum, and an instance that loses quorum is killed. Not a
+   policy by itself.
+   */
   SAM_RECOVERY_POLICY_QUORUM = 8,
   /* QUIT | QUORUM. */
   SAM_RECOVERY_POLICY_QUORUM_QUIT = 9,
   /* RESTART | QUORUM. */
   SAM_RECOVERY_POLICY_QUORUM_RESTART = 10,
-  /* Flag: the supervisor publishes the state of the instance in corosync's cmap. Not a policy by itself. */
+  /*
+   Flag: the supervisor publishes the state of the instance in corosync's cmap. Not a policy by
+   itself.
+   */
   SAM_RECOVERY_POLICY_CMAP = 16,
   /* The former name of SAM_RECOVERY_POLICY_CMAP. */
   SAM_RECOVERY_POLICY_CONFDB = 16
@@ -132,9 +138,9 @@ cs_error_t sam_stop(void);
 /*
  Sets the warning signal, which an instance receives one interval before the supervisor kills it.
 
- warn_signal: a signal number, 0 to SIGRTMAX. The default is SIGTERM. 0 means no warning: the instance is
- killed when it would have been killed after a warning. SIGKILL means no warning and no further wait: the
- instance is killed when the warning would have been sent.
+ warn_signal: a signal number, 0 to SIGRTMAX. The default is SIGTERM. 0 means no warning: the
+ instance is killed when it would have been killed after a warning. SIGKILL means no warning and
+ no further wait: the instance is killed when the warning would have been sent.
 
  Returns:
  - CS_OK: the signal is set, for this instance and for later ones.
@@ -147,7 +153,8 @@ cs_error_t sam_stop(void);
 cs_error_t sam_warn_signal_set(int warn_signal);
 
 /*
- Forks: the calling process becomes the supervisor, and the call returns in its child, the instance.
+ Forks: the calling process becomes the supervisor, and the call returns in its child, the
+ instance.
 
  The call never returns in the supervisor. After each restart, it returns in the next instance.
 
@@ -162,8 +169,8 @@ cs_error_t sam_warn_signal_set(int warn_signal);
    indicates the cause.
  - CS_ERR_NOT_SUPPORTED: the program has called unshare(2) for a time namespace, or with QUORUM
    or CMAP for a PID namespace, and has not forked since. This is logged.
- - CS_ERR_NOT_SUPPORTED: with CMAP, corosync's client library is not installed. A log line names the
-   missing file.
+ - CS_ERR_NOT_SUPPORTED: with CMAP, corosync's client library is not installed. A log line names
+   the missing file.
 
  An error is returned in the calling process. There is no instance and no supervisor, and
  *instance_id is unchanged. The call can be retried once the cause is resolved.
@@ -198,8 +205,8 @@ cs_error_t sam_hc_send(void);
  - CS_OK: the function is registered in this instance. The next instance must register its own.
  - CS_ERR_BAD_HANDLE: the process is not registered, health checking is active, or the session is
    closed.
- - CS_ERR_INVALID_PARAM: the interval is 0, or cb is NULL and this instance has never registered a
-   function.
+ - CS_ERR_INVALID_PARAM: the interval is 0, or cb is NULL and this instance has never registered
+   a function.
  - CS_ERR_LIBRARY: the thread could not be created, and errno indicates the cause; or the
    supervisor has died.
 
@@ -237,8 +244,10 @@ cs_error_t sam_data_getsize(size_t *size);
  size: the size of the buffer in bytes, at least the size reported by sam_data_getsize().
 
  Returns:
- - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has died.
- - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too small.
+ - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has
+   died.
+ - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too
+   small.
  - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
  - CS_ERR_NO_MEMORY: the stored data does not fit in the address space of the process.
  - CS_ERR_LIBRARY: the program closed or replaced the file descriptor that the library uses to
@@ -257,8 +266,8 @@ cs_error_t sam_data_restore(void *data, size_t size);
 
  data: the data, or NULL to remove the stored data.
 
- size: the size of the data in bytes, 0 to SSIZE_MAX - 1; ignored if data is NULL. 0 removes the stored
- data.
+ size: the size of the data in bytes, 0 to SSIZE_MAX - 1; ignored if data is NULL. 0 removes the
+ stored data.
 
  Returns:
  - CS_OK: the data is stored, or removed.

@@ -5,7 +5,7 @@
 
 #![doc(hidden)]
 
-/// The page on which an instance tells its supervisor how it is doing.
+/// The page on which an instance reports its heartbeats and its phase to its supervisor.
 pub mod control_page {
     pub use crate::shared::control_page::{InstanceSide, Phase, View};
 }
@@ -127,7 +127,8 @@ pub mod session {
         cleanup: &dyn Fn(),
     ) -> crate::Result<(&'static Session, u32)> {
         let failed = crate::Error::during("start the supervisor");
-        let session = open(rules, false).map_err(&failed)?;
+        let accepts_callbacks = false;
+        let session = open(rules, accepts_callbacks).map_err(&failed)?;
         let id = session.register_with_cleanup(cleanup).map_err(failed)?;
         Ok((session, id))
     }

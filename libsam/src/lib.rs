@@ -123,7 +123,8 @@
 #![deny(unsafe_code)]
 // Parts of the engine serve only the C library and the tools.
 #![cfg_attr(not(feature = "internal"), allow(dead_code, unused_imports))]
-#![cfg_attr(loom, allow(dead_code, missing_docs, unused_imports))] // the models use a part of the crate
+// The loom models use only a part of the crate.
+#![cfg_attr(loom, allow(dead_code, missing_docs, unused_imports))]
 #![cfg_attr(
     not(test),
     warn(clippy::unwrap_used, clippy::expect_used, clippy::panic)

@@ -1,8 +1,10 @@
 //! The log of a supervisor: one line per recovery step.
 //!
-//! SAM_LOG selects syslog, the systemd journal or standard error; the default is whichever of them
-//! somebody reads. The supervisor never waits for the log. A line that cannot be written at once is
-//! dropped, and the next line that succeeds is preceded by the number of dropped ones.
+//! SAM_LOG selects syslog, the systemd journal or standard error. By default, the log goes to
+//! whichever of them is being read.
+//!
+//! The supervisor never blocks on the log. A line that cannot be written at once is dropped, and
+//! the next line that succeeds is preceded by the number of dropped ones.
 
 mod id;
 mod stderr_writer;
@@ -17,7 +19,7 @@ use nix::errno::Errno;
 use nix::poll::PollTimeout;
 
 pub use self::id::LogId;
-use self::stderr_writer::{END_TIMEOUT, StderrWriter};
+use self::stderr_writer::{FLUSH_TIMEOUT, StderrWriter};
 use crate::settings::{LogTarget, environment};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
@@ -25,15 +27,15 @@ use crate::sys::{clock, process, program, stderr};
 const SYSLOG: &str = "/dev/log";
 const JOURNAL: &str = "/run/systemd/journal/socket";
 
-/// The facility of each line for syslog: LOG_DAEMON of syslog(3).
-const DAEMON: u8 = 3;
+/// The syslog facility of every line, see syslog(3).
+const LOG_DAEMON: u8 = 3;
 
 /// The severity of a line, as syslog(3) numbers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
     /// An instance was lost or killed, or the library could not do something.
     Error = 3,
-    /// Trouble that may need attention, such as a silent instance.
+    /// A problem that may need attention, such as a silent instance.
     Warning = 4,
     /// An event worth knowing about, such as a restart.
     Notice = 5,
@@ -56,27 +58,28 @@ pub struct Entry {
 #[derive(Debug, Default)]
 pub struct Log {
     target: LogTarget,
-    /// `true` if the journal reads standard error, and SAM_LOG allows lines for the journal.
+    /// `true` if standard error is connected to the journal, and SAM_LOG allows the journal.
     stderr_is_journal: bool,
     /// SAM_LOG_TIME. Without it, lines on standard error begin with the time only on a terminal.
     shows_time: Option<bool>,
     program: String,
     /// The pid that the lines show.
     pub pid: i32,
-    /// The socket for the journal and for syslog. It stays open, because the process may have no free descriptor
-    /// later. If it is `None`, the next line that needs a socket opens one.
+    /// The socket for the journal and for syslog. It stays open, because the process may have no
+    /// free descriptor later. If it is `None`, the next line that needs a socket opens one.
     socket: Option<UnixDatagram>,
-    /// The connection to a syslog daemon whose socket is a stream and takes no datagrams.
+    /// The connection to a syslog daemon that listens on a stream socket.
     stream: Option<Stream>,
-    /// `false` in the program, which writes to standard error itself.
+    /// `true` in a supervisor, which leaves writing to standard error to `writer`.
     uses_writer: bool,
     pub writer: StderrWriter,
-    /// The number of lost lines that no line of the log has reported yet.
+    /// The number of dropped lines that have not been reported yet.
     lost: u64,
 }
 
 impl Log {
-    /// Opens the log of a supervisor. Another process writes to standard error, so that the supervisor never waits.
+    /// Opens the log of a supervisor. Another process writes to standard error, so that the
+    /// supervisor never waits.
     pub fn open(target: LogTarget) -> Log {
         Log {
             uses_writer: true,
@@ -84,7 +87,8 @@ impl Log {
         }
     }
 
-    /// Opens a log for lines that the library writes in the program itself, such as a wrong setting.
+    /// Opens a log for lines that the library writes in the program itself, for example about an
+    /// invalid setting.
     pub fn of_program(target: LogTarget) -> Log {
         let socket = match target {
             LogTarget::Stderr | LogTarget::Off => None,
@@ -108,15 +112,17 @@ impl Log {
     pub fn finish(&mut self) {
         self.writer.finish();
         let Some(socket) = &self.socket else { return };
-        clock::poll_until(END_TIMEOUT, || !has_unread(socket));
+        clock::poll_until(FLUSH_TIMEOUT, || !has_unread(socket));
 
-        // journald looks up the sender's unit just after it has read a line. If the sender has exited
-        // by then, `journalctl -u` does not show the line.
+        // journald looks up the sender's unit just after it has read a line. If the sender has
+        // exited by then, `journalctl -u` does not show the line.
         std::thread::sleep(Duration::from_millis(1));
     }
 
-    /// Writes a line for a process that may exit at once. If the journal reads standard error, the line goes there:
-    /// journald cannot find the systemd unit of a sender that has exited, but it knows the unit of standard error.
+    /// Writes a line from a process that may be about to exit.
+    ///
+    /// If standard error is connected to the journal, the line goes there. journald cannot find the
+    /// systemd unit of a sender that has exited, but it does know the unit of that stream.
     pub fn say(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         let entry = Entry {
             priority,
@@ -124,29 +130,36 @@ impl Log {
             text: text.to_string(),
             fields: vec![],
         };
-        if self.stderr_is_journal && self.write_to_journal_stream(&entry).is_ok() {
-            return;
+
+        if self.stderr_is_journal {
+            let result = self.write_to_journal_stream(&entry);
+            if result.is_ok() {
+                return;
+            }
         }
         self.write(&entry);
     }
 
-    /// Writes a line as [`Log::say`] does, and also to standard error if no log takes it.
+    /// Like [`Log::say`], but falls back to standard error if the log is off or has dropped the
+    /// line.
     pub fn insist(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         self.say(priority, id, text);
+
         let is_unread = self.target == LogTarget::Off || self.lost > 0;
         if is_unread && stderr::is_as_at_start() {
             let _ = self.write_to_stderr(&text.to_string());
         }
     }
 
-    /// Writes a line, or drops it if the log does not take it at once. The next line that succeeds is preceded by the
-    /// number of lost ones.
+    /// Writes a line, or drops it if that would block or fails. The next line that succeeds is
+    /// preceded by the number of dropped ones.
     pub fn write(&mut self, entry: &Entry) {
         if self.target == LogTarget::Off {
             return;
         }
 
-        if self.report_lost_lines().is_err() || self.send(entry).is_err() {
+        let result = self.report_lost_lines().and_then(|()| self.send(entry));
+        if result.is_err() {
             self.lost += 1;
         }
     }
@@ -213,11 +226,12 @@ impl Log {
 
     fn write_to_syslog(&mut self, entry: &Entry) -> io::Result<()> {
         if self.stream.is_none() {
-            // Without a daemon, the local date is not worth its cost: it writes two pages of the C library.
+            // Check for a daemon first, because formatting the local date dirties two pages of the
+            // C library.
             nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK)?;
         }
 
-        let priority = (DAEMON << 3) | entry.priority as u8;
+        let priority = (LOG_DAEMON << 3) | entry.priority as u8;
         let date = clock::local_date();
         let record = format!(
             "<{priority}>{date} {}[{}]: sam: {}\0",
@@ -226,7 +240,8 @@ impl Log {
         self.send_to_syslog(record.as_bytes())
     }
 
-    /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a datagram.
+    /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a
+    /// datagram.
     fn send_to_syslog(&mut self, record: &[u8]) -> io::Result<()> {
         if let Some(stream) = &self.stream {
             match stream.send(record) {
@@ -261,8 +276,8 @@ impl Log {
         self.write_line(&format!("{time}sam[{}]: {text}\n", self.pid))
     }
 
-    /// Writes a line to standard error, which the journal reads. The journal takes the number at the beginning for the
-    /// priority (sd-daemon(3)), and adds the name and the pid.
+    /// Writes a line to standard error, which is connected to the journal. journald reads the
+    /// leading number as the priority (see sd-daemon(3)), and adds the name and the pid.
     fn write_to_journal_stream(&mut self, entry: &Entry) -> io::Result<()> {
         self.write_line(&format!("<{}>sam: {}\n", entry.priority as u8, entry.text))
     }
@@ -293,23 +308,27 @@ fn is_full(error: &io::Error) -> bool {
 
 /// Returns the message of a panic.
 pub fn text_of_panic(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("panic")
+    if let Some(text) = panic.downcast_ref::<&str>() {
+        text
+    } else if let Some(text) = panic.downcast_ref::<String>() {
+        text
+    } else {
+        "panic"
+    }
 }
 
-/// Returns a new datagram socket whose calls never wait.
+/// Returns a new non-blocking datagram socket.
 ///
 /// # Errors
-/// The process has no free descriptor, or may not use such sockets.
+/// Fails if the process has no free descriptor, or may not use Unix sockets.
 pub fn datagram_socket() -> io::Result<UnixDatagram> {
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// Returns a log entry as a datagram in the native protocol of systemd-journald(8). No value has a line break, which
-/// would need another form.
+/// Formats a log entry in the native protocol of systemd-journald(8). No value contains a newline,
+/// which would need the protocol's binary form.
 fn journal_entry(program: &str, entry: &Entry) -> String {
     let message = &entry.text;
     let priority = entry.priority as u8;
@@ -317,8 +336,12 @@ fn journal_entry(program: &str, entry: &Entry) -> String {
     let step = entry.id.name();
 
     let mut text = format!(
-        "MESSAGE=sam: {message}\nPRIORITY={priority}\nSYSLOG_FACILITY={DAEMON}\nSYSLOG_IDENTIFIER={program}\n\
-         MESSAGE_ID={id}\nSAM_STEP={step}\n"
+        "MESSAGE=sam: {message}\n\
+         PRIORITY={priority}\n\
+         SYSLOG_FACILITY={LOG_DAEMON}\n\
+         SYSLOG_IDENTIFIER={program}\n\
+         MESSAGE_ID={id}\n\
+         SAM_STEP={step}\n"
     );
     for (name, value) in &entry.fields {
         let _ = writeln!(text, "SAM_{name}={value}");
@@ -341,25 +364,31 @@ mod tests {
                 ("REASON", "silent".to_owned()),
             ],
         };
+
         assert_eq!(
             journal_entry("prog", &entry),
-            "MESSAGE=sam: instance 4 (pid 456) silent\nPRIORITY=4\nSYSLOG_FACILITY=3\n\
-             SYSLOG_IDENTIFIER=prog\nMESSAGE_ID=c8c4ccfdda5c1a07b6d9b83941dcc93f\nSAM_STEP=warned\n\
-             SAM_INSTANCE=4\nSAM_REASON=silent\n"
+            "MESSAGE=sam: instance 4 (pid 456) silent\n\
+             PRIORITY=4\n\
+             SYSLOG_FACILITY=3\n\
+             SYSLOG_IDENTIFIER=prog\n\
+             MESSAGE_ID=c8c4ccfdda5c1a07b6d9b83941dcc93f\n\
+             SAM_STEP=warned\n\
+             SAM_INSTANCE=4\n\
+             SAM_REASON=silent\n"
         );
     }
 
     #[test]
     fn steps_have_distinct_names_and_message_ids() {
-        let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        let is_lowercase_hex = |c| matches!(c, '0'..='9' | 'a'..='f');
         for id in LogId::ALL {
-            assert!(
-                id.message_id().len() == 32 && id.message_id().bytes().all(is_hex),
-                "{id:?}"
-            );
-            let alike =
-                |other: &&LogId| id.name() == other.name() || id.message_id() == other.message_id();
-            assert_eq!(LogId::ALL.iter().filter(alike).count(), 1, "{id:?}");
+            assert_eq!(id.message_id().len(), 32, "{id:?}");
+            assert!(id.message_id().chars().all(is_lowercase_hex), "{id:?}");
+
+            for other in LogId::ALL.iter().filter(|other| *other != id) {
+                assert_ne!(id.name(), other.name());
+                assert_ne!(id.message_id(), other.message_id());
+            }
         }
     }
 
@@ -367,6 +396,7 @@ mod tests {
     fn journal_stream_is_a_device_and_an_inode_number() {
         let (device, inode) = stderr::identity().unwrap();
         assert!(stderr::is(format!("{device}:{inode}").as_bytes()));
+
         for other in [
             String::new(),
             format!("{device}:"),

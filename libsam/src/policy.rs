@@ -1,4 +1,5 @@
-//! The recovery policy, which the application passes to `sam_initialize`: it says what follows when an instance fails.
+//! The recovery policy that the application passes to `sam_initialize`, which says what happens
+//! when an instance fails.
 
 use std::fmt;
 
@@ -10,7 +11,7 @@ const RESTART: u32 = 0x02;
 const QUORUM: u32 = 0x08;
 const CMAP: u32 = 0x10;
 
-/// The reaction of the supervisor to the failure of an instance.
+/// What the supervisor does when an instance fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Recovery {
     /// The supervisor exits too, with the same exit status or by the same signal.
@@ -23,15 +24,19 @@ pub enum Recovery {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Policy {
     pub recovery: Recovery,
-    /// `true` if `sam_start` waits until the cluster has quorum, and an instance that loses quorum is killed.
+    /// `true` if `sam_start` waits until the cluster has quorum, and an instance that loses quorum
+    /// is killed.
     pub quorum: bool,
     /// `true` if the state of the program is published in cmap, the key-value store of corosync.
     pub cmap: bool,
 }
 
 impl Policy {
-    /// Converts a `sam_recovery_policy_t`, the number that a C program passes. Only QUIT and RESTART are valid, alone
-    /// or with QUORUM, CMAP or both. Any other number is an `InvalidArgument`.
+    /// Converts the `sam_recovery_policy_t` that a C program passes.
+    ///
+    /// # Errors
+    /// Returns `InvalidArgument` unless `value` is QUIT or RESTART, alone or with QUORUM, CMAP or
+    /// both.
     pub fn from_bits(value: u32) -> Result<Policy> {
         let recovery = match value & !(QUORUM | CMAP) {
             QUIT => Recovery::Quit,
@@ -49,13 +54,17 @@ impl Policy {
 /// Writes the policy as sam-status and the log show it, such as `restart+quorum`.
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.recovery == Recovery::Quit {
-            "quit"
-        } else {
-            "restart"
-        })?;
-        f.write_str(if self.quorum { "+quorum" } else { "" })?;
-        f.write_str(if self.cmap { "+cmap" } else { "" })
+        match self.recovery {
+            Recovery::Quit => f.write_str("quit")?,
+            Recovery::Restart => f.write_str("restart")?,
+        }
+        if self.quorum {
+            f.write_str("+quorum")?;
+        }
+        if self.cmap {
+            f.write_str("+cmap")?;
+        }
+        Ok(())
     }
 }
 
@@ -65,23 +74,19 @@ mod tests {
 
     #[test]
     fn value_other_than_quit_or_restart_with_flags_is_refused() {
-        let good: Vec<u32> = (0..=0xffff)
+        let accepted: Vec<u32> = (0..=0xffff)
             .filter(|&bits| Policy::from_bits(bits).is_ok())
             .collect();
-        assert_eq!(good, [0x01, 0x02, 0x09, 0x0a, 0x11, 0x12, 0x19, 0x1a]);
+        assert_eq!(accepted, [0x01, 0x02, 0x09, 0x0a, 0x11, 0x12, 0x19, 0x1a]);
         assert!(Policy::from_bits(u32::MAX).is_err());
     }
 
     #[test]
     fn bits_set_the_fields_of_the_policy() {
         let policy = Policy::from_bits(RESTART | CMAP).unwrap();
-        assert_eq!(
-            policy,
-            Policy {
-                recovery: Recovery::Restart,
-                quorum: false,
-                cmap: true
-            }
-        );
+
+        assert_eq!(policy.recovery, Recovery::Restart);
+        assert!(!policy.quorum);
+        assert!(policy.cmap);
     }
 }

@@ -30,25 +30,27 @@ pub enum LogTarget {
     Off,
 }
 
-/// A limit on restarts: at most `restarts` within a time of `window`. The supervisor gives up at the
-/// next failure.
+/// A limit on restarts: at most `restarts` within a time of `window`. The supervisor gives up at
+/// the next failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RestartLimit {
     pub restarts: usize,
     pub window: Duration,
 }
 
-/// The pauses before restarts. The first pause is `first`, and each further one is twice as long, up to `last`.
+/// The delay before a restart. It begins at `first`, and doubles with each restart up to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RestartDelay {
     pub first: Duration,
     pub last: Duration,
-    /// After an instance that ran for at least this time, the next pause is `first` again. Not shorter than `last`.
+    /// An instance that runs for this long resets the delay to `first`. It is never shorter than
+    /// `last`.
     pub reset: Duration,
     /// `true` if only crash loops are delayed: restarts that follow ten quick failures.
     pub only_loops: bool,
 }
 
+/// The default of SAM_RESTART_RESET.
 const RESET: Duration = Duration::from_secs(10);
 
 impl RestartDelay {
@@ -59,6 +61,7 @@ impl RestartDelay {
         only_loops: false,
     };
 
+    /// Returns a delay that applies to every restart, and grows from `first` to `last`.
     pub fn between(first: Duration, last: Duration) -> RestartDelay {
         RestartDelay {
             first,
@@ -79,8 +82,8 @@ impl Default for RestartDelay {
     }
 }
 
-/// The signal that kills a hung instance in place of SIGKILL, so that the kernel can write a core file. SIGKILL follows
-/// if the instance still exists after `timeout`.
+/// The signal that kills a hung instance in place of SIGKILL, so that the kernel can write a core
+/// file. SIGKILL follows if the instance still exists after `timeout`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HangSignal {
     pub signal: Signal,
@@ -99,7 +102,8 @@ pub enum Notify {
     /// No messages.
     #[default]
     Nothing,
-    /// The state of the program, for `systemctl status`, and keep-alive pings for systemd's watchdog.
+    /// The state of the program, for `systemctl status`, and keep-alive pings for systemd's
+    /// watchdog.
     State,
     /// The messages of `State`, and also `READY=1` and `STOPPING=1`.
     Readiness,
@@ -111,7 +115,7 @@ pub enum SupervisorPriority {
     /// One above the program's, where raising it is safe.
     #[default]
     Auto,
-    /// That of the program at `sam_register`.
+    /// The priority that the program had at `sam_register`.
     Off,
     Fixed(i32),
 }
@@ -123,35 +127,38 @@ pub struct Settings {
     pub restart_limit: Option<RestartLimit>,
     pub restart_delay: RestartDelay,
     pub restart_early: bool,
-    /// `true`: the supervisor always keeps a spare, which is the next instance, forked in advance. `false`: it never
-    /// has one. `None`: the supervisor decides.
+    /// Whether to keep a spare, which is the next instance forked in advance. With `None`, the
+    /// supervisor decides.
     pub standby: Option<bool>,
-    /// The number of the warning signal, 0 for no warning. `None`: the program chooses the signal.
+    /// The number of the warning signal, or 0 for no warning. With `None`, the program chooses the
+    /// signal.
     pub warn_signal: Option<i32>,
     pub hang_signal: Option<HangSignal>,
-    /// The time that the kernel has to write the core file of a crashed instance. `None`: the default.
+    /// SAM_CORE_GRACE, if it is set. Use [`Settings::core_grace`] to read it.
     pub core_grace: Option<Duration>,
     pub debug_hold: bool,
     pub kill_group: bool,
     pub notify: Notify,
     pub priority: SupervisorPriority,
-    /// `true` if the supervisor passes on only signals that the instance would miss (SAM_FORWARD_SIGNALS=0).
+    /// `true` if the supervisor forwards only signals that the instance would otherwise miss
+    /// (SAM_FORWARD_SIGNALS=0).
     pub withhold_signals: bool,
-    /// Set by `sam_initialize`, and by no variable.
+    /// Set by `sam_initialize`, not by a variable.
     pub uses_c_api: bool,
-    /// Set by sam-run, and by no variable.
+    /// Set by sam-run, not by a variable.
     pub wrapper: Option<&'static Wrapper>,
 }
 
-/// The number of heartbeats that the library sends per interval for a program with a health check callback. One of them
-/// may be three quarters of an interval late before the supervisor warns the instance.
+/// The number of heartbeats that the library sends per interval for a program with a health check
+/// callback. One of them may be three quarters of an interval late before the supervisor warns the
+/// instance.
 pub const HEARTBEATS_PER_INTERVAL: u32 = 4;
 
 /// The rules of one supervisor: the arguments of `sam_initialize`, and the settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Rules {
     pub policy: Policy,
-    /// The longest allowed silence between two heartbeats. `None`: no limit.
+    /// The longest allowed silence between two heartbeats, or `None` for no limit.
     pub interval: Option<Duration>,
     pub settings: Settings,
 }
@@ -191,7 +198,7 @@ const TABLE: &[Variable] = &[
     Variable {
         name: "SAM_LOG",
         apply: |settings, text| {
-            settings.log = target(text)?;
+            settings.log = parse_log_target(text)?;
             Ok(())
         },
     },
@@ -212,7 +219,8 @@ const TABLE: &[Variable] = &[
         apply: |settings, text| {
             let (restarts, window) = values::restart_limit(text)?;
             settings.restart_limit = Some(RestartLimit { restarts, window });
-            // The default delay would only postpone the moment at which the limit stops a crash loop.
+            // The default delay would only postpone the moment at which the limit stops a crash
+            // loop.
             settings.restart_delay = RestartDelay::NONE;
             Ok(())
         },
@@ -306,14 +314,14 @@ const TABLE: &[Variable] = &[
     Variable {
         name: "SAM_NOTIFY",
         apply: |settings, text| {
-            settings.notify = notify(text)?;
+            settings.notify = parse_notify(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_PRIORITY",
         apply: |settings, text| {
-            settings.priority = priority(text)?;
+            settings.priority = parse_priority(text)?;
             Ok(())
         },
     },
@@ -373,7 +381,8 @@ impl Settings {
         self.core_grace.unwrap_or(CORE_GRACE)
     }
 
-    /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable is not set.
+    /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable
+    /// is not set.
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
         let mut settings = Settings::default();
         for variable in TABLE {
@@ -396,29 +405,31 @@ impl Settings {
     }
 }
 
-fn target(text: &str) -> Parsed<LogTarget> {
-    values::parse(
-        text,
-        "expected auto, syslog, journal, stderr or off",
-        |text| match text {
-            "auto" => Some(LogTarget::Auto),
-            "syslog" => Some(LogTarget::Syslog),
-            "journal" => Some(LogTarget::Journal),
-            "stderr" => Some(LogTarget::Stderr),
-            "off" => Some(LogTarget::Off),
-            _ => None,
-        },
-    )
-}
-
-fn notify(text: &str) -> Parsed<Notify> {
-    values::parse(text, "expected 0, 1 or ready", |text| match text {
-        "ready" => Some(Notify::Readiness),
-        _ => values::is_on(text).map(|on| if on { Notify::State } else { Notify::Nothing }),
+fn parse_log_target(text: &str) -> Parsed<LogTarget> {
+    let expected = "expected auto, syslog, journal, stderr or off";
+    values::parse(text, expected, |text| match text {
+        "auto" => Some(LogTarget::Auto),
+        "syslog" => Some(LogTarget::Syslog),
+        "journal" => Some(LogTarget::Journal),
+        "stderr" => Some(LogTarget::Stderr),
+        "off" => Some(LogTarget::Off),
+        _ => None,
     })
 }
 
-fn priority(text: &str) -> Parsed<SupervisorPriority> {
+fn parse_notify(text: &str) -> Parsed<Notify> {
+    values::parse(text, "expected 0, 1 or ready", |text| {
+        if text == "ready" {
+            Some(Notify::Readiness)
+        } else if values::is_on(text)? {
+            Some(Notify::State)
+        } else {
+            Some(Notify::Nothing)
+        }
+    })
+}
+
+fn parse_priority(text: &str) -> Parsed<SupervisorPriority> {
     let expected = "expected auto, off or a real-time priority from 1 to 99";
     values::parse(text, expected, |text| match text {
         "auto" => Some(SupervisorPriority::Auto),
@@ -436,217 +447,108 @@ mod tests {
 
     /// Reads an environment such as `SAM_LOG=off SAM_NOTIFY=1`.
     fn read(environment: &str) -> Result<Settings, Malformed> {
-        let variables = || {
-            environment
-                .split(' ')
-                .filter_map(|variable| variable.split_once('='))
-        };
         Settings::read(|name| {
-            variables()
-                .find(|variable| variable.0 == name)
-                .map(|(_, value)| value.into())
+            let prefix = format!("{name}=");
+            let value = environment
+                .split(' ')
+                .find_map(|pair| pair.strip_prefix(&prefix))?;
+            Some(value.into())
         })
+    }
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    /// Asserts that `environment` has the same effect on the default settings as `change`.
+    #[track_caller]
+    fn assert_sets(environment: &str, change: impl FnOnce(&mut Settings)) {
+        let mut expected = Settings::default();
+        change(&mut expected);
+        assert_eq!(read(environment), Ok(expected), "{environment}");
+    }
+
+    #[test]
+    fn empty_environment_and_default_values_change_nothing() {
+        let defaults = Settings::default();
+        assert_eq!(defaults.log, LogTarget::Auto);
+        assert_eq!(defaults.notify, Notify::Nothing);
+
+        for environment in [
+            "",
+            "SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250",
+            "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0",
+        ] {
+            assert_eq!(read(environment), Ok(defaults), "{environment}");
+        }
     }
 
     #[test]
     fn variable_changes_its_setting_and_no_other() {
-        let unset = Settings::default();
-        let ms = Duration::from_millis;
-        let abort = |timeout| {
-            Some(HangSignal {
-                signal: Signal::ABRT,
-                timeout,
-            })
-        };
-        for (environment, expected) in [
-            (
-                "",
-                Settings {
-                    log: LogTarget::Auto,
-                    notify: Notify::Nothing,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250",
-                unset,
-            ),
-            (
-                "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0",
-                unset,
-            ),
-            (
-                "SAM_LOG=syslog",
-                Settings {
-                    log: LogTarget::Syslog,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_LOG=journal",
-                Settings {
-                    log: LogTarget::Journal,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_LOG=stderr",
-                Settings {
-                    log: LogTarget::Stderr,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_LOG=off",
-                Settings {
-                    log: LogTarget::Off,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_HANG_SIGNAL=6",
-                Settings {
-                    hang_signal: abort(ms(10_000)),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250",
-                Settings {
-                    hang_signal: abort(ms(250)),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_CORE_GRACE=2s",
-                Settings {
-                    core_grace: Some(ms(2000)),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_DEBUG_HOLD=1",
-                Settings {
-                    debug_hold: true,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_KILL_GROUP=1",
-                Settings {
-                    kill_group: true,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_RESTART_EARLY=1",
-                Settings {
-                    restart_early: true,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_STANDBY=0",
-                Settings {
-                    standby: Some(false),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_STANDBY=1",
-                Settings {
-                    standby: Some(true),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_WARN_SIGNAL=KILL",
-                Settings {
-                    warn_signal: Some(9),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_WARN_SIGNAL=64",
-                Settings {
-                    warn_signal: Some(64),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_WARN_SIGNAL=0",
-                Settings {
-                    warn_signal: Some(0),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_WARN_SIGNAL=none",
-                Settings {
-                    warn_signal: Some(0),
-                    ..unset
-                },
-            ),
-            (
-                "SAM_NOTIFY=on",
-                Settings {
-                    notify: Notify::State,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_NOTIFY=Ready",
-                Settings {
-                    notify: Notify::Readiness,
-                    ..unset
-                },
-            ),
-            (
-                "SAM_FORWARD_SIGNALS=0",
-                Settings {
-                    withhold_signals: true,
-                    ..unset
-                },
-            ),
+        assert_sets("SAM_LOG=syslog", |s| s.log = LogTarget::Syslog);
+        assert_sets("SAM_LOG=journal", |s| s.log = LogTarget::Journal);
+        assert_sets("SAM_LOG=stderr", |s| s.log = LogTarget::Stderr);
+        assert_sets("SAM_LOG=off", |s| s.log = LogTarget::Off);
+
+        assert_sets("SAM_DEBUG_HOLD=1", |s| s.debug_hold = true);
+        assert_sets("SAM_KILL_GROUP=1", |s| s.kill_group = true);
+        assert_sets("SAM_RESTART_EARLY=1", |s| s.restart_early = true);
+        assert_sets("SAM_FORWARD_SIGNALS=0", |s| s.withhold_signals = true);
+        assert_sets("SAM_STANDBY=0", |s| s.standby = Some(false));
+        assert_sets("SAM_STANDBY=1", |s| s.standby = Some(true));
+        assert_sets("SAM_CORE_GRACE=2s", |s| s.core_grace = Some(ms(2000)));
+
+        assert_sets("SAM_WARN_SIGNAL=KILL", |s| s.warn_signal = Some(9));
+        assert_sets("SAM_WARN_SIGNAL=64", |s| s.warn_signal = Some(64));
+        assert_sets("SAM_WARN_SIGNAL=0", |s| s.warn_signal = Some(0));
+        assert_sets("SAM_WARN_SIGNAL=none", |s| s.warn_signal = Some(0));
+
+        assert_sets("SAM_NOTIFY=on", |s| s.notify = Notify::State);
+        assert_sets("SAM_NOTIFY=Ready", |s| s.notify = Notify::Readiness);
+    }
+
+    #[test]
+    fn hang_signal_has_ten_seconds_unless_a_grace_time_is_set() {
+        let signal = Signal::ABRT;
+        for (environment, timeout) in [
+            ("SAM_HANG_SIGNAL=6", ms(10_000)),
+            ("SAM_HANG_SIGNAL=ABRT SAM_HANG_GRACE=250", ms(250)),
         ] {
-            assert_eq!(read(environment), Ok(expected), "{environment}");
+            let expected = HangSignal { signal, timeout };
+            assert_sets(environment, |s| s.hang_signal = Some(expected));
         }
     }
 
     #[test]
     fn restart_delay_follows_from_limit_delay_and_reset() {
-        for (environment, expected) in [
-            ("", ([10, 1000, 10_000], true)),
-            ("SAM_RESTART_RESET=60000", ([10, 1000, 60_000], true)),
-            ("SAM_RESTART_LIMIT=5/60", ([0, 0, 10_000], false)),
-            (
-                "SAM_RESTART_LIMIT=5/60 SAM_RESTART_DELAY=100",
-                ([100, 100, 10_000], false),
-            ),
-            ("SAM_RESTART_DELAY=0", ([0, 0, 10_000], false)),
-            ("SAM_RESTART_DELAY=1..60000", ([1, 60_000, 60_000], false)),
-            (
-                "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=2000",
-                ([1, 500, 2000], false),
-            ),
-            (
-                "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100",
-                ([1, 500, 500], false),
-            ),
+        let limit_and_delay = "SAM_RESTART_LIMIT=5/60 SAM_RESTART_DELAY=100";
+        let long_reset = "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=2000";
+        let short_reset = "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100";
+
+        for (environment, first_ms, last_ms, reset_ms, only_loops) in [
+            ("", 10, 1000, 10_000, true),
+            ("SAM_RESTART_RESET=60000", 10, 1000, 60_000, true),
+            ("SAM_RESTART_LIMIT=5/60", 0, 0, 10_000, false),
+            (limit_and_delay, 100, 100, 10_000, false),
+            ("SAM_RESTART_DELAY=0", 0, 0, 10_000, false),
+            ("SAM_RESTART_DELAY=1..60000", 1, 60_000, 60_000, false),
+            (long_reset, 1, 500, 2000, false),
+            (short_reset, 1, 500, 500, false),
         ] {
-            let RestartDelay {
-                first,
-                last,
-                reset,
+            let delay = read(environment).unwrap().restart_delay;
+
+            let expected = RestartDelay {
+                first: ms(first_ms),
+                last: ms(last_ms),
+                reset: ms(reset_ms),
                 only_loops,
-            } = read(environment).unwrap().restart_delay;
-            let times_ms = [first, last, reset].map(|time| time.as_millis());
-            assert_eq!((times_ms, only_loops), expected, "{environment}");
+            };
+            assert_eq!(delay, expected, "{environment}");
         }
     }
 
     #[test]
-    fn misspelt_variable_is_named_with_the_right_name() {
+    fn misspelt_variable_gets_a_suggestion() {
         for (name, nearest) in [
             ("SAM_RESTART_LIMT", "SAM_RESTART_LIMIT"),
             ("SAM_RESTARTS_DELAY", "SAM_RESTART_DELAY"),
@@ -660,24 +562,31 @@ mod tests {
                 format!("ignoring unknown variable {name} (did you mean {nearest}?)")
             );
         }
-        for of_others in [
+    }
+
+    #[test]
+    fn variable_of_another_program_gets_no_suggestion() {
+        for name in [
             "SAM_CLI_TELEMETRY",
             "SAM_HOME",
             "SAM_DIR",
             "SAM_PORT",
             "SAM_MODE",
         ] {
-            let unknown = UnknownVariable::recognize(of_others).unwrap();
-            assert_eq!(unknown.suggestion, None, "{of_others}");
+            let unknown = UnknownVariable::recognize(name).unwrap();
+            assert_eq!(unknown.suggestion, None, "{name}");
         }
-        assert_eq!(
-            ["SAM_LOG", "SAMBA", "LOG"].map(UnknownVariable::recognize),
-            [None, None, None]
-        );
     }
 
     #[test]
-    fn value_that_is_not_understood_is_refused_with_the_accepted_forms() {
+    fn known_variable_and_one_without_the_prefix_are_not_reported() {
+        for name in ["SAM_LOG", "SAMBA", "LOG"] {
+            assert_eq!(UnknownVariable::recognize(name), None);
+        }
+    }
+
+    #[test]
+    fn invalid_value_is_rejected_with_the_accepted_forms() {
         for (variable, value, accepted) in [
             ("SAM_LOG", "stdout", "auto, syslog, journal, stderr or off"),
             ("SAM_RESTART_LIMIT", "5", "N/TIME, such as 5/60"),
@@ -702,7 +611,9 @@ mod tests {
         ] {
             for value in [value, ""] {
                 let error = read(&format!("{variable}={value}")).expect_err(value);
-                assert_eq!((error.variable, error.value.as_str()), (variable, value));
+
+                assert_eq!(error.variable, variable);
+                assert_eq!(error.value, value);
                 assert!(error.expected.contains(accepted), "{error}");
             }
         }
@@ -715,19 +626,19 @@ mod tests {
     }
 
     #[test]
-    fn complaint_names_variable_value_and_accepted_forms_on_one_short_line() {
+    fn error_names_variable_value_and_accepted_forms_on_one_short_line() {
         let error = read("SAM_RESTART_DELAY=1\n\x1b[2J").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "SAM_RESTART_DELAY is \"1\\n\\u{1b}[2J\", expected TIME or MIN..MAX, such as 500 or 100ms..5s, from 1ms to 24h, \
-             or 0 for no delay"
+            "SAM_RESTART_DELAY is \"1\\n\\u{1b}[2J\", expected TIME or MIN..MAX, \
+             such as 500 or 100ms..5s, from 1ms to 24h, or 0 for no delay"
         );
         let long = read(&format!("SAM_LOG={}", "x".repeat(100_000))).unwrap_err();
         assert!(long.to_string().len() < 220, "{long}");
     }
 
     #[test]
-    fn complaint_goes_to_the_route_of_the_log() {
+    fn error_goes_to_the_log_that_sam_log_selects() {
         let error = read("SAM_LOG=stderr SAM_RESTART_DELAY=").unwrap_err();
         assert_eq!(error.log, LogTarget::Stderr);
         assert_eq!(read("SAM_LOG=stdout").unwrap_err().log, LogTarget::Auto);

@@ -1,4 +1,4 @@
-//! Signals, and exit statuses.
+//! Signals and exit statuses.
 
 use std::fmt;
 
@@ -62,18 +62,20 @@ impl Signal {
     pub fn from_name(name: &str) -> Option<Signal> {
         let name = name.to_ascii_uppercase();
         let name = match name.strip_prefix("SIG").unwrap_or(&name) {
-            // Other names that kill(1) takes, see signal(7).
+            // Synonyms that kill(1) accepts, see signal(7).
             "IOT" => "ABRT",
             "CLD" => "CHLD",
             "POLL" => "IO",
             name => name,
         };
-        let signal = format!("SIG{name}").parse::<signal::Signal>().ok();
-        signal
-            .map(|signal| Signal(signal as i32))
-            .or_else(|| Signal::from_real_time_name(name))
+
+        match format!("SIG{name}").parse::<signal::Signal>() {
+            Ok(standard) => Some(Signal(standard as i32)),
+            Err(_) => Signal::from_real_time_name(name),
+        }
     }
 
+    /// Parses an upper-case name such as `RTMIN`, `RTMIN+3` or `RTMAX-1`.
     fn from_real_time_name(name: &str) -> Option<Signal> {
         let range = libc::SIGRTMIN()..=libc::SIGRTMAX();
         let (base, offset) = match name.strip_prefix("RTMIN") {
@@ -93,7 +95,8 @@ impl Signal {
     /// Returns `true` if the default action terminates the process, see signal(7).
     pub(crate) fn terminates_by_default(self) -> bool {
         let harmless = [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH];
-        !harmless.contains(&self.0) && self != Signal::STOP && !Signal::JOB_CONTROL.contains(&self)
+        let stops = self == Signal::STOP || Signal::JOB_CONTROL.contains(&self);
+        !harmless.contains(&self.0) && !stops
     }
 
     /// Returns the number of the signal, as kill(2) takes it.
@@ -105,13 +108,15 @@ impl Signal {
 /// Writes the name of the signal, such as SIGTERM or SIGRTMIN+2.
 impl fmt::Display for Signal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match signal::Signal::try_from(self.0) {
-            Ok(signal) => f.write_str(signal.as_str()),
-            Err(_) if self.0 == libc::SIGRTMIN() => f.write_str("SIGRTMIN"),
-            Err(_) if self.0 > libc::SIGRTMIN() => {
-                write!(f, "SIGRTMIN+{}", self.0 - libc::SIGRTMIN())
-            }
-            Err(_) => write!(f, "signal {}", self.0),
+        if let Ok(standard) = signal::Signal::try_from(self.0) {
+            return f.write_str(standard.as_str());
+        }
+
+        match self.0 - libc::SIGRTMIN() {
+            0 => f.write_str("SIGRTMIN"),
+            offset @ 1.. => write!(f, "SIGRTMIN+{offset}"),
+            // The C library reserves the first real-time signals, which have no names.
+            _ => write!(f, "signal {}", self.0),
         }
     }
 }
@@ -124,10 +129,12 @@ pub struct Received {
     pub value: Option<u64>,
     /// `true` if the kernel sent the signal, such as SIGINT after Ctrl-C in a terminal.
     pub by_kernel: bool,
-    /// The process that sent the signal. `None` if the kernel sent it, or a process in another PID namespace.
+    /// The process that sent the signal. `None` if the sender is the kernel, or is in another PID
+    /// namespace.
     pub sender: Option<Pid>,
-    /// `true` if no restart follows the signal. This is so for [`Signal::TERMINATION`], except for a signal that the program
-    /// ignored when it called `sam_register`, as a background job of a script ignores SIGINT.
+    /// `true` if no restart follows the signal. That applies to [`Signal::TERMINATION`], unless the
+    /// program was ignoring the signal when it called `sam_register`, as a script's background job
+    /// ignores SIGINT.
     pub ends_program: bool,
     /// `true` if the signal would have had its default action in the process that called
     /// `sam_register`: it has no handler, was not ignored or blocked, and the process is not PID 1.
@@ -136,7 +143,8 @@ pub struct Received {
 }
 
 impl Received {
-    /// Returns `true` if `process` has sent the signal. `None` is any process in another PID namespace.
+    /// Returns `true` if `process` has sent the signal. `None` stands for any process in another
+    /// PID namespace.
     pub fn is_from(self, process: Option<Pid>) -> bool {
         !self.by_kernel && self.sender == process
     }
@@ -146,6 +154,7 @@ impl Received {
         self.is_default && self.signal.terminates_by_default()
     }
 
+    /// Returns a signal that the supervisor sends on its own initiative, such as the warning.
     pub fn by_supervisor(signal: Signal) -> Received {
         let ends_program = Signal::TERMINATION.contains(&signal);
         Received {
@@ -159,10 +168,12 @@ impl Received {
     }
 }
 
+/// How a process has terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum ExitStatus {
     Exited(i32),
-    /// This signal killed the process. `core` is `true` if the kernel says that it has written a core file.
+    /// This signal killed the process. `core` is `true` if the kernel says that it has written a
+    /// core file.
     Killed {
         signal: Signal,
         core: bool,
@@ -173,6 +184,7 @@ pub enum ExitStatus {
 }
 
 impl ExitStatus {
+    /// Returns the signal that killed the process, if any.
     pub fn signal(self) -> Option<Signal> {
         if let ExitStatus::Killed { signal, .. } = self {
             Some(signal)
@@ -187,11 +199,8 @@ impl fmt::Display for ExitStatus {
         match *self {
             ExitStatus::Exited(code) => write!(f, "exited {code}"),
             ExitStatus::Killed { signal, core } => {
-                write!(
-                    f,
-                    "died of {signal}{}",
-                    if core { " (core requested)" } else { "" }
-                )
+                let suffix = if core { " (core requested)" } else { "" };
+                write!(f, "died of {signal}{suffix}")
             }
             ExitStatus::Unknown => f.write_str("ended with an unknown exit status"),
         }
@@ -204,35 +213,34 @@ mod tests {
 
     #[test]
     fn number_from_1_to_the_last_real_time_signal_is_a_signal() {
-        assert!(
-            (1..=64)
-                .all(|number| Signal::from_number(number).is_some_and(|signal| signal.0 == number))
-        );
-        assert!(
-            [i32::MIN, -1, 0, 65, i32::MAX]
-                .iter()
-                .all(|&number| Signal::from_number(number).is_none())
-        );
+        for number in 1..=64 {
+            assert_eq!(Signal::from_number(number), Some(Signal(number)));
+        }
+        for number in [i32::MIN, -1, 0, 65, i32::MAX] {
+            assert_eq!(Signal::from_number(number), None);
+        }
     }
 
     #[test]
     fn signal_is_shown_by_its_name() {
-        let names = [15, 9, 34, 36, 64, 32].map(|number| Signal(number).to_string());
-        assert_eq!(
-            names,
-            [
-                "SIGTERM",
-                "SIGKILL",
-                "SIGRTMIN",
-                "SIGRTMIN+2",
-                "SIGRTMIN+30",
-                "signal 32"
-            ]
-        );
-        assert_eq!(
-            ["TERM", "SIGTERM", "term", "SigIot"].map(Signal::from_name),
-            [Signal::TERM, Signal::TERM, Signal::TERM, Signal::ABRT].map(Some)
-        );
+        for (number, name) in [
+            (15, "SIGTERM"),
+            (9, "SIGKILL"),
+            (34, "SIGRTMIN"),
+            (36, "SIGRTMIN+2"),
+            (64, "SIGRTMIN+30"),
+            (32, "signal 32"),
+        ] {
+            assert_eq!(Signal(number).to_string(), name);
+        }
+    }
+
+    #[test]
+    fn name_may_be_a_synonym_lack_the_prefix_or_be_in_lower_case() {
+        for name in ["TERM", "SIGTERM", "term"] {
+            assert_eq!(Signal::from_name(name), Some(Signal::TERM), "{name}");
+        }
+        assert_eq!(Signal::from_name("SigIot"), Some(Signal::ABRT));
     }
 
     #[test]
@@ -260,6 +268,10 @@ mod tests {
         ] {
             assert_eq!(number(name), None, "{name}");
         }
+    }
+
+    #[test]
+    fn every_name_parses_back_to_its_signal() {
         for signal in (1..=31).chain(34..=64).map(Signal) {
             assert_eq!(Signal::from_name(&signal.to_string()), Some(signal));
         }

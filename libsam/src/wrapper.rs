@@ -11,7 +11,7 @@
 //! |---|---|---|
 //! | `Program` | wrapper | the pid of the program's main process |
 //! | `Condition` | wrapper | a [`Condition`], which sam-status shows |
-//! | `Postponed` | wrapper | when it last asked to put off the kill of a warned program |
+//! | `Postponed` | wrapper | when it last asked to postpone the kill of a warned program |
 //! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
 //! | `Evidence` | wrapper | the failed check and the last `STATUS=`, for the diagnosis of a hang |
 //! | `Delivered` | supervisor | a termination signal that the program may have received directly |
@@ -43,7 +43,8 @@ pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
     }
 }
 
-/// The time that a program is given for a shutdown, as by systemd's `DefaultTimeoutStopSec=`.
+/// The time that a program is given to shut down. It is the default of systemd's
+/// `DefaultTimeoutStopSec=`.
 pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);
 
 /// The settings of a supervisor whose instance is a wrapper.
@@ -62,8 +63,8 @@ pub struct Wrapper {
 }
 
 impl Wrapper {
-    /// Returns the signal that the program gets when the wrapper is warned. A program that is stuck
-    /// in its shutdown gets the stop signal, which may select a faster one.
+    /// Returns the signal that the program receives when the wrapper is warned. A program that is
+    /// stuck in its shutdown receives the stop signal again, which may select a faster shutdown.
     pub fn warn_signal_for(&self, is_stopping: bool) -> Option<Signal> {
         match self.warn_signal {
             Some(_) if is_stopping => Some(self.stop_signal),
@@ -74,7 +75,8 @@ impl Wrapper {
 
 /// Returns the number of the signal by which the supervisor warns a wrapper.
 ///
-/// No other process is likely to send it, so the wrapper can tell a warning from a forwarded signal.
+/// No other process is likely to send it, so the wrapper can tell a warning from a forwarded
+/// signal.
 pub fn warning_signal() -> i32 {
     libc::SIGRTMAX() - 1
 }
@@ -86,7 +88,7 @@ pub fn warning_signal() -> i32 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Condition {
     Running = 0,
-    /// The program has not shown yet that it works.
+    /// The program has not yet shown that it is working.
     Starting = 1,
     /// The program is shutting down, or has exited.
     Stopping = 2,
@@ -112,7 +114,8 @@ pub struct ExitReport {
     pub was_silent: bool,
     /// The program was killed because it had declared itself failed.
     pub was_unhealthy: bool,
-    /// The wrapper has seen SIGQUIT, and has stopped supervision if the exit is the answer to it.
+    /// The wrapper has decided whether the exit is a response to SIGQUIT. If it is, the wrapper has
+    /// stopped health checking.
     pub has_judged_quit: bool,
     /// The wrapper has killed what the program left behind, so the supervisor need not.
     pub has_cleaned_up: bool,
@@ -122,21 +125,29 @@ impl ExitReport {
     /// The report of a wrapper that has nothing to add.
     pub const NONE: ExitReport = ExitReport::from_bits(0);
 
+    // The bits of the word on the control page.
+    const DUMPED_CORE: u8 = 1 << 0;
+    const WAS_SILENT: u8 = 1 << 1;
+    const WAS_UNHEALTHY: u8 = 1 << 2;
+    const HAS_JUDGED_QUIT: u8 = 1 << 3;
+    const HAS_CLEANED_UP: u8 = 1 << 4;
+
     pub const fn from_bits(bits: u8) -> ExitReport {
         ExitReport {
-            dumped_core: bits & 1 != 0,
-            was_silent: bits & 2 != 0,
-            was_unhealthy: bits & 4 != 0,
-            has_judged_quit: bits & 8 != 0,
-            has_cleaned_up: bits & 16 != 0,
+            dumped_core: bits & Self::DUMPED_CORE != 0,
+            was_silent: bits & Self::WAS_SILENT != 0,
+            was_unhealthy: bits & Self::WAS_UNHEALTHY != 0,
+            has_judged_quit: bits & Self::HAS_JUDGED_QUIT != 0,
+            has_cleaned_up: bits & Self::HAS_CLEANED_UP != 0,
         }
     }
 
     pub fn to_bits(self) -> u8 {
-        u8::from(self.dumped_core)
-            | (u8::from(self.was_silent) << 1)
-            | (u8::from(self.was_unhealthy) << 2)
-            | (u8::from(self.has_judged_quit) << 3)
-            | (u8::from(self.has_cleaned_up) << 4)
+        let bit_if = |is_set, bit| if is_set { bit } else { 0 };
+        bit_if(self.dumped_core, Self::DUMPED_CORE)
+            | bit_if(self.was_silent, Self::WAS_SILENT)
+            | bit_if(self.was_unhealthy, Self::WAS_UNHEALTHY)
+            | bit_if(self.has_judged_quit, Self::HAS_JUDGED_QUIT)
+            | bit_if(self.has_cleaned_up, Self::HAS_CLEANED_UP)
     }
 }

@@ -1,10 +1,11 @@
 //! The types of `<corosync/corotypes.h>`, which corosync's libraries share.
 //!
-//! `include/corotypes.toml` holds the parts of the header that no Rust code needs: the macros and the
-//! inline clock.
+//! `include/corotypes.toml` holds the parts of the header that no Rust code needs: the macros and
+//! the inline clock.
 #![allow(non_camel_case_types, non_snake_case)]
 
-/// The result of a call of any of corosync's client libraries, such as libcmap, libquorum and libsam.
+/// The result of a call of any of corosync's client libraries, such as libcmap, libquorum and
+/// libsam.
 ///
 /// sam.h lists the codes that each function of libsam returns. The other codes are only returned by
 /// corosync's other libraries.
@@ -13,7 +14,7 @@
 pub enum cs_error_t {
     /// The call succeeded.
     CS_OK = 1,
-    /// The library failed, or a system call that it needs.
+    /// The library, or a system call that it needs, has failed.
     CS_ERR_LIBRARY = 2,
     /// The versions of the library and of the service do not match.
     CS_ERR_VERSION = 3,
@@ -73,8 +74,8 @@ pub enum cs_error_t {
     CS_ERR_SECURITY = 100,
 }
 
-/// The kinds of dispatch that a program passes to functions such as cmap_dispatch(3): how many events the
-/// call handles, and whether it waits for them. No function of libsam takes this type.
+/// Tells functions such as cmap_dispatch(3) how many events to handle, and whether to wait for
+/// them. No function of libsam takes this type.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum cs_dispatch_flags_t {
@@ -92,8 +93,8 @@ pub enum cs_dispatch_flags_t {
 /// documents the zero point of its times.
 pub type cs_time_t = i64;
 
-/// A name of at most CS_MAX_NAME_LENGTH bytes, without a terminating zero byte. No function of libsam
-/// takes this type.
+/// A name of at most CS_MAX_NAME_LENGTH bytes, without a terminating zero byte. No function of
+/// libsam takes this type.
 #[repr(C)]
 #[derive(Debug, Clone, Copy)]
 pub struct cs_name_t {
@@ -103,18 +104,18 @@ pub struct cs_name_t {
     pub value: [u8; CS_MAX_NAME_LENGTH],
 }
 
-/// The version of a service of the corosync daemon. Only corosync's other libraries use this type; it is here because
-/// programs find it in this header.
+/// The version of a service of the corosync daemon. Only corosync's other libraries use this type;
+/// it is here because programs find it in this header.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct cs_version_t {
-    /// The release letter of the version of a service of the corosync daemon.
+    /// The release letter.
     pub releaseCode: core::ffi::c_char,
-    /// The major version number of a service of the corosync daemon.
+    /// The major version number.
     pub majorVersion: u8,
-    /// The minor version number of a service of the corosync daemon.
+    /// The minor version number.
     pub minorVersion: u8,
 }
 
-/// The largest length of a name in a cs_name_t, in bytes.
+/// The maximum length of a name in a cs_name_t, in bytes.
 pub const CS_MAX_NAME_LENGTH: usize = 256;

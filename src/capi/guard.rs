@@ -1,4 +1,5 @@
-//! The wrappers around each C function: no panic gets from Rust to C, and every error becomes a `cs_error_t`.
+//! The wrappers around the body of each C function, which keep panics from reaching C and convert
+//! errors to `cs_error_t`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -7,29 +8,32 @@ use libsam::engine::ffi::Uncancelled;
 
 use super::corotypes::cs_error_t;
 
-/// Runs `body`, which does the work of one C function, and converts its result or a panic to a `cs_error_t`. If a
-/// system call failed, errno says why. The calling thread cannot be cancelled meanwhile, because the C library would
-/// unwind frames of Rust. `body` is `Copy`, so that this frame has nothing to drop if it is unwound.
+/// Runs the body of a C function, and converts its result or its panic to a `cs_error_t`. If a
+/// system call has failed, sets errno.
+///
+/// Cancellation of the calling thread is disabled meanwhile, because the C library would unwind
+/// through Rust frames. `body` is `Copy` so that this frame has nothing to drop if it is unwound.
 #[inline(always)]
 pub(super) fn guarded(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
-    // The thread may still be cancelled, at any instruction, where its type of cancellation is asynchronous. Frames
-    // that catch or drop something cannot be unwound from everywhere, so they are those of another function.
+    // With asynchronous cancellation, the thread may be cancelled at any instruction before `begin`
+    // and after `end`. A frame that catches or drops something cannot be unwound from every
+    // instruction, so that work is kept in a separate frame.
     #[inline(never)]
-    fn caught(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
-        guarded_store(body)
+    fn in_own_frame(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
+        guarded_cancellable(body)
     }
+
     let uncancelled = Uncancelled::begin();
-    let code = caught(body);
+    let code = in_own_frame(body);
     uncancelled.end();
     code
 }
 
-/// Runs `body`, which does the work of `sam_hc_send`, and converts its result and any panic to a `cs_error_t`. Unlike
-/// [`guarded`] it does not disable the cancellation of the calling thread. So `body` must call no function that is a
-/// cancellation point (pthreads(7)).
+/// Like [`guarded`], but does not disable cancellation, so `body` must not reach a cancellation
+/// point (see pthreads(7)). This is the fast path of `sam_hc_send`.
 #[inline(always)]
-pub(super) fn guarded_store(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
-    // The session's own state changes only in single steps, so a panic leaves none half done.
+pub(super) fn guarded_cancellable(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
+    // The session's state changes only in single steps, so a panic cannot leave a change half done.
     match catch_unwind(AssertUnwindSafe(body)).unwrap_or(Err(Error::Internal)) {
         Ok(()) => cs_error_t::CS_OK,
         Err(error) => {
@@ -53,38 +57,38 @@ mod tests {
     use libsam::engine::settings::Settings;
 
     #[test]
-    fn a_panic_becomes_the_library_error() {
+    fn panic_becomes_cs_err_library() {
         assert_eq!(guarded(|| panic!("on purpose")), cs_error_t::CS_ERR_LIBRARY);
     }
 
     #[test]
-    fn an_error_of_the_system_is_told_in_errno() {
-        assert_eq!(
-            guarded(|| Err(Error::System(libc::EMFILE))),
-            cs_error_t::CS_ERR_LIBRARY
-        );
-        assert_eq!(
-            std::io::Error::last_os_error().raw_os_error(),
-            Some(libc::EMFILE)
-        );
+    fn system_error_sets_errno() {
+        let code = guarded(|| Err(Error::System(libc::EMFILE)));
+
+        assert_eq!(code, cs_error_t::CS_ERR_LIBRARY);
+        assert_eq!(Errno::last(), Errno::EMFILE);
+    }
+
+    /// Opens a session with the panic hook, and lets two calls panic.
+    fn panic_twice() {
+        log_panics();
+        let settings = Settings::read(variable).unwrap();
+        session::initialize(0, Policy::from_bits(1).unwrap(), settings).unwrap();
+
+        for number in 1..=2 {
+            let code = guarded(|| panic!("number {number}"));
+            assert_eq!(code, cs_error_t::CS_ERR_LIBRARY);
+        }
     }
 
     #[test]
     fn panic_is_logged_once_and_nothing_else_is_printed() {
-        // The hook and the session are for a whole process, so the test runs itself once more.
+        // The hook and the session affect the whole process, so the test runs itself as a child.
         const IS_CHILD: &str = "TEST_PANICS";
         if std::env::var_os(IS_CHILD).is_some() {
-            log_panics();
-            let settings = Settings::read(variable).unwrap();
-            session::initialize(0, Policy::from_bits(1).unwrap(), settings).unwrap();
-            for number in 1..=2 {
-                assert_eq!(
-                    guarded(|| panic!("number {number}")),
-                    cs_error_t::CS_ERR_LIBRARY
-                );
-            }
-            return;
+            return panic_twice();
         }
+
         let name = "capi::guard::tests::panic_is_logged_once_and_nothing_else_is_printed";
         let child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture", name])
@@ -94,18 +98,14 @@ mod tests {
             .output()
             .unwrap();
         assert!(child.status.success(), "{child:?}");
-        let printed = String::from_utf8(child.stderr).unwrap();
-        let lines: Vec<&str> = printed.lines().collect();
-        let [line] = lines[..] else {
-            panic!("{lines:#?}")
-        };
+
+        let log = String::from_utf8(child.stderr).unwrap();
+        assert_eq!(log.lines().count(), 1, "{log}");
+        assert!(log.starts_with("sam["), "{log}");
         assert!(
-            line.starts_with("sam[") && line.contains(": number 1 (a bug "),
-            "{line}"
+            log.contains("]: internal error at src/capi/guard.rs:"),
+            "{log}"
         );
-        assert!(
-            line.contains("]: internal error at src/capi/guard.rs:"),
-            "{line}"
-        );
+        assert!(log.contains(": number 1 (a bug "), "{log}");
     }
 }

@@ -413,18 +413,17 @@ mod tests {
             (new().notify(Notify::State), "SAM_NOTIFY", "1"),
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
-        assert_eq!(
-            variables().find(|name| rows.iter().all(|row| row.1 != *name)),
-            None
-        );
+
+        let covered = rows.each_ref().map(|(_, variable, _)| *variable);
+        for variable in variables() {
+            assert!(covered.contains(&variable), "no row for {variable}");
+        }
         for (supervisor, variable, value) in rows {
             assert!(supervisor.default(variable).is_some(), "{variable}");
-            let overridden = supervisor.settings(|name| (name == variable).then(|| value.into()));
-            assert_eq!(
-                supervisor.settings(|_| None).unwrap(),
-                overridden.unwrap(),
-                "{variable}"
-            );
+            let environment = |name: &str| (name == variable).then(|| value.into());
+            let from_method = supervisor.settings(|_| None).unwrap();
+            let from_variable = supervisor.settings(environment).unwrap();
+            assert_eq!(from_method, from_variable, "{variable}");
         }
     }
 
@@ -459,14 +458,12 @@ mod tests {
     #[test]
     fn methods_set_the_policy() {
         let new = Supervisor::without_interval;
-        let policies = [
-            new(),
-            new().quorum(true),
-            new().recovery(Recovery::Quit).cmap(true),
-        ];
-        assert_eq!(
-            policies.map(|built| built.policy.to_string()),
-            ["restart", "restart+quorum", "quit+cmap"]
-        );
+        for (supervisor, expected) in [
+            (new(), "restart"),
+            (new().quorum(true), "restart+quorum"),
+            (new().recovery(Recovery::Quit).cmap(true), "quit+cmap"),
+        ] {
+            assert_eq!(supervisor.policy.to_string(), expected);
+        }
     }
 }

@@ -14,7 +14,7 @@ use crate::sys::application;
 /// supervision is over.
 const PERIOD_WITHOUT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time between two looks at a shutdown flag. Setting an atomic wakes nobody.
+/// The longest time between two checks of a shutdown flag. Setting an atomic wakes nobody.
 const FLAG_PERIOD: Duration = Duration::from_millis(100);
 
 /// A sender of heartbeats: the instance or a worker.
@@ -31,7 +31,7 @@ pub(super) enum Outcome {
     ShutDown,
 }
 
-/// A wait during which `heartbeat` stays alive.
+/// A wait that keeps sending `heartbeat`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wait<'a> {
     heartbeat: &'a dyn Heartbeat,

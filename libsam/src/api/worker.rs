@@ -125,7 +125,7 @@ impl Worker {
     /// [warning signal](crate::Supervisor::warn_signal) immediately, and is killed one interval
     /// later. No heartbeat can cancel that. If the supervisor has no interval, the process aborts.
     ///
-    /// While health checking is stopped, the warning is put off until one interval after the next
+    /// While health checking is stopped, the warning is postponed until one interval after the next
     /// start. After [`Instance::end`](crate::Instance::end), this method does nothing.
     ///
     /// # Examples

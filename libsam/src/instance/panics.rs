@@ -1,34 +1,43 @@
-//! Panics of this library in the log, for programs whose panics are all its own: libsam.so.4 and sam-run.
+//! Logs panics, in binaries where every panic is a bug of libsam-rs: libsam.so.4 and sam-run.
 
-use std::panic;
+use std::panic::{self, PanicHookInfo};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::session;
 use crate::log::{LogId, Priority, text_of_panic};
 
-/// Sets a panic hook that logs the first panic, and no later ones. std's own hook would write to the standard error of the
-/// application. The hook belongs to one copy of std: panics of an application in Rust do not reach that of libsam.so.4.
+/// Installs a panic hook that logs the first panic, and ignores later ones.
+///
+/// The default hook would write to the application's standard error. A hook belongs to one copy of
+/// the standard library, so the panics of a Rust application do not reach the hook of libsam.so.4.
 pub fn log_panics() {
-    static IS_SET: AtomicBool = AtomicBool::new(false);
-    static LOGGED: AtomicBool = AtomicBool::new(false);
-    // Setting a hook takes a lock of std, which a signal handler that calls the library must not wait for.
-    if IS_SET.swap(true, Ordering::Relaxed) {
+    static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
+
+    // `set_hook` takes a lock, which a signal handler that calls the library must not wait for.
+    let was_installed = IS_INSTALLED.swap(true, Ordering::Relaxed);
+    if !was_installed {
+        panic::set_hook(Box::new(log_first_panic));
+    }
+}
+
+fn log_first_panic(info: &PanicHookInfo<'_>) {
+    static HAS_LOGGED: AtomicBool = AtomicBool::new(false);
+
+    // The same bug may strike again at every call, or even while this line is being written.
+    let had_logged = HAS_LOGGED.swap(true, Ordering::Relaxed);
+    if had_logged {
         return;
     }
-    panic::set_hook(Box::new(|info| {
-        // Once: a fault may occur again at every call, or while its message is written.
-        if LOGGED.swap(true, Ordering::Relaxed) {
-            return;
-        }
-        let place = info
-            .location()
-            .map(|place| format!(" at {place}"))
-            .unwrap_or_default();
-        let text = text_of_panic(info.payload());
-        let line =
-            format!("internal error{place}: {text} (a bug of this library, please report it)");
-        let mut log = session::open_log();
-        log.say(Priority::Error, LogId::Internal, &line);
-        log.finish();
-    }));
+
+    let location = match info.location() {
+        Some(location) => format!(" at {location}"),
+        None => String::new(),
+    };
+    let text = text_of_panic(info.payload());
+    let line =
+        format!("internal error{location}: {text} (a bug of this library, please report it)");
+
+    let mut log = session::open_log();
+    log.say(Priority::Error, LogId::Internal, &line);
+    log.finish();
 }

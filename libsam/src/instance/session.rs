@@ -1,7 +1,8 @@
 //! The session of this process: which call is legal when, and what each call does.
 //!
-//! A call that changes more than one word holds the session's lock and blocks all signals. So a signal handler may
-//! call the library, whatever it interrupts. A heartbeat takes no lock, and the data store has a lock of its own.
+//! A call that changes more than one word holds the session's lock and blocks all signals. So a
+//! signal handler may call the library, whatever it interrupts. A heartbeat takes no lock, and the
+//! data store has a lock of its own.
 
 mod adoption;
 mod callback_thread;
@@ -35,10 +36,11 @@ use crate::time::MonotonicTime;
 use self::CallState::{Finalized, Initialized, Registered, Started, Stopped};
 use self::callback_thread::Callback;
 
-/// The session of this process, empty before `sam_initialize`. Its type must never wait for another thread: a process
-/// that is forked at such a moment would wait forever.
+/// The session of this process, empty before `sam_initialize`. Unlike `OnceLock`, this type never
+/// waits for another thread, which a process that is forked at the wrong moment would do forever.
 static SESSION: OnceBox<Session> = OnceBox::new();
 
+/// The last call that has changed the state of the session. It decides which calls are legal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 enum CallState {
@@ -53,17 +55,19 @@ enum CallState {
 #[derive(Debug, Default)]
 pub struct Session {
     pub(crate) rules: Rules,
-    /// `true` also with a negative interval, with which a callback is never called.
+    /// `false` if the interval is 0. With a negative interval, a callback is accepted but never
+    /// called.
     accepts_callbacks: bool,
     call_state: AtomicU8,
     /// Empty before `sam_register`.
     instance: OnceBox<InstanceStartupData>,
-    /// The number of the warning signal for the first instance, 0 for none. An instance uses the number on its control
-    /// page instead.
+    /// The number of the warning signal for the first instance, 0 for none. An instance uses the
+    /// number on its control page instead.
     warn_signal: AtomicI32,
     /// The event count on which the callback thread sleeps.
     changes: AtomicU32,
-    /// The [`fork::generation`] of the process that has the callback thread, which a fork does not copy.
+    /// The [`fork::generation`] of the process that has the callback thread, which a fork does not
+    /// copy.
     thread_generation: AtomicU32,
     data: DataStore,
     lock: Lock<LockedState>,
@@ -74,22 +78,24 @@ pub struct Session {
 struct LockedState {
     callback: Option<Callback>,
     /// Removing the callback is an error until one has been set, as in corosync's libsam.
-    was_ever_set: bool,
+    has_had_callback: bool,
     /// `None` before `sam_register`, and in a wrapper.
     priorities: Option<PriorityKeeper>,
 }
 
+/// Returns the session, or `None` before `sam_initialize`.
 pub fn current() -> Option<&'static Session> {
     SESSION.get()
 }
 
+/// Returns the session, or [`Error::WrongState`] before `sam_initialize`.
 #[inline]
 pub fn get() -> Result<&'static Session> {
     SESSION.get().ok_or(Error::WrongState)
 }
 
-/// Opens the session of this process. `interval_ms` is the longest allowed silence of an instance, in ms. With 0 or a
-/// negative number there is no limit.
+/// Opens the session for `sam_initialize`. `interval_ms` is the longest allowed silence of an
+/// instance. With 0 or a negative number there is no limit.
 pub fn initialize(
     interval_ms: i32,
     policy: Policy,
@@ -126,10 +132,12 @@ fn log_unknown_variables(target: LogTarget) {
     }
 }
 
+/// Opens the session of this process, for either interface.
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
     fork::look_up_symbols();
     thread::look_up_symbols();
+
     log_unknown_variables(rules.settings.log);
     if rules.policy.quorum {
         cluster_helper::probe()?;
@@ -144,13 +152,14 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     };
     fork::become_instance();
 
-    // Another thread may have been faster.
+    // This fails if another thread has opened a session in the meantime.
     SESSION
         .set(Box::new(session))
         .map_err(|_| Error::WrongState)?;
     get()
 }
 
+/// Opens a log with the session's settings. In the supervisor, it is one that never blocks.
 pub fn open_log() -> Log {
     let target = current().map_or_else(LogTarget::default, |session| session.rules.settings.log);
     let is_supervisor = current().is_some_and(|session| session.lock.is_closed());
@@ -161,14 +170,15 @@ pub fn open_log() -> Log {
     }
 }
 
-/// Makes the supervisor look at the control page after `sam_finalize`. Returns `false` if it cannot be reached.
+/// Makes the supervisor look at the control page after `sam_finalize`. Returns `false` if it cannot
+/// be reached.
 fn wake_supervisor(instance: &InstanceStartupData) -> bool {
     if instance.control_page.supervisor_is_gone() {
         return false;
     }
 
-    // The socket fails if the application has closed it. The signal fails after setuid(2), and another thread in the
-    // supervisor can take it.
+    // Try both ways. The socket fails if the application has closed it. The signal fails after
+    // setuid(2), and may be consumed by another thread in the supervisor.
     let by_socket = instance.waker.is_some_and(SocketWaker::wake);
     let by_signal = signal_supervisor(instance);
     by_socket || by_signal
@@ -176,7 +186,7 @@ fn wake_supervisor(instance: &InstanceStartupData) -> bool {
 
 /// Interrupts the supervisor's poll with a harmless SIGCHLD. Returns whether it was sent.
 fn signal_supervisor(instance: &InstanceStartupData) -> bool {
-    // Only while the supervisor is our parent is its pid certain to be its own.
+    // Unless the supervisor is our parent, its pid may have been reused.
     if process::parent() != Some(instance.supervisor) {
         return false;
     }
@@ -188,14 +198,16 @@ impl Session {
         self.call_state() != Initialized
     }
 
-    /// Blocks all signals, and takes the lock of the session's state. Waits while another thread holds the lock.
+    /// Blocks all signals, and takes the lock of the session's state. Waits while another thread
+    /// holds the lock.
     ///
     /// # Errors
-    /// `WrongState` once the session is over. In a supervisor the session is over and the lock is closed, so a thread
-    /// that the application started before `sam_register` does not wait there.
+    /// Returns `WrongState` once the session is finalized. That includes the supervisor, where the
+    /// lock is closed, so that threads which the application started before `sam_register` do not
+    /// wait for it.
     fn lock(&self) -> Result<Locked<'_, LockedState>> {
         let locked = self.lock.lock().ok_or(Error::WrongState)?;
-        if self.is_over() {
+        if self.is_finalized() {
             Err(Error::WrongState)
         } else {
             Ok(locked)
@@ -223,22 +235,22 @@ impl Session {
         self.instance.get().map(|instance| &instance.control_page)
     }
 
-    /// Returns the control page, for a call that is legal only in the states `call_state`.
+    /// Returns the control page, for a call that is legal only in `legal_states`.
     #[inline]
-    fn control_page_in(&self, call_state: &[CallState]) -> Result<&InstanceSide> {
-        if !call_state.contains(&self.call_state()) {
+    fn control_page_in(&self, legal_states: &[CallState]) -> Result<&InstanceSide> {
+        if !legal_states.contains(&self.call_state()) {
             return Err(Error::WrongState);
         }
+
         let control_page = self.page().ok_or(Error::WrongState)?;
         if control_page.supervisor_is_gone() {
-            Err(Error::SupervisorLost)
-        } else {
-            Ok(control_page)
+            return Err(Error::SupervisorLost);
         }
+        Ok(control_page)
     }
 
-    /// Returns the control page, or `None` before `sam_register`. For calls that are legal in every state before
-    /// `sam_finalize`.
+    /// Returns the control page, or `None` before `sam_register`. For calls that are legal in every
+    /// state before `sam_finalize`.
     #[inline]
     pub(crate) fn control_page(&self) -> Result<Option<&InstanceSide>> {
         if !self.is_registered() {
@@ -248,8 +260,8 @@ impl Session {
             .map(Some)
     }
 
-    /// Makes this process the supervisor, and forks the first instance. Returns the instance id in each instance.
-    /// Never returns in the supervisor, which exits with the program.
+    /// Makes this process the supervisor, and forks the first instance. Returns the instance id in
+    /// each instance. Never returns in the supervisor, which exits with the program.
     ///
     /// Rust code may continue in the instance only if this process has no other threads, so every
     /// caller has to check that or be `unsafe`.
@@ -257,7 +269,7 @@ impl Session {
         self.register_with_cleanup(&|| {})
     }
 
-    /// Like [`register`](Self::register), but the supervisor calls `cleanup` before it exits, also
+    /// Like [`register`](Self::register), but the supervisor calls `cleanup` before it exits, even
     /// if it runs no exit handlers.
     pub(crate) fn register_with_cleanup(&self, cleanup: &dyn Fn()) -> Result<u32> {
         let mut locked = self.lock()?;
@@ -273,10 +285,14 @@ impl Session {
             Error::NoMemory => Error::System(libc::ENOMEM),
             error => error,
         })?;
+
+        // A fork handler may call the library, or wait for a thread that does. Such calls must fail
+        // instead of waiting for the locks that this thread holds.
         locked.close();
         slots.close();
         let become_supervisor = || {
-            // Other threads of the application remain in this process. Their calls fail from now on.
+            // Other threads of the application remain in this process. Their calls fail from now
+            // on.
             self.set_call_state(Finalized);
             slots.clear();
         };
@@ -288,6 +304,7 @@ impl Session {
             priorities: &priorities,
             become_supervisor: &become_supervisor,
         };
+
         match startup::supervise(&self.rules, &caller)? {
             RegisterOutcome::Child(forked) => {
                 let id = take_over(&forked);
@@ -296,7 +313,8 @@ impl Session {
                     .set(Box::new(forked))
                     .map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
-                // A wrapper has the supervisor's priority, which is no reason to raise that further.
+                // A wrapper has the supervisor's priority, which is no reason to raise that
+                // further.
                 if self.rules.settings.wrapper.is_none() {
                     locked.priorities = Some(priorities);
                 }
@@ -307,9 +325,11 @@ impl Session {
                 status,
                 runs_exit_handlers,
             } => {
-                // exit(3) runs the application's exit handlers in this process, and these may call the library.
+                // exit(3) runs the application's exit handlers in this process, and these may call
+                // the library.
                 drop(slots);
                 drop(locked);
+
                 cleanup();
                 if runs_exit_handlers {
                     process::exit_as(status)
@@ -320,6 +340,7 @@ impl Session {
         }
     }
 
+    /// Starts health checking. With QUORUM, first waits for quorum.
     pub fn start(&self) -> Result<()> {
         if self.rules.policy.quorum {
             self.wait_for_quorum()?;
@@ -344,9 +365,11 @@ impl Session {
         Ok(())
     }
 
-    /// Keeps the supervisor above this program, which may have become real-time since `sam_register`.
+    /// Keeps the supervisor above this program, which may have become real-time since
+    /// `sam_register`.
     fn raise_supervisor(&self, priorities: &PriorityKeeper) {
-        // Looking at every thread takes too long for programs that stop and start around each long step.
+        // Only the first start examines every thread. That would take too long for programs that
+        // stop and start around each long step.
         let program = if self.call_state() == Registered {
             priority::highest()
         } else {
@@ -355,7 +378,8 @@ impl Session {
         let Some(instance) = self.instance.get() else {
             return;
         };
-        // Across PID namespaces the supervisor's TID could name an unrelated thread, so don't use it.
+        // Across PID namespaces the supervisor's TID could name an unrelated thread, so don't use
+        // it.
         if !priorities.has_risen(program) || process::parent().is_none() {
             return;
         }
@@ -364,46 +388,48 @@ impl Session {
         };
 
         if let Some(warning) = priorities.outrank(program, supervisor) {
-            Log::of_program(self.rules.settings.log).say(
-                Priority::Warning,
-                LogId::Priority,
-                &warning,
-            );
+            let mut log = Log::of_program(self.rules.settings.log);
+            log.say(Priority::Warning, LogId::Priority, &warning);
         } else if instance.doorbell.is_some() {
             // The supervisor passes its new priority on to the cluster helper.
             signal_supervisor(instance);
         }
     }
 
+    /// Checks that `sam_start` is legal, and ties this process to the supervisor: by adoption if it
+    /// has been forked, and otherwise by the parent-death signal.
     fn prepare_start(&self) -> Result<&InstanceSide> {
         let control_page = self.control_page_in(&[Registered, Stopped])?;
         if fork::is_forked() {
             adoption::wait_until_orphaned();
             self.request_adoption_as_heir(control_page);
         } else {
-            // The kernel has cleared the signal if the program has dropped its privileges since sam_register.
+            // The kernel has cleared the signal if the program has dropped its privileges since
+            // sam_register.
             self.arm_parent_death_signal();
         }
+
+        // The supervisor may have exited before the signal was armed.
         if control_page.supervisor_is_gone() {
-            Err(Error::SupervisorLost)
-        } else {
-            Ok(control_page)
+            return Err(Error::SupervisorLost);
         }
+        Ok(control_page)
     }
 
-    fn has_thread(&self) -> bool {
+    fn has_callback_thread(&self) -> bool {
         self.thread_generation.load(Ordering::Relaxed) == fork::generation()
     }
 
-    /// Has the kernel send SIGTERM to this process when its parent, the supervisor, exits. Does nothing if there is a
-    /// callback thread, which does the same.
+    /// Asks the kernel to send SIGTERM to this process when its parent, the supervisor, exits. If
+    /// there is a callback thread, that thread takes care of it instead.
     fn arm_parent_death_signal(&self) {
-        if !self.has_thread() {
+        if !self.has_callback_thread() {
             process::signal_on_death_of_parent(Some(Signal::TERM));
         }
     }
 
-    /// Waits until the cluster partition is quorate. The calling thread holds no lock and blocks no signal meanwhile.
+    /// Waits until the cluster partition is quorate. The calling thread holds no lock and blocks no
+    /// signal meanwhile.
     fn wait_for_quorum(&self) -> Result<()> {
         /// How often to check that the supervisor is alive. Its exit does not wake us.
         const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
@@ -428,22 +454,22 @@ impl Session {
 
     /// Wakes the cluster helper and the callback thread.
     fn announce_phase(&self) {
-        if let Some(doorbell) = self
-            .instance
-            .get()
-            .and_then(|instance| instance.doorbell.as_ref())
-        {
+        let instance = self.instance.get();
+        if let Some(doorbell) = instance.and_then(|instance| instance.doorbell.as_ref()) {
             doorbell.rings().notify();
         }
-        if self.has_thread() {
+        if self.has_callback_thread() {
             EventCount(&self.changes).notify();
         }
     }
 
-    /// Waits until cmap shows the phase that the instance entered at `since`, for a second at most. Sends heartbeats
-    /// meanwhile, because the application cannot. Does nothing if the policy is without CMAP, except after `sam_finalize`.
+    /// Waits up to a second for the supervisor to acknowledge the phase that was entered at
+    /// `since`, and sends heartbeats meanwhile, because the application cannot.
+    ///
+    /// With CMAP, the acknowledgement means that cmap shows the phase. Without it, only
+    /// `sam_finalize` waits.
     fn wait_until_published(&self, control_page: &InstanceSide, since: MonotonicTime) {
-        if !self.rules.policy.cmap && !self.is_over() {
+        if !self.rules.policy.cmap && !self.is_finalized() {
             return;
         }
         let heartbeat_period = match self.rules.interval {
@@ -456,7 +482,8 @@ impl Session {
             let is_published =
                 control_page.wait_until_published(since, remaining.min(heartbeat_period));
 
-            // The application's silence counts from the last of these. It fails if health checking is off.
+            // The application's interval begins at the last of these heartbeats. The call fails
+            // harmlessly if health checking is off.
             let _ = self.heartbeat();
             if is_published || remaining.is_zero() {
                 return;
@@ -464,12 +491,14 @@ impl Session {
         }
     }
 
+    /// Stops health checking.
     pub fn stop(&self) -> Result<()> {
         let locked = self.lock()?;
         let control_page = self.control_page_in(&[Started])?;
         if fork::is_forked() {
             self.request_adoption_as_heir(control_page);
         }
+
         let now = clock::now();
         self.set_call_state(Stopped);
         self.enter(control_page, Phase::Stopped, now);
@@ -478,12 +507,15 @@ impl Session {
         Ok(())
     }
 
-    /// Ends the session. Returns when the supervisor has released the program's sockets, so that the program can bind them
-    /// again, also after it has executed a new version of itself.
+    /// Closes the session.
+    ///
+    /// This returns once the supervisor has released the program's sockets, so that the program, or
+    /// a new version that it executes, can bind them again.
     pub fn finalize(&self) -> Result<()> {
         let locked = self.lock()?;
         self.set_call_state(Finalized);
-        // Before sam_register, there is nobody to tell.
+
+        // Before sam_register, there is no supervisor to notify.
         let Some(instance) = self.instance.get() else {
             return Ok(());
         };
@@ -495,14 +527,17 @@ impl Session {
 
         let now = clock::now();
         let needs_answer = if self.is_instance() {
-            // The callback thread exits now, and execve(2) would kill it. Its parent-death signal goes with it.
+            // The callback thread is about to exit, or to be killed by execve(2), and its
+            // parent-death signal with it.
             process::signal_on_death_of_parent(Some(Signal::TERM));
             control_page.enter(Phase::Finalized, now);
-            wake_supervisor(instance) || self.rules.policy.cmap
+            let has_woken = wake_supervisor(instance);
+            has_woken || self.rules.policy.cmap
         } else {
-            // Any other process only stops health checking. The instance may start it again, and a restart needs the
-            // listeners.
-            control_page.stop_if_started(now) && self.rules.policy.cmap
+            // Any other process only stops health checking. The instance may start it again, and a
+            // restart needs the listeners.
+            let has_stopped = control_page.stop_if_started(now);
+            has_stopped && self.rules.policy.cmap
         };
         self.announce_phase();
         drop(locked);
@@ -519,31 +554,36 @@ impl Session {
         Ok(())
     }
 
-    /// Sends a heartbeat from a process that the instance has forked, which may be a daemonized child.
+    /// Sends a heartbeat from a process that the instance has forked, which may be a daemonized
+    /// child.
     pub fn heartbeat_of_forked(&self) -> Result<()> {
         self.request_adoption(self.control_page_in(&[Started])?);
         self.heartbeat()
     }
 
+    /// Sets or removes the health check function that the callback thread calls.
     pub fn register_callback(&self, health_check: Option<HealthCheck>) -> Result<()> {
         let mut locked = self.lock()?;
         self.control_page_in(&[Registered, Stopped])?;
-        if !self.accepts_callbacks || (health_check.is_none() && !locked.was_ever_set) {
+        if !self.accepts_callbacks || (health_check.is_none() && !locked.has_had_callback) {
             return Err(Error::InvalidArgument);
         }
+
         self.ensure_callback_thread()?;
+
         let mask = locked.blocked.before;
-        let callback = health_check.map(|health_check| Callback { health_check, mask });
-        locked.callback = callback;
-        locked.was_ever_set = true;
+        locked.callback = health_check.map(|health_check| Callback { health_check, mask });
+        locked.has_had_callback = true;
         Ok(())
     }
 
     fn ensure_callback_thread(&self) -> Result<()> {
-        if self.rules.interval.is_none() || self.has_thread() {
+        if self.rules.interval.is_none() || self.has_callback_thread() {
             return Ok(());
         }
-        // The thread takes over the parent-death signal. With two, the application would receive SIGTERM twice.
+
+        // The new thread takes over the parent-death signal. If this thread kept its own, the
+        // application would receive SIGTERM twice.
         let is_handed_over = process::signal_on_death_of_parent_now() == Some(Signal::TERM);
         if is_handed_over {
             process::signal_on_death_of_parent(None);
@@ -561,7 +601,8 @@ impl Session {
         Ok(())
     }
 
-    /// Sets the warning signal, unless the administrator has set one by SAM_WARN_SIGNAL. `number` is 0 for no warning.
+    /// Sets the warning signal, unless the administrator has set one by SAM_WARN_SIGNAL. `number`
+    /// is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) -> Result<()> {
         let _locked = self.lock()?;
         let page = self.control_page()?;
@@ -579,14 +620,16 @@ impl Session {
         Ok(())
     }
 
+    /// Replaces the stored data.
     pub fn store(&self, data: InBuf<'_>) -> Result<()> {
+        // This fails after sam_finalize, or if the supervisor has died.
         self.control_page()?;
         self.data.store(data)
     }
 
     /// Returns the data store, which stays readable after the supervisor has died.
     pub fn data(&self) -> Result<&DataStore> {
-        if self.is_over() {
+        if self.is_finalized() {
             Err(Error::WrongState)
         } else {
             Ok(&self.data)
@@ -600,12 +643,13 @@ impl Session {
         if !self.rules.policy.cmap {
             return Err(Error::InvalidArgument);
         }
+
         control_page.mark_failed();
         signals::send_to_self(Signal::KILL);
         Ok(())
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finalized(&self) -> bool {
         self.call_state() == Finalized
     }
 }

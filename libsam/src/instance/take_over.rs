@@ -4,40 +4,54 @@ use crate::signal::Signal;
 use crate::supervisor::outcome::InstanceStartupData;
 use crate::sys::{process, signals, thread};
 
-/// Makes the calling process, which the supervisor has just forked, the instance. Returns the instance id. A spare,
-/// which was forked in advance, waits here until the supervisor needs it.
+/// Turns a process that the supervisor has just forked into the instance, and returns its id.
+///
+/// A spare blocks here until the supervisor needs it.
 pub fn take_over(forked: &InstanceStartupData) -> u32 {
-    let InstanceStartupData {
-        supervisor,
-        id,
-        control_page,
-        ..
-    } = forked;
-    let id = id.unwrap_or_else(|| {
-        // The kernel kills the spare when the supervisor exits. The supervisor may have exited before this line.
-        process::signal_on_death_of_parent(Some(Signal::KILL));
-        if process::parent().is_some_and(|parent| parent != *supervisor) {
-            process::exit_now(0);
-        }
-        let id = control_page.wait_for_release();
-        // Signals that are pending here were meant for an earlier instance, in whose process group the spare waits.
-        // The supervisor forwards none before `confirm_takeover`.
-        signals::discard_pending();
-        id
-    });
+    let id = match forked.id {
+        Some(id) => id,
+        None => wait_as_spare(forked),
+    };
+
     process::signal_on_death_of_parent(Some(Signal::TERM));
-    // The supervisor may have exited before the line above, and then there was no signal. In another PID namespace
-    // the robust futex tells: when a process exits, the kernel marks it before it sends parent-death signals, so this
-    // check or the signal notices the exit.
-    if process::parent().map_or_else(
-        || control_page.supervisor_is_gone(),
-        |parent| parent != *supervisor,
-    ) {
+    // If the supervisor exited before that call, the kernel has sent no signal.
+    if supervisor_has_exited(forked) {
         signals::send_to_self(Signal::TERM);
     }
+
+    // Only a fork handler can have started a thread by now.
     if id == 1 && !thread::is_alone() {
-        control_page.report_fork_started_threads();
+        forked.control_page.report_fork_started_threads();
     }
-    control_page.confirm_takeover(process::own_pid().as_raw());
+
+    forked
+        .control_page
+        .confirm_takeover(process::own_pid().as_raw());
     id
+}
+
+/// Blocks until the supervisor releases this spare, and returns its instance id.
+fn wait_as_spare(forked: &InstanceStartupData) -> u32 {
+    // A spare must not outlive the supervisor, which may already have exited.
+    process::signal_on_death_of_parent(Some(Signal::KILL));
+    if process::parent().is_some_and(|parent| parent != forked.supervisor) {
+        process::exit_now(0);
+    }
+
+    let id = forked.control_page.wait_for_release();
+
+    // Any pending signals were meant for an earlier instance, whose process group the spare shares.
+    // The supervisor forwards none before `confirm_takeover`.
+    signals::discard_pending();
+    id
+}
+
+fn supervisor_has_exited(forked: &InstanceStartupData) -> bool {
+    match process::parent() {
+        Some(parent) => parent != forked.supervisor,
+        // The parent is in another PID namespace, so ask the robust futex. The kernel marks it
+        // before it sends parent-death signals, so either this check or the signal catches the
+        // exit.
+        None => forked.control_page.supervisor_is_gone(),
+    }
 }

@@ -1,7 +1,8 @@
-//! The kinds of log lines. Their names and message ids are a stable interface, which docs/log.md describes.
+//! The kinds of log lines. Their names and message ids are a stable interface, which docs/log.md
+//! describes.
 
-/// Defines the type `LogId` from a table of steps. Each row has the name, which is the value of the journal field
-/// SAM_STEP, and the MESSAGE_ID.
+/// Defines `LogId` from a table. Each row has the variant, the value of the journal field SAM_STEP,
+/// and the MESSAGE_ID.
 macro_rules! log_ids {
     ($($(#[$doc:meta])* $id:ident = $name:literal, $message_id:literal;)*) => {
         /// The kind of a log line, such as `started` or `restarted`.
@@ -44,12 +45,13 @@ log_ids! {
     Diagnosis = "diagnosis", "8facb84f4cd6f5696c01802a7540bd42";
     Recovered = "recovered", "ee2275cc85ccd3ce2e37b58538f30b13";
     Killed = "killed", "12e1edcbebd54166ba6cf97021111bfe";
-    /// The instance has crashed or exited, and the kernel is still writing its core file or freeing its memory.
+    /// The instance has crashed or exited, and the kernel is still writing its core file or freeing
+    /// its memory.
     Dying = "dying", "d0d06879dd3640d3ba94842282179b3b";
     Aborted = "aborted", "8b8daf11d100b77e6034befb7c7740ce";
     Held = "held", "7240391e8e772171f9ab5d8183f9a48d";
     Released = "released", "e555fa302928457f99a05739dccb3e1f";
-    /// A signal that usually aborts the instance was passed on to it.
+    /// A signal that usually aborts the instance was forwarded to it.
     PassedOn = "passed-on", "e6e339607bf24ca889bd5d5eb3a0375b";
     Refused = "refused", "fa9e1466480c3f4b48629295dd203996";
     GroupEnded = "group-ended", "9e4a87f734bc80dc9d537366fdf026e7";
@@ -61,7 +63,7 @@ log_ids! {
     QuorumBack = "quorum-back", "9c01cfc1c57e03c6259c952c25484a98";
     CorosyncLost = "corosync-lost", "8d26aaf06e8d967c22f61fdf104748e4";
     CorosyncBack = "corosync-back", "b082316c1b66d1562d2896d67fb3cf43";
-    /// A message could not be sent to the service manager, which may take the program for dead.
+    /// A message could not be sent to the service manager, which may consider the program dead.
     NotifyFailed = "notify-failed", "ad12efbc037f47b2a9e7541319fe69fa";
     /// An environment variable has a value that is not allowed, or an unknown name.
     Setting = "setting", "78e2c094286e8c2e119de9fb7c9902bc";

@@ -35,9 +35,7 @@ pub fn log_time() -> Option<bool> {
 }
 
 fn default(name: &str) -> Option<Vec<u8>> {
-    let (_, default) = DEFAULTS
-        .get()?
-        .iter()
-        .find(|(variable, _)| *variable == name)?;
-    Some(default.clone().into_bytes())
+    let defaults = DEFAULTS.get()?;
+    let (_, value) = defaults.iter().find(|(variable, _)| *variable == name)?;
+    Some(value.clone().into_bytes())
 }

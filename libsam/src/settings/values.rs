@@ -91,6 +91,7 @@ pub fn restart_delay(text: &str) -> Parsed<(Duration, Duration)> {
     })
 }
 
+/// Returns `true` for `0`, with or without a unit.
 fn is_zero(text: &str) -> bool {
     match text.strip_prefix('0') {
         Some(rest) => rest.is_empty() || unit(rest.trim_start()).is_some(),
@@ -173,6 +174,7 @@ fn number(text: &str) -> Option<u64> {
     }
 }
 
+/// Parses a time with units, or a plain number of `unit`.
 fn with_default_unit(text: &str, unit: Duration) -> Option<Duration> {
     match number(text) {
         Some(count) => unit.checked_mul(u32::try_from(count).ok()?),
@@ -254,12 +256,17 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// Expects that a form accepts none of these texts, which are separated by |.
-    fn refuses<T: std::fmt::Debug>(form: fn(&str) -> Parsed<T>, texts: &str) {
-        for text in texts.split('|').chain([
-            "", " ", "\"", "\"\"", "-1", "+1", "0x10", "\u{661}", "1e3", ".",
-        ]) {
-            assert!(form(text).is_err(), "{text:?}: {:?}", form(text));
+    /// Values that no parser accepts.
+    const NEVER_VALID: [&str; 10] = [
+        "", " ", "\"", "\"\"", "-1", "+1", "0x10", "\u{661}", "1e3", ".",
+    ];
+
+    /// Asserts that `parser` rejects each of `texts`, and everything in [`NEVER_VALID`].
+    #[track_caller]
+    fn assert_rejects<T: std::fmt::Debug>(parser: fn(&str) -> Parsed<T>, texts: &[&str]) {
+        for text in texts.iter().chain(&NEVER_VALID) {
+            let result = parser(text);
+            assert!(result.is_err(), "{text:?} was parsed as {result:?}");
         }
     }
 
@@ -286,22 +293,36 @@ mod tests {
             ("1500us", 1),
             ("500000\u{b5}s", 500),
         ] {
-            assert_eq!(
-                [time(text), time_or_ms(text)],
-                [Ok(ms(expected)); 2],
-                "{text}"
-            );
+            assert_eq!(time(text), Ok(ms(expected)), "{text}");
+            assert_eq!(time_or_ms(text), Ok(ms(expected)), "{text}");
         }
-        assert_eq!(
-            [time_or_ms("250"), time_or_ms("007")],
-            [Ok(ms(250)), Ok(ms(7))]
-        );
+    }
+
+    #[test]
+    fn only_time_or_ms_accepts_a_plain_number() {
+        assert_eq!(time_or_ms("250"), Ok(ms(250)));
+        assert_eq!(time_or_ms("007"), Ok(ms(7)));
         assert!(time("250").is_err());
-        let never = "0s|0.0001s|s|2d|1w|999us|1 2s|1 m s|1m30|1.2.3s|.s|5.s|1s,1ms|24h1ms|18446744073709551615h|\
-                     0.00000000000000000000001s|1..2";
-        refuses(time, never);
-        refuses(time_or_ms, never);
-        refuses(time_or_ms, "0|1.5|86400001|99999999999999999999999");
+
+        assert_rejects(
+            time_or_ms,
+            &["0", "1.5", "86400001", "99999999999999999999999"],
+        );
+    }
+
+    #[test]
+    fn time_that_is_malformed_or_out_of_range_is_rejected() {
+        let malformed = [
+            "s", "1 2s", "1 m s", "1m30", "1.2.3s", ".s", "5.s", "1s,1ms", "1..2",
+        ];
+        let too_short = ["0s", "0.0001s", "999us", "0.00000000000000000000001s"];
+        let too_long = ["2d", "1w", "24h1ms", "18446744073709551615h"];
+
+        for parser in [time, time_or_ms] {
+            assert_rejects(parser, &malformed);
+            assert_rejects(parser, &too_short);
+            assert_rejects(parser, &too_long);
+        }
     }
 
     #[test]
@@ -320,17 +341,26 @@ mod tests {
             ("100000/31536000", 100_000, 31_536_000),
             ("1/8760h", 1, 31_536_000),
         ] {
-            assert_eq!(
-                restart_limit(text),
-                Ok((restarts, Duration::from_secs(seconds))),
-                "{text}"
-            );
+            let window = Duration::from_secs(seconds);
+            assert_eq!(restart_limit(text), Ok((restarts, window)), "{text}");
         }
-        refuses(
-            restart_limit,
-            "0|1|5|5/|/60|/|0/60|5/0|-5/60|5/-60|+5/60|5/60x|5/ms|5/6 0|5/60/1|5,60|5/500ms|5/1500ms|100001/60|5/31536001|\
-             18446744073709551617/1|1/18446744073709551617|5s/60",
-        );
+    }
+
+    #[test]
+    fn restart_limit_that_is_malformed_or_out_of_range_is_rejected() {
+        let incomplete = ["0", "1", "5", "5/", "/60", "/"];
+        let signed = ["-5/60", "5/-60", "+5/60"];
+        let malformed = ["5/60x", "5/6 0", "5/60/1", "5,60", "5s/60"];
+        let not_whole_seconds = ["5/ms", "5/500ms", "5/1500ms"];
+        let out_of_range = ["0/60", "5/0", "100001/60", "5/31536001"];
+        let overflowing = ["18446744073709551617/1", "1/18446744073709551617"];
+
+        assert_rejects(restart_limit, &incomplete);
+        assert_rejects(restart_limit, &signed);
+        assert_rejects(restart_limit, &malformed);
+        assert_rejects(restart_limit, &not_whole_seconds);
+        assert_rejects(restart_limit, &out_of_range);
+        assert_rejects(restart_limit, &overflowing);
     }
 
     #[test]
@@ -357,11 +387,21 @@ mod tests {
         ] {
             assert_eq!(restart_delay(text), Ok((ms(first), ms(last))), "{text}");
         }
-        refuses(
-            restart_delay,
-            "00|0..10|10..|..10|..|10..9|5s..100|10...20|10..20..30|10-20|1...5s|0..5s|0x|0.0001s|7.5..5s|86400001|1..86400001|\
-             1..18446744073709551617|1..-2",
-        );
+    }
+
+    #[test]
+    fn restart_delay_that_is_malformed_or_out_of_range_is_rejected() {
+        let incomplete = ["10..", "..10", ".."];
+        let malformed = ["10...20", "10..20..30", "10-20", "1...5s", "0x", "1..-2"];
+        let reversed = ["10..9", "5s..100", "7.5..5s"];
+        let too_short = ["00", "0..10", "0..5s", "0.0001s"];
+        let too_long = ["86400001", "1..86400001", "1..18446744073709551617"];
+
+        assert_rejects(restart_delay, &incomplete);
+        assert_rejects(restart_delay, &malformed);
+        assert_rejects(restart_delay, &reversed);
+        assert_rejects(restart_delay, &too_short);
+        assert_rejects(restart_delay, &too_long);
     }
 
     #[test]
@@ -375,30 +415,43 @@ mod tests {
             ("sigrtmin+3", 37),
             ("RTMIN+3", 37),
         ] {
-            let signal = Signal::from_number(number);
-            assert_eq!(
-                (self::signal(text).ok(), signal_or_none(text)),
-                (signal, Ok(signal)),
-                "{text}"
-            );
+            let expected = Signal::from_number(number).unwrap();
+            assert_eq!(signal(text), Ok(expected), "{text}");
+            assert_eq!(signal_or_none(text), Ok(Some(expected)), "{text}");
         }
-        assert_eq!([signal_or_none("0"), signal_or_none("None")], [Ok(None); 2]);
-        refuses(signal, "0|none");
-        let never = "00|SIG|SIG10|SIGSIGTERM|TERM,INT|65|KILLED|4294967297";
-        refuses(signal, never);
-        refuses(signal_or_none, never);
+
+        let invalid = [
+            "00",
+            "SIG",
+            "SIG10",
+            "SIGSIGTERM",
+            "TERM,INT",
+            "65",
+            "KILLED",
+            "4294967297",
+        ];
+        assert_rejects(signal, &invalid);
+        assert_rejects(signal_or_none, &invalid);
+    }
+
+    #[test]
+    fn only_signal_or_none_accepts_no_signal() {
+        assert_eq!(signal_or_none("0"), Ok(None));
+        assert_eq!(signal_or_none("None"), Ok(None));
+        assert_rejects(signal, &["0", "none"]);
     }
 
     #[test]
     fn switch_is_on_or_off() {
         for (on, off) in [("1", "0"), ("yes", "no"), ("True", "False"), ("ON", "OFF")] {
-            assert_eq!([switch(on), switch(off)], [Ok(true), Ok(false)]);
+            assert_eq!(switch(on), Ok(true), "{on}");
+            assert_eq!(switch(off), Ok(false), "{off}");
         }
-        refuses(switch, "2|01|y|ja|ready|1,0");
+        assert_rejects(switch, &["2", "01", "y", "ja", "ready", "1,0"]);
     }
 
     #[test]
-    fn one_pair_of_quotes_and_blanks_are_left_out() {
+    fn whitespace_and_one_pair_of_quotes_are_ignored() {
         for text in [
             "5/1MIN",
             " 5/1min\t",
@@ -444,7 +497,7 @@ mod tests {
     }
 
     proptest! {
-        // The same few inputs in each run.
+        // A fixed seed gives the same inputs in each run.
         #![proptest_config(ProptestConfig {
             cases: if cfg!(miri) { 5 } else { 200 },
             failure_persistence: None,
@@ -454,28 +507,35 @@ mod tests {
 
         #[test]
         fn plain_numbers_have_the_units_of_the_variables(
-            restarts in 1..=100_000_usize, seconds in 1..=31_536_000_u64,
-            first in 1..=86_400_000_u64, more in 0..=86_400_000_u64,
+            restarts in 1..=100_000_usize,
+            seconds in 1..=31_536_000_u64,
+            first in 1..=86_400_000_u64,
+            spread in 0..=86_400_000_u64,
         ) {
             let limit = (restarts, Duration::from_secs(seconds));
             prop_assert_eq!(restart_limit(&format!("{restarts}/{seconds}")), Ok(limit));
-            let last = (first + more).min(86_400_000);
+
+            let last = (first + spread).min(86_400_000);
             prop_assert_eq!(restart_delay(&format!("{first}..{last}")), Ok((ms(first), ms(last))));
+
             prop_assert_eq!(time_or_ms(&first.to_string()), Ok(ms(first)));
         }
 
         #[test]
-        fn time_means_the_same_in_each_form(total in 1..=86_400_000_u64) {
-            let (h, m, s, rest) =
-                (total / 3_600_000, total / 60_000 % 60, total / 1000 % 60, total % 1000);
-            let forms = [
-                format!("{total}ms"),
-                format!("{}.{rest:03}s", total / 1000),
-                format!("{h}h{m}min{s}s{rest}ms"), format!("{h} hours {m} minutes {s}sec {rest}000us"),
-                format!("\"{h}H{m}M{s}.{rest:03}S\"\r"),
-            ];
-            for form in forms {
-                prop_assert_eq!(time(&form), Ok(ms(total)), "{}", form);
+        fn time_means_the_same_in_each_form(total_ms in 1..=86_400_000_u64) {
+            let hours = total_ms / 3_600_000;
+            let minutes = total_ms / 60_000 % 60;
+            let seconds = total_ms / 1000 % 60;
+            let millis = total_ms % 1000;
+
+            for form in [
+                format!("{total_ms}ms"),
+                format!("{}.{millis:03}s", total_ms / 1000),
+                format!("{hours}h{minutes}min{seconds}s{millis}ms"),
+                format!("{hours} hours {minutes} minutes {seconds}sec {millis}000us"),
+                format!("\"{hours}H{minutes}M{seconds}.{millis:03}S\"\r"),
+            ] {
+                prop_assert_eq!(time(&form), Ok(ms(total_ms)), "{}", form);
             }
         }
     }

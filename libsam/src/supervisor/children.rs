@@ -420,13 +420,17 @@ impl Children {
             return DaemonizedChild::OutOfReach;
         }
 
-        match exited.claimant {
-            Some(pid) if !others.contains(&pid) && wait::is_alive(pid) => {
-                DaemonizedChild::Caller(pid)
+        if let Some(pid) = exited.claimant {
+            if !others.contains(&pid) && wait::is_alive(pid) {
+                return DaemonizedChild::Caller(pid);
             }
+        }
+
+        if others.is_empty() {
             // The supervisor has no other children, so the one that exists must be an orphan.
-            _ if others.is_empty() => DaemonizedChild::Silent(None),
-            _ => DaemonizedChild::OutOfReach,
+            DaemonizedChild::Silent(None)
+        } else {
+            DaemonizedChild::OutOfReach
         }
     }
 

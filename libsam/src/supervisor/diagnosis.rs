@@ -1,20 +1,21 @@
 //! Turns a snapshot of a silent program's threads into a line of text.
 //!
-//! The text reports what was observed and draws no conclusion: a thread that waits on a futex may be
-//! deadlocked, or may just be idle.
+//! The text reports what was observed and draws no conclusion: a thread that waits on a futex may
+//! be deadlocked, or may just be idle.
 
 use std::fmt::{self, Write};
 use std::time::Duration;
 
 use crate::sys::snapshot::{Call, Snapshot, Thread};
 
-/// The most groups of threads that are described, in addition to the main thread.
+/// The maximum number of thread groups that are described, in addition to the main thread.
 const MAX_GROUPS: usize = 5;
 
-/// The most characters of a thread's name (TASK_COMM_LEN) or of a kernel function.
+/// The maximum length at which the name of a thread or of a kernel function is shown.
 const MAX_NAME_CHARS: usize = 32;
 
-/// A thread that is runnable throughout, but gets less than this fraction of a CPU, is starved.
+/// A thread is starved if it is runnable throughout, but gets less than one part in this many of a
+/// CPU.
 const STARVED_FRACTION: u32 = 10;
 
 /// A snapshot from shortly before, which shows how much CPU time each thread has had since.
@@ -48,9 +49,10 @@ enum Activity<'a> {
     Waiting,
 }
 
-/// Threads that do the same, and whose names differ at most in a trailing number.
+/// Threads that have the same activity, and whose names differ at most in a trailing number.
 struct Group<'a> {
     activity: Activity<'a>,
+    /// The name without its trailing number.
     stem: &'a str,
     /// The name, if it is the same for all.
     name: Option<&'a str>,
@@ -77,52 +79,49 @@ pub fn describe(snapshot: &Snapshot, baseline: Option<&Baseline>) -> String {
     if omitted > 0 {
         let _ = write!(text, "; {omitted} more not shown");
     }
-    if snapshot.threads.len() < snapshot.total {
-        let _ = write!(
-            text,
-            "; only {} of {} threads examined",
-            snapshot.threads.len(),
-            snapshot.total
-        );
+
+    let examined = snapshot.threads.len();
+    let total = snapshot.total;
+    if examined < total {
+        let _ = write!(text, "; only {examined} of {total} threads examined");
     }
     text
 }
 
-/// Returns the groups, the most telling first.
+/// Groups similar threads. The groups that say most about a hang come first.
 fn group<'a>(threads: &'a [Thread], baseline: Option<&Baseline>) -> Vec<Group<'a>> {
     let mut groups: Vec<Group> = Vec::new();
     for thread in threads {
         let activity = Activity::of(thread, baseline);
         let stem = thread.name.trim_end_matches(|c: char| c.is_ascii_digit());
 
-        if let Some(group) = groups
-            .iter_mut()
-            .find(|group| group.activity == activity && group.stem == stem)
-        {
+        let is_similar = |group: &&mut Group| group.activity == activity && group.stem == stem;
+        if let Some(group) = groups.iter_mut().find(is_similar) {
             group.count += 1;
-            group.name.take_if(|name| *name != thread.name);
-        } else {
-            let index = groups.partition_point(|group| group.activity <= activity);
-            groups.insert(
-                index,
-                Group {
-                    activity,
-                    stem,
-                    name: Some(&thread.name),
-                    count: 1,
-                },
-            );
+            if group.name != Some(&thread.name) {
+                group.name = None;
+            }
+            continue;
         }
+
+        let index = groups.partition_point(|group| group.activity <= activity);
+        let group = Group {
+            activity,
+            stem,
+            name: Some(&thread.name),
+            count: 1,
+        };
+        groups.insert(index, group);
     }
     groups
 }
 
 impl<'a> Activity<'a> {
+    /// Interprets the state letter of /proc/PID/stat, see proc_pid_stat(5).
     fn of(thread: &'a Thread, baseline: Option<&Baseline>) -> Activity<'a> {
+        let is_starved = || baseline.is_some_and(|baseline| baseline.shows_starvation_of(thread));
         match thread.state {
-            'R' if baseline.is_some_and(|baseline| baseline.shows_starvation_of(thread)) => {
-                Activity::Starved
-            }
+            'R' if is_starved() => Activity::Starved,
             'R' => Activity::Running,
             'D' => Activity::Uninterruptible(Box::new(Activity::of_sleeping(thread))),
             'T' => Activity::Stopped,
@@ -146,20 +145,24 @@ impl<'a> Activity<'a> {
         }
     }
 
-    /// The names change between kernels and compilers, but these parts of them have not.
+    /// Infers the activity from the kernel function in which a thread sleeps. The full names differ
+    /// between kernels and compilers, but these parts of them have been stable.
     fn in_kernel_function(function: &'a str) -> Activity<'a> {
-        let has_any = |parts: &[&str]| parts.iter().any(|part| function.contains(part));
-        if has_any(&["futex"]) {
-            Activity::WaitingOnFutex
-        } else if has_any(&[
+        const POLLING: &[&str] = &[
             "ep_poll",
             "epoll_wait",
             "poll_schedule",
             "do_sys_poll",
             "do_select",
-        ]) {
+        ];
+        const SLEEPING: &[&str] = &["nanosleep", "sys_pause", "sigsuspend", "sigtimedwait"];
+
+        let contains_any = |parts: &[&str]| parts.iter().any(|part| function.contains(part));
+        if contains_any(&["futex"]) {
+            Activity::WaitingOnFutex
+        } else if contains_any(POLLING) {
             Activity::Polling
-        } else if has_any(&["nanosleep", "sys_pause", "sigsuspend", "sigtimedwait"]) {
+        } else if contains_any(SLEEPING) {
             Activity::Sleeping
         } else if function == "do_wait" {
             Activity::WaitingForChild
@@ -171,12 +174,8 @@ impl<'a> Activity<'a> {
 
 impl Baseline {
     fn shows_starvation_of(&self, thread: &Thread) -> bool {
-        let Some(before) = self
-            .snapshot
-            .threads
-            .iter()
-            .find(|before| before.id == thread.id)
-        else {
+        let threads = &self.snapshot.threads;
+        let Some(before) = threads.iter().find(|before| before.id == thread.id) else {
             return false;
         };
         let (Some(cpu_before), Some(cpu_now)) = (before.cpu_time, thread.cpu_time) else {
@@ -199,16 +198,10 @@ impl fmt::Display for Activity<'_> {
             Activity::Traced => f.write_str("stopped by a debugger"),
             Activity::Starved => f.write_str("runnable but starved of CPU"),
             Activity::Running => f.write_str("running"),
-            Activity::OnDescriptor {
-                name,
-                fd,
-                kind: Some(kind),
-            } => write!(f, "blocked in {name} on fd {fd} ({kind})"),
-            Activity::OnDescriptor {
-                name,
-                fd,
-                kind: None,
-            } => write!(f, "blocked in {name} on fd {fd}"),
+            Activity::OnDescriptor { name, fd, kind } => match kind {
+                Some(kind) => write!(f, "blocked in {name} on fd {fd} ({kind})"),
+                None => write!(f, "blocked in {name} on fd {fd}"),
+            },
             Activity::WaitingForChild => f.write_str("waiting for a child process"),
             Activity::InKernelFunction(function) => {
                 write!(f, "blocked in the kernel ({})", Untrusted(function))
@@ -270,8 +263,16 @@ mod tests {
         }
     }
 
-    fn describe_one(thread: Thread) -> String {
-        describe(&snapshot(vec![thread]), None)
+    #[track_caller]
+    fn assert_described(state: char, wait_channel: Option<&str>, expected: &str) {
+        let main = Thread {
+            wait_channel: wait_channel.map(str::to_owned),
+            ..thread("x", state, None)
+        };
+
+        let text = describe(&snapshot(vec![main]), None);
+
+        assert_eq!(text, format!("main thread {expected}"));
     }
 
     #[test]
@@ -282,9 +283,9 @@ mod tests {
             kind: Some("pipe"),
         };
         let mut threads = vec![thread("server", 'S', Some(write))];
-        threads.extend(
-            (1..=7).map(|number| thread(&format!("worker-{number}"), 'S', Some(Call::Futex))),
-        );
+        for number in 1..=7 {
+            threads.push(thread(&format!("worker-{number}"), 'S', Some(Call::Futex)));
+        }
         threads.extend([
             thread("io", 'S', Some(Call::Poll)),
             thread("io", 'S', Some(Call::Poll)),
@@ -293,106 +294,72 @@ mod tests {
 
         assert_eq!(
             describe(&snapshot(threads), None),
-            "main thread blocked in write on fd 1 (pipe); \"gc\" running; \"worker-*\" (7 threads) waiting on a futex \
-             (lock or condition variable); \"io\" (2 threads) idle in poll"
+            "main thread blocked in write on fd 1 (pipe); \"gc\" running; \
+             \"worker-*\" (7 threads) waiting on a futex (lock or condition variable); \
+             \"io\" (2 threads) idle in poll"
         );
     }
 
     #[test]
     fn wait_channel_stands_in_for_an_unknown_system_call() {
-        for (state, function, expected) in [
-            (
-                'S',
-                Some("futex_wait_queue_me"),
-                "waiting on a futex (lock or condition variable)",
-            ),
-            (
-                'S',
-                Some("poll_schedule_timeout.constprop.0"),
-                "idle in poll",
-            ),
-            ('S', Some("hrtimer_nanosleep"), "idle in sleep"),
-            ('S', Some("do_wait"), "waiting for a child process"),
-            (
-                'S',
-                Some("pipe_write"),
-                "blocked in the kernel (pipe_write)",
-            ),
-            ('S', None, "blocked (no details available)"),
-            (
-                'D',
-                Some("rpc_wait_bit_killable"),
-                "in uninterruptible sleep, blocked in the kernel (rpc_wait_bit_killable)",
-            ),
-            ('D', None, "in uninterruptible sleep"),
-            ('t', None, "stopped by a debugger"),
+        let on_futex = "waiting on a futex (lock or condition variable)";
+        for (function, expected) in [
+            ("futex_wait_queue_me", on_futex),
+            ("poll_schedule_timeout.constprop.0", "idle in poll"),
+            ("hrtimer_nanosleep", "idle in sleep"),
+            ("do_wait", "waiting for a child process"),
+            ("pipe_write", "blocked in the kernel (pipe_write)"),
         ] {
-            let wait_channel = function.map(str::to_owned);
-            assert_eq!(
-                describe_one(Thread {
-                    wait_channel,
-                    ..thread("x", state, None)
-                }),
-                format!("main thread {expected}")
-            );
+            assert_described('S', Some(function), expected);
         }
+
+        let on_nfs = "in uninterruptible sleep, blocked in the kernel (rpc_wait_bit_killable)";
+        assert_described('D', Some("rpc_wait_bit_killable"), on_nfs);
+
+        assert_described('S', None, "blocked (no details available)");
+        assert_described('D', None, "in uninterruptible sleep");
+        assert_described('t', None, "stopped by a debugger");
+    }
+
+    /// Returns a snapshot of one runnable thread, with its CPU time and how often it has slept.
+    fn runnable(cpu_ms: u64, sleeps: u64) -> Snapshot {
+        snapshot(vec![Thread {
+            cpu_time: Some(Duration::from_millis(cpu_ms)),
+            sleeps: Some(sleeps),
+            ..thread("x", 'R', None)
+        }])
     }
 
     #[test]
     fn thread_is_starved_only_if_it_was_runnable_throughout_and_got_little_cpu() {
-        let runnable = |cpu_ms, sleeps| {
-            let cpu_time = Some(Duration::from_millis(cpu_ms));
-            snapshot(vec![Thread {
-                cpu_time,
-                sleeps: Some(sleeps),
-                ..thread("x", 'R', None)
-            }])
-        };
         let baseline = Baseline {
             snapshot: runnable(5000, 7),
             age: Duration::from_millis(250),
         };
+        let starved = "main thread runnable but starved of CPU";
+        let running = "main thread running";
 
-        assert_eq!(
-            describe(&runnable(5024, 7), Some(&baseline)),
-            "main thread runnable but starved of CPU"
-        );
-        assert_eq!(
-            describe(&runnable(5025, 7), Some(&baseline)),
-            "main thread running"
-        );
-        assert_eq!(
-            describe(&runnable(5001, 8), Some(&baseline)),
-            "main thread running"
-        );
-        assert_eq!(describe(&runnable(5001, 7), None), "main thread running");
+        assert_eq!(describe(&runnable(5024, 7), Some(&baseline)), starved);
+        assert_eq!(describe(&runnable(5025, 7), Some(&baseline)), running);
+        assert_eq!(describe(&runnable(5001, 8), Some(&baseline)), running);
+        assert_eq!(describe(&runnable(5001, 7), None), running);
     }
 
     #[test]
     fn text_is_bounded_and_says_what_it_leaves_out() {
-        let hostile = |letter| {
-            thread(
-                &format!("{letter}\"\n\x1b{}", "é".repeat(100)),
-                'S',
-                Some(Call::Futex),
-            )
-        };
-        let text = describe(
-            &Snapshot {
-                threads: ('a'..='z').map(hostile).collect(),
-                total: 2000,
-            },
-            None,
-        );
+        let mut threads = vec![];
+        for letter in 'a'..='z' {
+            let hostile_name = format!("{letter}\"\n\x1b{}", "é".repeat(100));
+            threads.push(thread(&hostile_name, 'S', Some(Call::Futex)));
+        }
+        let total = 2000;
 
-        assert!(
-            text.ends_with("; 20 more not shown; only 26 of 2000 threads examined"),
-            "{text}"
-        );
-        assert!(
-            text.len() < 600 && text.bytes().all(|byte| matches!(byte, b' '..=b'~')),
-            "{text}"
-        );
+        let text = describe(&Snapshot { threads, total }, None);
+
+        let omissions = "; 20 more not shown; only 26 of 2000 threads examined";
+        assert!(text.ends_with(omissions), "{text}");
+        assert!(text.len() < 600, "{text}");
+        assert!(text.chars().all(|c| matches!(c, ' '..='~')), "{text}");
         assert_eq!(text.matches('"').count(), 2 * MAX_GROUPS);
     }
 }

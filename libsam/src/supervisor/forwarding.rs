@@ -1,5 +1,5 @@
-//! Recognises signals that reached the instance as well as the supervisor, because they were sent to
-//! the whole process group. Forwarding them would deliver them twice.
+//! Recognises signals that reached the instance as well as the supervisor, because they were sent
+//! to the whole process group. Forwarding them would deliver them twice.
 
 use super::children::Child;
 use super::upgrade;
@@ -18,6 +18,7 @@ const TERMINAL_SIGNALS: [Signal; 8] = [
     Signal::WINCH,
 ];
 
+/// Returns `true` if `instance` has its own copy of the signal, so that it must not be forwarded.
 pub fn is_duplicate(received: Received, instance: &Child) -> bool {
     is_from_shared_terminal(received, instance) || is_echo(received, instance)
 }
@@ -27,18 +28,20 @@ fn is_from_shared_terminal(received: Received, instance: &Child) -> bool {
         return false;
     }
 
-    // When a terminal hangs up, these two go to the session leader alone (tty_signal_session_leader()
-    // in Linux).
+    // When a terminal hangs up, these two go to the session leader alone
+    // (tty_signal_session_leader() in Linux).
     if [Signal::HUP, Signal::CONT].contains(&received.signal) && process::leads_session() {
         return false;
     }
     process::shares_group_with(instance.process.pid)
 }
 
-/// Returns `true` if the instance has sent the signal itself, as a master does with kill(0, SIGHUP).
+/// Returns `true` if the instance has sent the signal itself, as a master does with kill(0,
+/// SIGHUP).
 ///
-/// A default signal would have killed the parent process of corosync's libsam, so the instance must
-/// have meant the supervisor. Programs also shut themselves down by sending a termination signal.
+/// Two kinds of signal are never echoes. One with its default action would have killed the parent
+/// process of corosync's libsam, so the instance must have meant it for the supervisor. A
+/// termination signal is how programs shut themselves down.
 fn is_echo(received: Received, instance: &Child) -> bool {
     if received.is_default || received.ends_program {
         return false;

@@ -1,6 +1,6 @@
-//! Looks at a silent program just before its warning, while the evidence is still there.
+//! Takes snapshots of a silent program just before its warning, while the evidence is still there.
 //!
-//! The observer only watches the state machine's deadline. It has no say in any decision.
+//! The observer only follows the state machine's deadline, and influences no decision.
 
 use std::time::Duration;
 
@@ -29,12 +29,34 @@ fn earlier(point: MonotonicTime, by: Duration) -> MonotonicTime {
     MonotonicTime::from_ns(point.as_ns().saturating_sub(time::ns(by)))
 }
 
-/// What has been seen of one silence.
+#[derive(Debug)]
+struct TimedSnapshot {
+    snapshot: Snapshot,
+    at: MonotonicTime,
+}
+
+/// The snapshots that have been taken ahead of one warning.
 #[derive(Debug)]
 struct Observations {
     warning: PendingWarning,
-    baseline: Option<(Snapshot, MonotonicTime)>,
-    last: Option<(Snapshot, MonotonicTime)>,
+    baseline: Option<TimedSnapshot>,
+    last: Option<TimedSnapshot>,
+}
+
+impl Observations {
+    fn describe(self) -> String {
+        let Some(last) = self.last else {
+            return String::new();
+        };
+
+        let baseline = self.baseline.map(|first| Baseline {
+            snapshot: first.snapshot,
+            age: last.at.saturating_since(first.at),
+        });
+        // A supervisor that was late may have taken both snapshots in quick succession.
+        let baseline = baseline.filter(|baseline| baseline.age >= MIN_BASELINE_AGE / 2);
+        diagnosis::describe(&last.snapshot, baseline.as_ref())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -45,11 +67,20 @@ pub struct HangObserver {
 }
 
 impl HangObserver {
-    /// Takes the snapshot of `program` that is due, if any. Called before every tick.
+    /// Takes the snapshot of `program` that is due, if any. This is called before every tick.
     pub fn observe(&mut self, warning: PendingWarning, program: Pid, now: MonotonicTime) {
-        // The supervisor wakes up then anyway, so a small snapshot does not delay the warning.
+        // If the deadline has moved, the snapshots belong to a silence that is over.
+        if self
+            .seen
+            .as_ref()
+            .is_some_and(|seen| seen.warning != warning)
+        {
+            self.seen = None;
+        }
+
+        // The supervisor wakes up for its inspection anyway, so a quick snapshot at that time does
+        // not delay the warning.
         let last_due = earlier(warning.due, INSPECTION_LEAD);
-        self.seen.take_if(|seen| seen.warning != warning);
         if now < baseline_due(warning).unwrap_or(last_due) {
             return;
         }
@@ -66,10 +97,13 @@ impl HangObserver {
         } else {
             &mut seen.baseline
         };
+
         if slot.is_none() {
-            // The state machine would make up for a lateness of a quarter of the interval.
+            // Stay well below a quarter of the interval, from which the state machine would
+            // consider itself late and extend the deadline.
             let deadline = clock::now() + MAX_SNAPSHOT_TIME.min(warning.interval / 8);
-            *slot = snapshot::take(program, deadline).map(|snapshot| (snapshot, now));
+            let snapshot = snapshot::take(program, deadline);
+            *slot = snapshot.map(|snapshot| TimedSnapshot { snapshot, at: now });
         }
     }
 
@@ -80,24 +114,14 @@ impl HangObserver {
 
     /// Returns the description of the threads, once per warning. It is empty if nothing is known.
     pub fn take_description(&mut self) -> Option<String> {
-        if !std::mem::take(&mut self.has_warned) {
+        if !self.has_warned {
             return None;
         }
-        let Some(Observations {
-            baseline,
-            last: Some((last, last_at)),
-            ..
-        }) = self.seen.take().map(|seen| *seen)
-        else {
-            return Some(String::new());
-        };
+        self.has_warned = false;
 
-        let baseline = baseline.map(|(snapshot, at)| Baseline {
-            snapshot,
-            age: last_at.saturating_since(at),
-        });
-        // A supervisor that was late may have taken both in quick succession.
-        let baseline = baseline.filter(|baseline| baseline.age >= MIN_BASELINE_AGE / 2);
-        Some(diagnosis::describe(&last, baseline.as_ref()))
+        match self.seen.take() {
+            Some(seen) => Some(seen.describe()),
+            None => Some(String::new()),
+        }
     }
 }

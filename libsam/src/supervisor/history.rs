@@ -13,14 +13,15 @@ use crate::time::MonotonicTime;
 pub struct EventHistory {
     /// The last event that is of interest to people, such as the exit of an instance.
     pub last: Option<(LogEvent, Duration)>,
-    pub last_end: Option<(LogEvent, Duration)>,
+    /// The last exit of an instance.
+    pub last_exit: Option<(LogEvent, Duration)>,
     pub recent_restarts: RecentRestarts,
     /// The recent restarts, except those that followed a completed job.
     pub recent_failures: RecentRestarts,
     /// The time at which the latest instance was started.
     born: Duration,
     /// The event that explains why there is no instance now, such as a restart delay.
-    awaited: Option<LogEvent>,
+    waiting_for: Option<LogEvent>,
 }
 
 impl EventHistory {
@@ -34,14 +35,14 @@ impl EventHistory {
 
     /// Records an event. `now` and `since_boot` are the same moment.
     pub fn note(&mut self, event: LogEvent, now: MonotonicTime, since_boot: Duration) {
-        let this = Some((event, since_boot));
+        let timed_event = Some((event, since_boot));
         match event.kind {
             LogKind::Left { .. }
             | LogKind::Delayed { .. }
             | LogKind::LaunchFailed { .. }
-            | LogKind::LimitReached { .. } => self.awaited = Some(event),
+            | LogKind::LimitReached { .. } => self.waiting_for = Some(event),
             LogKind::Restarted { .. } => {
-                self.awaited = None;
+                self.waiting_for = None;
                 self.recent_restarts.count(now);
                 if !self.last_instance_completed_job() {
                     self.recent_failures.count(now);
@@ -50,44 +51,41 @@ impl EventHistory {
             }
             LogKind::GroupEnded { .. } => {}
             LogKind::Lost { .. } => {
-                self.last = this;
-                self.last_end = this;
-                self.awaited = None;
+                self.last = timed_event;
+                self.last_exit = timed_event;
+                self.waiting_for = None;
             }
             LogKind::Adopted { .. } => {
-                self.last = this;
-                self.awaited = None;
+                self.last = timed_event;
+                self.waiting_for = None;
             }
-            _ => self.last = this,
+            _ => self.last = timed_event,
         }
     }
 
+    /// Returns `true` if the last instance exited with 0, unwarned, after a run of some length.
     fn last_instance_completed_job(&self) -> bool {
-        let Some((end, at)) = self.last_end else {
+        let Some((exit, exited_at)) = self.last_exit else {
             return false;
         };
-        let has_succeeded = matches!(
-            end.kind,
-            LogKind::Lost {
-                status: ExitStatus::Exited(0),
-                reason: None,
-                ..
-            }
-        );
-        has_succeeded && at.saturating_sub(self.born) >= SHORTEST_JOB
+        let LogKind::Lost { status, reason, .. } = exit.kind else {
+            return false;
+        };
+
+        let has_succeeded = status == ExitStatus::Exited(0) && reason.is_none();
+        has_succeeded && exited_at.saturating_sub(self.born) >= SHORTEST_JOB
     }
 
     /// Returns the line that `systemctl status` shows.
     pub fn line(&self, instance: Option<InstanceLabel>, restarts: u64) -> String {
-        let mut line = match (instance, self.awaited) {
+        let mut line = match (instance, self.waiting_for) {
             (Some(instance), _) => instance.to_string(),
-            (None, Some(awaited)) => awaited.to_string(),
+            (None, Some(event)) => event.to_string(),
             (None, None) => "no instance".to_owned(),
         };
-        line += &format!(
-            ", {restarts} restart{}",
-            if restarts == 1 { "" } else { "s" }
-        );
+
+        let plural = if restarts == 1 { "" } else { "s" };
+        line += &format!(", {restarts} restart{plural}");
         if let Some((last, _)) = self.last {
             line += &format!(", last: {last}");
         }
@@ -100,86 +98,70 @@ mod tests {
     use super::*;
     use crate::shared::control_page::Phase;
     use crate::signal::Pid;
+    use crate::supervisor::log_event::WarnReason;
 
-    #[test]
-    fn only_exit_status_0_after_a_second_is_not_a_failure() {
-        let now = MonotonicTime::from_ns(0);
-        let silent = Some(crate::supervisor::log_event::WarnReason::Silent);
-        for (code, reason, ran_ms, failures) in [
-            (0, None, 1000, 0),
-            (0, None, 999, 3),
-            (1, None, 5000, 3),
-            (0, silent, 5000, 3),
-        ] {
-            let mut time = Duration::from_secs(100);
-            let mut history = EventHistory::new(time);
-            for id in 1..=3 {
-                time += Duration::from_millis(ran_ms);
-                let lost = LogKind::Lost {
-                    status: ExitStatus::Exited(code),
-                    phase: Phase::Started,
-                    reason,
-                    planned: false,
-                    restarts: true,
-                };
-                history.note(LogEvent::of(id, None, lost), now, time);
-                let restarted = LogKind::Restarted {
-                    took: Duration::ZERO,
-                };
-                history.note(LogEvent::of(id + 1, None, restarted), now, time);
-            }
-            assert_eq!(history.recent_restarts.number_at(now), 3);
-            assert_eq!(
-                history.recent_failures.number_at(now),
-                failures,
-                "{code} after {ran_ms} ms"
-            );
+    const NOW: MonotonicTime = MonotonicTime::from_ns(0);
+    const RESTARTED: LogKind = LogKind::Restarted {
+        took: Duration::ZERO,
+    };
+
+    fn exit_with(code: i32, reason: Option<WarnReason>) -> LogKind {
+        LogKind::Lost {
+            status: ExitStatus::Exited(code),
+            phase: Phase::Started,
+            reason,
+            planned: false,
+            restarts: true,
         }
     }
 
     #[test]
-    fn history_names_the_instance_the_restarts_and_the_last_event() {
-        let (pid, now) = (Pid::from_raw, MonotonicTime::from_ns(0));
-        let label = |id, number| Some(InstanceLabel(Some(id), Some(pid(number))));
-        let mut history = EventHistory::default();
-        assert_eq!(
-            history.line(label(1, 70), 0),
-            "instance 1 (pid 70), 0 restarts"
-        );
-        let lost = LogKind::Lost {
-            status: ExitStatus::Exited(3),
-            phase: Phase::Started,
-            reason: None,
-            planned: false,
-            restarts: true,
-        };
-        history.note(LogEvent::of(1, Some(pid(70)), lost), now, Duration::ZERO);
+    fn only_exit_status_0_after_a_second_is_not_a_failure() {
+        for (code, reason, ran_ms, expected_failures) in [
+            (0, None, 1000, 0),
+            (0, None, 999, 3),
+            (1, None, 5000, 3),
+            (0, Some(WarnReason::Silent), 5000, 3),
+        ] {
+            let mut uptime = Duration::from_secs(100);
+            let mut history = EventHistory::new(uptime);
+
+            for id in 1..=3 {
+                uptime += Duration::from_millis(ran_ms);
+                history.note(LogEvent::of(id, None, exit_with(code, reason)), NOW, uptime);
+                history.note(LogEvent::of(id + 1, None, RESTARTED), NOW, uptime);
+            }
+
+            assert_eq!(history.recent_restarts.number_at(NOW), 3);
+            let failures = history.recent_failures.number_at(NOW);
+            assert_eq!(failures, expected_failures, "{code} after {ran_ms} ms");
+        }
+    }
+
+    #[test]
+    fn line_names_the_instance_the_restarts_and_the_last_event() {
+        let first_pid = Some(Pid::from_raw(70));
+        let second_pid = Some(Pid::from_raw(71));
         let last = "last: instance 1 (pid 70) exited 3 and is restarted";
-        assert_eq!(
-            history.line(None, 0),
-            format!("no instance, 0 restarts, {last}"),
-            "while the next is made"
-        );
-        let delayed = LogKind::Delayed {
-            pause: Duration::from_millis(250),
-        };
-        history.note(LogEvent::of(2, None, delayed), now, Duration::ZERO);
-        let waits = "instance 2 is started in 250 ms (restart delay)";
-        assert_eq!(
-            history.line(None, 0),
-            format!("{waits}, 0 restarts, {last}")
-        );
-        let restarted = LogKind::Restarted {
-            took: Duration::from_nanos(1),
-        };
-        history.note(
-            LogEvent::of(2, Some(pid(71)), restarted),
-            now,
-            Duration::ZERO,
-        );
-        assert_eq!(
-            history.line(label(2, 71), 1),
-            format!("instance 2 (pid 71), 1 restart, {last}")
-        );
+
+        let mut history = EventHistory::default();
+        let line = history.line(Some(InstanceLabel(Some(1), first_pid)), 0);
+        assert_eq!(line, "instance 1 (pid 70), 0 restarts");
+
+        let exit = LogEvent::of(1, first_pid, exit_with(3, None));
+        history.note(exit, NOW, Duration::ZERO);
+        let line = history.line(None, 0);
+        assert_eq!(line, format!("no instance, 0 restarts, {last}"));
+
+        let pause = Duration::from_millis(250);
+        let delay = LogEvent::of(2, None, LogKind::Delayed { pause });
+        history.note(delay, NOW, Duration::ZERO);
+        let waiting = "instance 2 is started in 250 ms (restart delay)";
+        let line = history.line(None, 0);
+        assert_eq!(line, format!("{waiting}, 0 restarts, {last}"));
+
+        history.note(LogEvent::of(2, second_pid, RESTARTED), NOW, Duration::ZERO);
+        let line = history.line(Some(InstanceLabel(Some(2), second_pid)), 1);
+        assert_eq!(line, format!("instance 2 (pid 71), 1 restart, {last}"));
     }
 }

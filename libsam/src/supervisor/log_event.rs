@@ -1,6 +1,6 @@
 //! The events that the supervisor logs, such as the exit of an instance.
 //!
-//! `text.rs` words each event, and `fields.rs` gives it a priority, an id and journal fields.
+//! `text.rs` formats each event, and `fields.rs` assigns its priority, id and journal fields.
 
 mod fields;
 mod notices;
@@ -30,14 +30,13 @@ pub enum WarnReason {
     Aborted,
 }
 
-/// The way in which a signal for the program reached the instance, or the reason why it did not.
+/// How a signal for the program reached the instance, or why it did not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForwardOutcome {
     Forwarded,
-    /// The terminal has sent the signal to the instance as well, so the supervisor did not pass it
-    /// on.
+    /// The terminal has sent the signal to the instance as well, so it was not forwarded.
     ByTerminal,
-    /// The supervisor did not pass the signal on, because of SAM_FORWARD_SIGNALS=0.
+    /// The signal was not forwarded, because of SAM_FORWARD_SIGNALS=0.
     Withheld,
     /// There was no instance, because the signal arrived during the pause before a restart.
     NoInstance,
@@ -46,7 +45,7 @@ pub enum ForwardOutcome {
 /// An event that the supervisor writes to the log, such as the exit of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogEvent {
-    /// The id of the instance that the event is about. `None` if it is about corosync.
+    /// The id of the instance that the event is about, if it is about one.
     pub id: Option<u32>,
     pub pid: Option<Pid>,
     pub kind: LogKind,
@@ -166,7 +165,7 @@ pub enum LogKind {
 }
 
 impl LogEvent {
-    /// Makes an event about corosync, quorum or the service manager, which belongs to no single
+    /// Creates an event about corosync, quorum or the service manager, which concerns no particular
     /// instance.
     pub const fn of_no_instance(kind: LogKind) -> LogEvent {
         LogEvent {
@@ -177,6 +176,7 @@ impl LogEvent {
         }
     }
 
+    /// Creates an event about the instance `id`.
     pub const fn of(id: u32, pid: Option<Pid>, kind: LogKind) -> LogEvent {
         LogEvent {
             id: Some(id),
@@ -186,6 +186,7 @@ impl LogEvent {
         }
     }
 
+    /// Returns the exit status, if this event is the exit of an instance.
     pub fn exit_status(&self) -> Option<ExitStatus> {
         if let LogKind::Lost { status, .. } = self.kind {
             Some(status)
@@ -194,25 +195,30 @@ impl LogEvent {
         }
     }
 
-    /// Returns the event in the terms of the program under a wrapper such as sam-run: with its pid
-    /// and its warning signal, and without calls that only the wrapper makes. `None` if the event
-    /// is about the wrapper alone.
+    /// Rewrites an event about a wrapper such as sam-run so that it describes the wrapped program:
+    /// with the program's pid and warning signal, and without mention of calls that only the
+    /// wrapper makes.
+    ///
+    /// Returns `None` if the event concerns only the wrapper.
     pub fn for_wrapped_program(mut self, wrapper: &Wrapper, view: &View) -> Option<LogEvent> {
         // The program of a new instance has no pid yet, see `StartLine`.
-        if !matches!(self.kind, LogKind::Restarted { .. }) {
-            self.pid = self.pid.and(view.program.map(Pid::from_raw));
+        let is_restart = matches!(self.kind, LogKind::Restarted { .. });
+        if self.pid.is_some() && !is_restart {
+            self.pid = view.program.map(Pid::from_raw);
         }
+
+        let warn_signal = wrapper.warn_signal_for(view.stopping);
         match &mut self.kind {
-            LogKind::Warned { signal, .. }
-            | LogKind::QuorumWarning { signal, .. }
-            | LogKind::KilledForQuorum {
-                warned_by: signal, ..
-            } => *signal = wrapper.warn_signal_for(view.stopping),
-            LogKind::Lost {
-                phase: phase @ (Phase::Registered | Phase::Waiting),
-                ..
-            } => *phase = Phase::Waiting,
-            LogKind::Lost { phase, .. } => *phase = Phase::Started,
+            LogKind::Warned { signal, .. } | LogKind::QuorumWarning { signal, .. } => {
+                *signal = warn_signal
+            }
+            LogKind::KilledForQuorum { warned_by, .. } => *warned_by = warn_signal,
+            LogKind::Lost { phase, .. } => {
+                *phase = match phase {
+                    Phase::Registered | Phase::Waiting => Phase::Waiting,
+                    Phase::Started | Phase::Stopped | Phase::Finalized => Phase::Started,
+                }
+            }
             LogKind::GroupEnded { survived: 0, .. } => return None,
             _ => {}
         }

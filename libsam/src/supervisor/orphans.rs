@@ -1,9 +1,10 @@
-//! The processes that an instance leaves behind when it exits. One of them may continue as the instance, as after
-//! daemon(3). With SAM_KILL_GROUP=1, the supervisor kills them.
+//! The processes that an instance leaves behind when it exits. One of them may continue as the
+//! instance, as after daemon(3). With SAM_KILL_GROUP=1, the supervisor kills them.
 //!
-//! The supervisor is the subreaper of its instances (prctl(2)), so the processes that an instance leaves behind become
-//! children of the supervisor. So do those that a child from before `sam_register` leaves behind. Only the descendants of the
-//! instance have its control page, until they execute another program.
+//! The supervisor is a subreaper (see prctl(2)), so these orphans become its children. So do the
+//! orphans of any child that the program had before `sam_register`. The two kinds can be told apart
+//! because only descendants of the instance map its control page, at least until they execute
+//! another program.
 
 use std::time::Duration;
 
@@ -14,10 +15,13 @@ use crate::sys::{clock, heap, process, signals, wait};
 
 /// The longest wait for killed processes to exit. The kernel may hold one indefinitely, for example
 /// if a disk does not respond.
-const END_TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the children of the supervisor except `others`, with `None` for each that has just exited. Returns `None` if
-/// /proc does not list them. `page` and `born` are those of the last instance: only its descendants count as forked.
+/// Describes the children of the supervisor except `others`, with `None` for each that has just
+/// exited. Returns `None` if /proc does not list them.
+///
+/// `page` and `born` belong to the last instance. Only its descendants count as forks of the
+/// program.
 pub fn list(
     page: &SupervisorSide,
     born: Duration,
@@ -34,45 +38,50 @@ pub fn list(
 
 fn inspect(pid: Pid, page: &SupervisorSide, born: Duration) -> Option<ChildInfo> {
     let mut info = ChildInfo::of(pid)?;
+    // /proc rounds the start time down to a clock tick.
     let is_younger = info.started + proc::tick() > born;
 
-    // In a container, the supervisor may not see the mappings of a process that has dropped its privileges.
+    // In a container, the supervisor may not see the mappings of a process that has dropped its
+    // privileges.
     info.is_as_forked =
         info.is_as_forked && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
     Some(info)
 }
 
-/// Kills all children of the supervisor except `others`. Returns how many have exited within a second, and how many have
-/// not. Adds the latter to `others`, so that they are left alone from now on.
-pub fn kill_all_children(others: &mut Vec<Pid>) -> (usize, usize) {
-    let deadline = clock::now() + END_TIMEOUT;
-    let mut ended = 0;
-    let mut left = 0;
+/// Kills all children of this process except those in `exempt`.
+///
+/// Returns how many have exited within a second, and how many have survived. The survivors are
+/// appended to `exempt`, so that they are left alone from now on.
+pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
+    let deadline = clock::now() + EXIT_TIMEOUT;
+    let mut killed = 0;
+    let mut survived = 0;
 
-    // The children of a process that has exited become children of the supervisor, and are found in the next round.
+    // The children of a killed process are reparented to this one, and are found in the next round.
     // Usually there is no child at all, which is known without reading /proc.
     while wait::has_children() {
-        let mut found = proc::children();
-        found.retain(|pid| !others.contains(pid));
-        if found.is_empty() {
-            return (ended, left);
+        let mut victims = proc::children();
+        victims.retain(|pid| !exempt.contains(pid));
+        if victims.is_empty() {
+            break;
         }
-        let killed = heap::gather(
-            found
-                .iter()
-                .map(|&pid| signals::kill(pid, Signal::KILL).is_ok()),
-        );
-        for (pid, killed) in found.into_iter().zip(killed) {
-            if killed && process::reap_until(pid, deadline) {
-                ended += 1;
-            } else {
-                left += 1;
-                if others.try_reserve(1).is_err() {
-                    return (ended, left);
-                }
-                others.push(pid);
+
+        // Signal all of them before waiting for any.
+        let send_kill = |&pid: &Pid| signals::kill(pid, Signal::KILL).is_ok();
+        let signalled = heap::gather(victims.iter().map(send_kill));
+
+        for (pid, was_signalled) in victims.into_iter().zip(signalled) {
+            if was_signalled && process::reap_until(pid, deadline) {
+                killed += 1;
+                continue;
             }
+
+            survived += 1;
+            if exempt.try_reserve(1).is_err() {
+                return (killed, survived);
+            }
+            exempt.push(pid);
         }
     }
-    (ended, left)
+    (killed, survived)
 }

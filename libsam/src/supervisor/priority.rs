@@ -81,8 +81,9 @@ impl fmt::Display for Warning {
                 };
                 write!(
                     f,
-                    "the program has the real-time priority {program}, but the supervisor does not raise \
-                     its own under {obstacle}, and may miss a hang (set SAM_PRIORITY to a number or to off)"
+                    "the program has the real-time priority {program}, but the supervisor does \
+                     not raise its own under {obstacle}, and may miss a hang (set SAM_PRIORITY to \
+                     a number or to off)"
                 )
             }
             Warning::CannotOutrank { program, errno } => {
@@ -92,8 +93,8 @@ impl fmt::Display for Warning {
                 };
                 write!(
                     f,
-                    "the program has the real-time priority {program}, and the supervisor cannot have a \
-                     higher one ({reason}): it may not notice a hang (see SAM_PRIORITY)"
+                    "the program has the real-time priority {program}, and the supervisor cannot \
+                     have a higher one ({reason}): it may not notice a hang (see SAM_PRIORITY)"
                 )
             }
             Warning::Refused { chosen, errno } => {
@@ -101,12 +102,13 @@ impl fmt::Display for Warning {
             }
             Warning::TooLow { chosen, program } => write!(
                 f,
-                "SAM_PRIORITY={chosen} is not above the program's real-time priority {program}, so the \
-                 supervisor may miss a hang"
+                "SAM_PRIORITY={chosen} is not above the program's real-time priority {program}, \
+                 so the supervisor may miss a hang"
             ),
             Warning::TimeBudget { chosen } => write!(
                 f,
-                "with SAM_PRIORITY={chosen}, RLIMIT_RTTIME applies to the supervisor, and a slow fork may kill it"
+                "with SAM_PRIORITY={chosen}, RLIMIT_RTTIME applies to the supervisor, and a slow \
+                 fork may kill it"
             ),
         }
     }

@@ -1,10 +1,11 @@
-//! Reports what the supervisor does: to the log, to the service manager, and on the status page for sam-status.
+//! Reports what the supervisor does: to the log, to the service manager, and on the status page for
+//! sam-status.
 
 use std::fmt::Display;
 use std::mem;
 use std::time::Duration;
 
-use super::children::Children;
+use super::children::{Child, Children};
 use super::history::EventHistory;
 use super::log_event::{self, InstanceLabel, LogEvent, LogKind};
 use super::machine::Machine;
@@ -20,7 +21,8 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::{clock, heap, process, program};
 use crate::time::{self, MonotonicTime};
 
-/// The most log lines that wait while the supervisor has more urgent work. If there are more, it writes them at once.
+/// The maximum number of log lines that are held back while the supervisor has more urgent work. If
+/// more arrive, those are written at once.
 const MAX_PENDING_LOG: usize = 4;
 
 /// The facts on the status page that can change without a log event.
@@ -31,6 +33,20 @@ struct StatusPageFingerprint {
     end_is_final: bool,
     pid: Option<i32>,
     spare_pid: Option<i32>,
+}
+
+impl StatusPageFingerprint {
+    fn of(machine: &Machine, children: &Children) -> StatusPageFingerprint {
+        let pid_of = |child: &Child| child.process.pid.as_raw();
+        let (activity, until) = machine.activity();
+        StatusPageFingerprint {
+            activity,
+            until,
+            end_is_final: machine.end_is_final(),
+            pid: children.living().map(pid_of),
+            spare_pid: children.spare.as_ref().map(pid_of),
+        }
+    }
 }
 
 /// The latest diagnosis of a hang.
@@ -50,16 +66,19 @@ pub struct Reporter {
     /// Boxed, because each fork copies the pages of the stack.
     start_line: Option<Box<StartLine>>,
     program: String,
-    /// `None` if the kernel refused the memory file. sam-status does not show the program then.
+    /// `None` if the kernel refused the memfd, in which case sam-status does not show the program.
     status_page: Option<SharedPage>,
-    /// `None` after a log event. Most wake-ups change nothing, and do not format the page.
+    /// What the status page shows, or `None` if a log event has outdated it. Most wake-ups change
+    /// nothing, and need not format the page.
     shown: Option<StatusPageFingerprint>,
     service_manager: Option<ServiceManager>,
 }
 
 impl Reporter {
-    pub fn open(Rules { settings, .. }: &Rules) -> Result<Reporter> {
+    pub fn open(rules: &Rules) -> Result<Reporter> {
+        let settings = &rules.settings;
         let page = SharedPage::in_file(status_page::FILE);
+
         Ok(Reporter {
             log: Log::open(settings.log),
             pending: heap::reserve(MAX_PENDING_LOG)?,
@@ -68,10 +87,7 @@ impl Reporter {
             start_line: None,
             diagnosis: None,
             program: environment::program_name(),
-            // No instance may write to the page.
-            status_page: page
-                .and_then(|mut page| page.keep_to_this_process().map(|()| page))
-                .ok(),
+            status_page: page.and_then(hide_from_instances).ok(),
             shown: None,
             service_manager: ServiceManager::open(
                 settings.notify,
@@ -91,7 +107,8 @@ impl Reporter {
         }
     }
 
-    /// Keeps an event for the next report, so that its line delays no signal and no restart.
+    /// Holds an event back until the next report, so that logging it delays no signal and no
+    /// restart.
     pub fn note(&mut self, event: LogEvent) {
         if self.pending.len() == MAX_PENDING_LOG {
             self.write_log();
@@ -110,17 +127,19 @@ impl Reporter {
         self.shown = None;
     }
 
-    /// Notes a signal that the instance has got, which may be a request of the service manager to reload.
+    /// Notes a forwarded signal, which may be the service manager's request to reload.
     pub fn note_signal(&mut self, received: Received) {
         if let Some(manager) = &mut self.service_manager {
             manager.note_signal(clock::now(), received, process::parent());
         }
     }
 
+    /// Returns `true` if `received` is the service manager's request to abort the program.
     pub fn is_abort(&self, received: Received) -> bool {
-        self.service_manager
-            .as_ref()
-            .is_some_and(|manager| manager.aborts_by(received, process::parent()))
+        match &self.service_manager {
+            Some(manager) => manager.is_abort(received, process::parent()),
+            None => false,
+        }
     }
 
     /// Returns the latest time for the next report.
@@ -133,14 +152,16 @@ impl Reporter {
         manager.into_iter().chain(start_line).min()
     }
 
+    /// Brings the log, the service manager and the status page up to date.
     pub fn report(&mut self, machine: &Machine, children: &Children) {
         self.write_log();
         self.write_start_line(children);
-        self.tell_service_manager(machine, children);
-        self.write_status_page(machine, children);
+        self.notify_service_manager(machine, children);
+        self.update_status_page(machine, children);
     }
 
     fn write_log(&mut self) {
+        // The vector is put back afterwards, so that its memory is reused.
         let mut pending = mem::take(&mut self.pending);
         for event in pending.drain(..) {
             if self.is_wrapped {
@@ -153,6 +174,7 @@ impl Reporter {
         self.pending = pending;
     }
 
+    /// Logs an event under sam-run, where the line about a restart waits for the program's pid.
     fn write_event_of_wrapper(&mut self, event: LogEvent) {
         let is_restart = matches!(event.kind, LogKind::Restarted { .. });
 
@@ -192,24 +214,13 @@ impl Reporter {
         self.start_line = Some(line);
     }
 
-    fn tell_service_manager(&mut self, machine: &Machine, children: &Children) {
+    fn notify_service_manager(&mut self, machine: &Machine, children: &Children) {
         let Some(manager) = &mut self.service_manager else {
             return;
         };
         let instance = children.living();
         let view = children.view();
         let now = clock::now();
-
-        let stage = match (machine.activity().0, instance.map(|_| view.phase)) {
-            (Activity::Over, _) => ProgramStage::IsOver,
-            // The next version has a supervisor of its own, whose messages the service manager may ignore.
-            (_, Some(Phase::Finalized)) if machine.has_started => ProgramStage::HasStarted,
-            (_, None | Some(Phase::Registered | Phase::Finalized)) => ProgramStage::Prepares,
-            (_, Some(Phase::Waiting)) => ProgramStage::WaitsForQuorum,
-            (_, Some(Phase::Started | Phase::Stopped)) => ProgramStage::HasStarted,
-        };
-        let is_due = machine.rules.interval.is_some() && view.phase == Phase::Started;
-        let last_heartbeat = if is_due { view.heartbeat } else { Some(now) };
 
         let label = instance.map(|instance| {
             let pid = match machine.rules.settings.wrapper {
@@ -218,54 +229,58 @@ impl Reporter {
             };
             InstanceLabel(Some(machine.id), pid)
         });
+        let expects_heartbeats = machine.rules.interval.is_some() && view.phase == Phase::Started;
         let status = ServiceStatus {
             status: self.history.line(label, machine.restarted),
-            stage,
+            stage: program_stage(machine, instance.map(|_| view.phase)),
             has_started: machine.has_started,
-            last_heartbeat,
+            last_heartbeat: if expects_heartbeats {
+                view.heartbeat
+            } else {
+                Some(now)
+            },
         };
 
-        if let Err(error) = manager.tell(now, &status) {
+        if let Err(error) = manager.notify(now, &status) {
             let errno = error.raw_os_error().unwrap_or(0);
-            self.log
-                .write(&LogEvent::of_no_instance(LogKind::NotifyFailed { errno }).entry());
+            let event = LogEvent::of_no_instance(LogKind::NotifyFailed { errno });
+            self.log.write(&event.entry());
         }
     }
 
-    fn write_status_page(&mut self, machine: &Machine, children: &Children) {
+    /// Writes the status page, unless nothing on it has changed.
+    fn update_status_page(&mut self, machine: &Machine, children: &Children) {
+        let current = StatusPageFingerprint::of(machine, children);
+        if self.shown != Some(current) {
+            self.shown = Some(current);
+            self.write_status_page(current, machine, children);
+        }
+    }
+
+    fn write_status_page(
+        &self,
+        current: StatusPageFingerprint,
+        machine: &Machine,
+        children: &Children,
+    ) {
         let Some(page) = &self.status_page else {
             return;
         };
-        let (activity, until) = machine.activity();
+
         let instance = children.living();
-        let pid = instance.map(|instance| instance.process.pid.as_raw());
-        let spare_pid = children
-            .spare
-            .as_ref()
-            .map(|spare| spare.process.pid.as_raw());
+        let control_page_file = instance.and_then(|instance| instance.control_page.0.file());
+        let (control_page_fd, control_page_inode) = control_page_file.unzip();
 
-        let fingerprint = StatusPageFingerprint {
-            activity,
-            until,
-            end_is_final: machine.end_is_final(),
-            pid,
-            spare_pid,
-        };
-        if self.shown == Some(fingerprint) {
-            return;
-        }
-        self.shown = Some(fingerprint);
-
-        let (control_page_fd, control_page_inode) =
-            instance.and_then(|it| it.control_page.0.file()).unzip();
         let (last, last_at) = self.history.last.unzip();
-        let (end, end_at) = self.history.last_end.unzip();
-        let reason = end.and_then(|end| end.reason());
-        let (end_exit_code, signal, end_core) = match end.and_then(|end| end.exit_status()) {
+        let (exit, exit_at) = self.history.last_exit.unzip();
+        let reason = exit.and_then(|exit| exit.reason());
+        let (end_exit_code, signal, end_core) = match exit.and_then(|exit| exit.exit_status()) {
             Some(ExitStatus::Exited(code)) => (Some(code), None, None),
             Some(ExitStatus::Killed { signal, core }) => (None, Some(signal), Some(core)),
             _ => (None, None, None),
         };
+
+        let interval = machine.rules.interval;
         let wrapper = machine.rules.settings.wrapper;
         let alias = wrapper.and_then(|wrapper| wrapper.alias.as_ref());
         let diagnosis = self.diagnosis.as_deref();
@@ -273,26 +288,23 @@ impl Reporter {
         let status: Status<&dyn Display> = Status {
             library: Some(&env!("CARGO_PKG_VERSION")),
             policy: Some(&machine.rules.policy),
-            interval_ms: machine
-                .rules
-                .interval
-                .map(|interval| interval.as_millis() as u64),
-            activity: Some(activity),
-            until_ns: until.map(MonotonicTime::as_ns),
+            interval_ms: interval.map(|interval| interval.as_millis() as u64),
+            activity: Some(current.activity),
+            until_ns: current.until.map(MonotonicTime::as_ns),
             instance: Some(machine.id),
-            pid,
+            pid: current.pid,
             born_ns: instance.map(|instance| time::ns(instance.born)),
-            spare_pid,
+            spare_pid: current.spare_pid,
             control_page_fd,
             control_page_inode,
-            end_is_final: Some(machine.end_is_final()),
+            end_is_final: Some(current.end_is_final),
             takes_successor: Some(true),
             restarts: Some(machine.restarted),
             recent_restarts: Some(self.history.recent_restarts),
             recent_failures: Some(self.history.recent_failures),
-            end_instance: end.and_then(|end| end.id),
-            end_pid: end.and_then(|end| end.pid).map(Pid::as_raw),
-            end_at_ns: end_at.map(time::ns),
+            end_instance: exit.and_then(|exit| exit.id),
+            end_pid: exit.and_then(|exit| exit.pid).map(Pid::as_raw),
+            end_at_ns: exit_at.map(time::ns),
             end_reason: reason.as_ref().map(|reason| reason as _),
             end_exit_code,
             end_signal: signal.as_ref().map(|signal| signal as _),
@@ -306,5 +318,27 @@ impl Reporter {
             diagnosis: diagnosis.map(|diagnosis| &diagnosis.text as _),
         };
         status.write(page.words());
+    }
+}
+
+/// Keeps forked processes from inheriting `page`, so that no instance can write to it.
+fn hide_from_instances(mut page: SharedPage) -> nix::Result<SharedPage> {
+    page.keep_to_this_process()?;
+    Ok(page)
+}
+
+/// Returns the stage to report to the service manager. `phase` is `None` between two instances.
+fn program_stage(machine: &Machine, phase: Option<Phase>) -> ProgramStage {
+    if machine.activity().0 == Activity::Over {
+        return ProgramStage::Exited;
+    }
+
+    match phase {
+        // After an upgrade, the next version has a supervisor of its own, whose messages the
+        // service manager may ignore.
+        Some(Phase::Finalized) if machine.has_started => ProgramStage::Started,
+        None | Some(Phase::Registered | Phase::Finalized) => ProgramStage::Preparing,
+        Some(Phase::Waiting) => ProgramStage::WaitingForQuorum,
+        Some(Phase::Started | Phase::Stopped) => ProgramStage::Started,
     }
 }

@@ -1,8 +1,9 @@
-//! The messages to the service manager, see sd_notify(3): the program's status, and the supervisor's
-//! watchdog pings. With SAM_NOTIFY=ready, also `READY=1` and `STOPPING=1`.
+//! The messages to the service manager, see sd_notify(3): the program's status, and the
+//! supervisor's watchdog pings. With SAM_NOTIFY=ready, also `READY=1` and `STOPPING=1`.
 //!
-//! `SdNotifyState` decides which message is due, without a system call, and [`ServiceManager`] sends it. Sending never waits: a
-//! message that the service manager cannot take now is sent later.
+//! `SdNotifyState` decides which message is due, without any system call, and [`ServiceManager`]
+//! sends it. Sending never blocks: a message that the service manager cannot accept now is sent
+//! later.
 
 use std::ffi::OsStr;
 use std::io;
@@ -16,44 +17,53 @@ use crate::settings::Notify;
 use crate::signal::{Pid, Received, Signal};
 use crate::time::MonotonicTime;
 
-/// The pause between two checks whether the program has called `sam_start`. That call does not wake the supervisor.
+/// The pause between two checks whether the program has called `sam_start`. That call does not wake
+/// the supervisor.
 const START_POLL: Duration = Duration::from_millis(100);
 
-/// The additional time that the supervisor requests from the service manager while the program waits for quorum.
+/// The additional time that the supervisor requests from the service manager while the program
+/// waits for quorum.
 const EXTENSION: Duration = Duration::from_secs(30);
 
-/// The pause between two requests for additional time, a third of `EXTENSION`: one request may get lost.
+/// The pause between two requests for additional time. It is a third of `EXTENSION`, so that one
+/// request may get lost.
 const EXTENSION_PERIOD: Duration = Duration::from_secs(10);
 
+/// The pause before a message that could not be sent is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The shortest period of systemd's watchdog that is honoured, in µs. A shorter one would keep a CPU busy.
-const SHORTEST_WATCHDOG: u64 = 1000;
+/// The shortest period of systemd's watchdog that is honoured, in µs. A shorter one would keep a
+/// CPU busy.
+const SHORTEST_WATCHDOG_US: u64 = 1000;
 
 /// The stage that the program has reached, from start-up to exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProgramStage {
     /// There is no instance, or it has not called `sam_start` yet.
-    Prepares,
-    WaitsForQuorum,
-    HasStarted,
-    IsOver,
+    Preparing,
+    WaitingForQuorum,
+    Started,
+    Exited,
 }
 
-/// The state of the program as the service manager knows it from the messages READY=1 and STOPPING=1.
+/// The state of the program as the service manager knows it from the messages READY=1 and
+/// STOPPING=1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Readiness {
     /// The supervisor sends neither message: SAM_NOTIFY is not `ready`, or the program has exited.
     #[default]
     NotReporting,
-    /// The service manager waits for READY=1, which the supervisor sends after the first successful `sam_start`.
-    StartsUp,
-    /// The service manager has received READY=1. STOPPING=1 follows when the program has exited for good.
-    Runs,
-    /// The service manager has sent a signal for a reload, at this time. RELOADING=1 has to follow.
-    IsToReload(MonotonicTime),
-    /// The service manager has received RELOADING=1. READY=1 follows when the instance has sent a heartbeat after this time.
-    Reloads(MonotonicTime),
+    /// The service manager waits for READY=1, which the supervisor sends after the first successful
+    /// `sam_start`.
+    StartingUp,
+    /// The service manager has received READY=1. STOPPING=1 follows when the program has exited for
+    /// good.
+    Ready,
+    /// The service manager sent a reload signal at this time, and expects RELOADING=1.
+    ReloadRequested(MonotonicTime),
+    /// The service manager has received RELOADING=1. READY=1 follows when the instance has sent a
+    /// heartbeat after this time.
+    Reloading(MonotonicTime),
 }
 
 /// The state of the protocol, so that the next message contains only what has changed or is due.
@@ -64,32 +74,35 @@ struct SdNotifyState {
     /// The time between two watchdog pings. It is half of WATCHDOG_USEC, as
     /// sd_watchdog_enabled(3) recommends.
     watchdog: Option<Duration>,
-    /// The time of the last request for additional time. `None` unless the program waits for quorum.
+    /// The time of the last request for additional time. `None` unless the program waits for
+    /// quorum.
     extended_at: Option<MonotonicTime>,
     /// The time of the last watchdog ping.
-    alive_at: Option<MonotonicTime>,
+    pinged_at: Option<MonotonicTime>,
 }
 
 impl SdNotifyState {
-    /// Returns the message that is due at `now`, and takes it as sent. The message is empty if there is nothing new.
-    fn next(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
+    /// Returns the message that is due at `now`, and records it as sent. The message is empty if
+    /// there is nothing new.
+    fn next_message(&mut self, now: MonotonicTime, current: &ServiceStatus) -> String {
         let mut message = String::new();
         self.add_status(&mut message, now, current);
         self.add_readiness(&mut message, current);
 
         if let Some(period) = self.watchdog {
-            if is_due(self.alive_at, period, now) {
+            if is_due(self.pinged_at, period, now) {
                 message += "WATCHDOG=1\n";
-                self.alive_at = Some(now);
+                self.pinged_at = Some(now);
             }
         }
         message
     }
 
-    /// Adds the status if it has changed, and asks for more time while the program waits for quorum.
+    /// Adds the status if it has changed, and asks for more time while the program waits for
+    /// quorum.
     fn add_status(&mut self, message: &mut String, now: MonotonicTime, current: &ServiceStatus) {
         let waits_for_quorum =
-            self.state == Readiness::StartsUp && current.stage == ProgramStage::WaitsForQuorum;
+            self.state == Readiness::StartingUp && current.stage == ProgramStage::WaitingForQuorum;
         let prefix = if waits_for_quorum {
             "waiting for quorum: "
         } else {
@@ -112,29 +125,27 @@ impl SdNotifyState {
 
     /// Adds `READY=1`, `RELOADING=1` or `STOPPING=1` if one of them is due.
     fn add_readiness(&mut self, message: &mut String, current: &ServiceStatus) {
-        // An instance may have come and gone between two checks.
-        let has_started = current.has_started || current.stage == ProgramStage::HasStarted;
-        if self.state == Readiness::StartsUp && has_started {
+        use Readiness::{NotReporting, Ready, ReloadRequested, Reloading, StartingUp};
+
+        // An instance may have started and exited between two checks.
+        let has_started = current.has_started || current.stage == ProgramStage::Started;
+        if self.state == StartingUp && has_started {
             *message += "READY=1\n";
-            self.state = Readiness::Runs;
+            self.state = Ready;
         }
+
         match (self.state, current.stage) {
-            (Readiness::IsToReload(at), ProgramStage::HasStarted) => {
+            (ReloadRequested(at), ProgramStage::Started) => {
                 *message += &format!("RELOADING=1\nMONOTONIC_USEC={}\n", at.as_ns() / 1000);
-                self.state = Readiness::Reloads(at);
+                self.state = Reloading(at);
             }
-            (Readiness::Reloads(at), ProgramStage::HasStarted)
-                if current.last_heartbeat > Some(at) =>
-            {
+            (Reloading(at), ProgramStage::Started) if current.last_heartbeat > Some(at) => {
                 *message += "READY=1\n";
-                self.state = Readiness::Runs;
+                self.state = Ready;
             }
-            (
-                Readiness::Runs | Readiness::IsToReload(_) | Readiness::Reloads(_),
-                ProgramStage::IsOver,
-            ) => {
+            (Ready | ReloadRequested(_) | Reloading(_), ProgramStage::Exited) => {
                 *message += "STOPPING=1\n";
-                self.state = Readiness::NotReporting;
+                self.state = NotReporting;
             }
             _ => {}
         }
@@ -142,16 +153,20 @@ impl SdNotifyState {
 
     /// Returns the time at which the supervisor has to check again whether a message is due.
     fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        let polls = !matches!(self.state, Readiness::NotReporting | Readiness::Runs);
-        // After a wait for quorum, the cluster helper wakes the supervisor.
-        let start = self
-            .extended_at
-            .map(|at| at + EXTENSION_PERIOD)
-            .or(polls.then_some(now + START_POLL));
-        let alive = self
-            .watchdog
-            .map(|period| self.alive_at.map_or(now, |at| at + period));
-        start.into_iter().chain(alive).min()
+        let next_check = match (self.extended_at, self.state) {
+            // There is no need to poll, because the cluster helper wakes the supervisor when quorum
+            // arrives.
+            (Some(at), _) => Some(at + EXTENSION_PERIOD),
+            (None, Readiness::NotReporting | Readiness::Ready) => None,
+            (None, _) => Some(now + START_POLL),
+        };
+        let next_ping = match (self.watchdog, self.pinged_at) {
+            (None, _) => None,
+            (Some(_), None) => Some(now),
+            (Some(period), Some(at)) => Some(at + period),
+        };
+
+        next_check.into_iter().chain(next_ping).min()
     }
 }
 
@@ -175,65 +190,57 @@ pub struct ServiceStatus {
 #[derive(Debug)]
 pub struct ServiceManager {
     address: SocketAddr,
-    /// The socket for the messages. `None` if the process had no free descriptor. The next message tries again.
+    /// `None` if the process had no free descriptor, in which case the next message tries again.
     socket: Option<UnixDatagram>,
     last_sent: SdNotifyState,
-    /// The time at which the supervisor tries again to send a message that the service manager did not take.
+    /// When to retry a message that could not be sent.
     retry_at: Option<MonotonicTime>,
-    /// `true` if the last message could not be sent, and the caller knows that.
-    is_out_of_reach: bool,
+    /// `true` if sending is failing, and the error has been returned to the caller once.
+    has_reported_failure: bool,
 }
 
 impl ServiceManager {
-    /// Opens the connection to the service manager. Returns `None` if NOTIFY_SOCKET names none, or if SAM_NOTIFY does
-    /// not ask for messages. `variable` returns the value of an environment variable.
+    /// Opens the connection to the service manager. `variable` looks up an environment variable.
+    ///
+    /// Returns `None` if SAM_NOTIFY does not ask for messages, or NOTIFY_SOCKET is unset or
+    /// invalid.
     pub fn open(
         notify: Notify,
         variable: impl Fn(&str) -> Option<Vec<u8>>,
         own_pid: Pid,
     ) -> Option<Self> {
-        if notify == Notify::Nothing {
-            return None;
-        }
+        let state = match notify {
+            Notify::Nothing => return None,
+            Notify::State => Readiness::NotReporting,
+            Notify::Readiness => Readiness::StartingUp,
+        };
         let address = notify_address(&variable("NOTIFY_SOCKET")?)?;
 
-        let number = |name| String::from_utf8(variable(name)?).ok()?.parse::<u64>().ok();
-        let is_ours = variable("WATCHDOG_PID").is_none()
-            || number("WATCHDOG_PID") == u64::try_from(own_pid.as_raw()).ok();
-        let limit = number("WATCHDOG_USEC").filter(|&limit| is_ours && limit >= SHORTEST_WATCHDOG);
-        let watchdog = limit.map(|limit| Duration::from_micros(limit) / 2);
-
-        let state = if notify == Notify::Readiness {
-            Readiness::StartsUp
-        } else {
-            Readiness::NotReporting
-        };
         let last_sent = SdNotifyState {
             state,
-            watchdog,
+            watchdog: watchdog_ping_period(variable, own_pid),
             ..SdNotifyState::default()
         };
-        let socket = log::datagram_socket().ok();
         Some(ServiceManager {
             address,
-            socket,
+            socket: log::datagram_socket().ok(),
             last_sent,
             retry_at: None,
-            is_out_of_reach: false,
+            has_reported_failure: false,
         })
     }
 
-    /// Returns the time at which the supervisor has to call [`tell`](ServiceManager::tell), at the latest.
+    /// Returns the latest time at which [`notify`](ServiceManager::notify) has to be called again.
     pub fn due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        self.last_sent
-            .due(now)
-            .map(|due| self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
+        let due = self.last_sent.due(now)?;
+        Some(self.retry_at.map_or(due, |retry_at| due.max(retry_at)))
     }
 
-    /// Returns `true` if `received` is the SIGABRT by which the service manager aborts the program, usually because its
-    /// watchdog found the supervisor late (WatchdogSignal= in systemd.service(5)). `parent` is the parent of the supervisor,
-    /// which is the service manager.
-    pub fn aborts_by(&self, received: Received, parent: Option<Pid>) -> bool {
+    /// Returns `true` if `received` is the SIGABRT with which the service manager aborts the
+    /// program, usually after a missed watchdog ping (WatchdogSignal= in systemd.service(5)).
+    ///
+    /// `parent` is the parent of the supervisor, which is the service manager.
+    pub fn is_abort(&self, received: Received, parent: Option<Pid>) -> bool {
         received.is_from(parent)
             && received.signal == Signal::ABRT
             && self.last_sent.watchdog.is_some()
@@ -242,28 +249,28 @@ impl ServiceManager {
     /// Sends the message that is due, if there is one, and tries again later if it cannot be sent.
     ///
     /// # Errors
-    /// The message could not be sent, and the one before it could.
-    pub fn tell(&mut self, now: MonotonicTime, current: &ServiceStatus) -> io::Result<()> {
+    /// Returns the first error of a series of failures. A full socket does not count as one.
+    pub fn notify(&mut self, now: MonotonicTime, current: &ServiceStatus) -> io::Result<()> {
         if self.retry_at.is_some_and(|at| now < at) {
             return Ok(());
         }
 
         // The new state counts only if the message gets through.
         let mut new_state = self.last_sent.clone();
-        let message = new_state.next(now, current);
+        let message = new_state.next_message(now, current);
         let Err(error) = self.send(&message) else {
             self.last_sent = new_state;
             self.retry_at = None;
-            self.is_out_of_reach = false;
+            self.has_reported_failure = false;
             return Ok(());
         };
 
         self.retry_at = Some(now + RETRY_PAUSE);
         let is_merely_busy = error.kind() == io::ErrorKind::WouldBlock;
-        if is_merely_busy || self.is_out_of_reach {
+        if is_merely_busy || self.has_reported_failure {
             return Ok(());
         }
-        self.is_out_of_reach = true;
+        self.has_reported_failure = true;
         Err(error)
     }
 
@@ -280,27 +287,53 @@ impl ServiceManager {
         Ok(())
     }
 
-    /// Notes a signal that the instance has got. If the service manager, which is the parent of the supervisor, has sent it, it
-    /// asks the program to reload: SIGHUP, or that of ReloadSignal= in a unit with Type=notify-reload. The next messages
-    /// answer it.
+    /// Notes a signal that has been forwarded to the instance.
+    ///
+    /// If it comes from the service manager, which is the supervisor's `parent`, it asks the
+    /// program to reload. That is SIGHUP, or the ReloadSignal= of a unit with Type=notify-reload.
+    /// The next messages report the progress of the reload.
     pub fn note_signal(&mut self, now: MonotonicTime, received: Received, parent: Option<Pid>) {
-        // The service manager sends these to stop the program.
-        let is_stop_signal = [
+        /// The signals that the service manager sends to stop the program.
+        const STOP_SIGNALS: [Signal; 5] = [
             Signal::TERM,
             Signal::INT,
             Signal::QUIT,
             Signal::ABRT,
             Signal::CONT,
-        ]
-        .contains(&received.signal);
+        ];
+
+        let is_reload = received.is_from(parent) && !STOP_SIGNALS.contains(&received.signal);
         let is_ready = matches!(
             self.last_sent.state,
-            Readiness::Runs | Readiness::Reloads(_)
+            Readiness::Ready | Readiness::Reloading(_)
         );
-        if received.is_from(parent) && !is_stop_signal && is_ready {
-            self.last_sent.state = Readiness::IsToReload(now);
+        if is_reload && is_ready {
+            self.last_sent.state = Readiness::ReloadRequested(now);
         }
     }
+}
+
+/// Returns the time between two watchdog pings, or `None` if systemd's watchdog is not enabled for
+/// this process. See sd_watchdog_enabled(3).
+fn watchdog_ping_period(
+    variable: impl Fn(&str) -> Option<Vec<u8>>,
+    own_pid: Pid,
+) -> Option<Duration> {
+    if let Some(pid) = variable("WATCHDOG_PID") {
+        if parse_number(pid)? != u64::try_from(own_pid.as_raw()).ok()? {
+            return None;
+        }
+    }
+
+    let timeout_us = parse_number(variable("WATCHDOG_USEC")?)?;
+    if timeout_us < SHORTEST_WATCHDOG_US {
+        return None;
+    }
+    Some(Duration::from_micros(timeout_us) / 2)
+}
+
+fn parse_number(value: Vec<u8>) -> Option<u64> {
+    String::from_utf8(value).ok()?.parse().ok()
 }
 
 /// Parses the value of NOTIFY_SOCKET: a path, or `@` and the name of an abstract socket.
@@ -316,234 +349,240 @@ pub fn notify_address(text: &[u8]) -> Option<SocketAddr> {
 mod tests {
     use super::*;
 
-    use ProgramStage::{HasStarted, IsOver, Prepares, WaitsForQuorum};
+    use ProgramStage::{Exited, Preparing, Started, WaitingForQuorum};
 
-    /// Opens the connection in an environment such as `A=1 B=2`.
+    const SYSTEMD: Option<Pid> = Some(Pid::from_raw(1));
+    const OTHER_PROCESS: Option<Pid> = Some(Pid::from_raw(70));
+
+    /// Opens the connection for pid 4711, in an environment such as `A=1 B=2`.
     fn open(notify: Notify, environment: &str) -> Option<ServiceManager> {
-        let found = |name: &str| {
-            environment
+        let variable = |name: &str| {
+            let prefix = format!("{name}=");
+            let value = environment
                 .split(' ')
-                .find_map(|it| it.strip_prefix(&format!("{name}=")))
+                .find_map(|pair| pair.strip_prefix(&prefix))?;
+            Some(Vec::from(value))
         };
-        ServiceManager::open(
-            notify,
-            |name| found(name).map(Vec::from),
-            Pid::from_raw(4711),
-        )
+        ServiceManager::open(notify, variable, Pid::from_raw(4711))
     }
 
+    /// Returns a connection to a socket that does not exist.
     fn manager(notify: Notify, environment: &str) -> ServiceManager {
-        open(
-            notify,
-            &format!("NOTIFY_SOCKET=@nobody/listens {environment}"),
-        )
-        .unwrap()
+        let environment = format!("NOTIFY_SOCKET=@nobody/listens {environment}");
+        open(notify, &environment).unwrap()
     }
 
-    const fn ms(ms: u64) -> MonotonicTime {
+    const fn at(ms: u64) -> MonotonicTime {
         MonotonicTime::from_ns(ms * 1_000_000)
     }
 
-    fn current(stage: ProgramStage, last_heartbeat: Option<MonotonicTime>) -> ServiceStatus {
+    fn in_stage(stage: ProgramStage) -> ServiceStatus {
         ServiceStatus {
             status: String::new(),
             stage,
             has_started: false,
-            last_heartbeat,
+            last_heartbeat: None,
+        }
+    }
+
+    fn with_heartbeat_at(ms: u64) -> ServiceStatus {
+        ServiceStatus {
+            last_heartbeat: Some(at(ms)),
+            ..in_stage(Started)
+        }
+    }
+
+    fn sent_by(sender: Option<Pid>, signal: Signal) -> Received {
+        Received {
+            sender,
+            ..Received::by_supervisor(signal)
         }
     }
 
     #[test]
     fn program_that_started_between_two_checks_is_reported_as_ready() {
-        for (stage, expected) in [(Prepares, "READY=1\n"), (IsOver, "READY=1\nSTOPPING=1\n")] {
+        for (stage, expected) in [(Preparing, "READY=1\n"), (Exited, "READY=1\nSTOPPING=1\n")] {
+            let mut state = manager(Notify::Readiness, "").last_sent;
             let status = ServiceStatus {
                 has_started: true,
-                ..current(stage, None)
+                ..in_stage(stage)
             };
+
+            assert_eq!(state.next_message(at(1), &status), expected);
+        }
+    }
+
+    #[test]
+    fn program_is_reported_as_ready_only_if_it_has_started() {
+        for (stage, expected) in [(Exited, ""), (Started, "READY=1\n")] {
             let mut state = manager(Notify::Readiness, "").last_sent;
-            assert_eq!(state.next(ms(1), &status), expected);
+
+            assert_eq!(state.next_message(at(1), &in_stage(stage)), expected);
         }
     }
 
     #[test]
     fn ready_and_stopping_are_sent_once_and_a_wait_for_quorum_asks_for_more_time() {
-        let [mut ready, mut state] =
-            [Notify::Readiness, Notify::State].map(|it| manager(it, "").last_sent);
-        assert_eq!(
-            ready.clone().next(ms(1), &current(IsOver, None)),
-            "",
-            "it was never ready"
-        );
-        assert_eq!(
-            ready.clone().next(ms(1), &current(HasStarted, None)),
-            "READY=1\n"
-        );
-        let waits = "STATUS=waiting for quorum: \nEXTEND_TIMEOUT_USEC=30000000\n";
-        for (at, stage, message, due) in [
-            (5, Prepares, "", Some(105)),
-            (100, WaitsForQuorum, waits, Some(10_100)),
-            (9_000, WaitsForQuorum, "", Some(10_100)),
-            (
-                10_100,
-                WaitsForQuorum,
-                "EXTEND_TIMEOUT_USEC=30000000\n",
-                Some(20_100),
-            ),
-            (11_000, HasStarted, "STATUS=\nREADY=1\n", None),
-            (11_001, HasStarted, "", None),
-            // The instance is restarted. RuntimeMaxSec= is not to be extended.
-            (12_000, Prepares, "", None),
-            (12_001, WaitsForQuorum, "", None),
-            (12_002, HasStarted, "", None),
-            (13_000, IsOver, "STOPPING=1\n", None),
-            (33_000, IsOver, "", None),
+        let extend = "EXTEND_TIMEOUT_USEC=30000000\n";
+        let waiting = format!("STATUS=waiting for quorum: \n{extend}");
+        let mut with_readiness = manager(Notify::Readiness, "").last_sent;
+        let mut without_readiness = manager(Notify::State, "").last_sent;
+
+        for (now_ms, stage, expected, due_ms) in [
+            (5, Preparing, "", Some(105)),
+            (100, WaitingForQuorum, &waiting, Some(10_100)),
+            (9_000, WaitingForQuorum, "", Some(10_100)),
+            (10_100, WaitingForQuorum, extend, Some(20_100)),
+            (11_000, Started, "STATUS=\nREADY=1\n", None),
+            (11_001, Started, "", None),
+            // After a restart, a request for more time would extend RuntimeMaxSec=.
+            (12_000, Preparing, "", None),
+            (12_001, WaitingForQuorum, "", None),
+            (12_002, Started, "", None),
+            (13_000, Exited, "STOPPING=1\n", None),
+            (33_000, Exited, "", None),
         ] {
-            assert_eq!(
-                ready.next(ms(at), &current(stage, None)),
-                message,
-                "at {at} ms"
-            );
-            assert_eq!(ready.due(ms(at)), due.map(ms), "at {at} ms");
-            assert_eq!(
-                state.next(ms(at), &current(stage, None)),
-                "",
-                "SAM_NOTIFY=1 at {at} ms"
-            );
+            let now = at(now_ms);
+
+            let message = with_readiness.next_message(now, &in_stage(stage));
+            assert_eq!(message, expected, "at {now_ms} ms");
+            assert_eq!(with_readiness.due(now), due_ms.map(at), "at {now_ms} ms");
+
+            let message = without_readiness.next_message(now, &in_stage(stage));
+            assert_eq!(message, "", "at {now_ms} ms");
         }
     }
 
     #[test]
-    fn message_that_is_not_taken_is_sent_again_later_and_does_not_make_the_supervisor_spin() {
+    fn failed_message_is_reported_once_and_retried_after_a_pause() {
         let mut manager = manager(Notify::Readiness, "");
-        let current = current(ProgramStage::HasStarted, None);
-        for now in [ms(0), ms(1000)] {
-            let error = manager
-                .tell(now, &current)
-                .map_err(|error| error.raw_os_error());
-            let expected = if now == ms(0) {
-                Err(Some(libc::ECONNREFUSED))
-            } else {
-                Ok(())
-            };
-            assert_eq!(error, expected, "it is told once");
+
+        for (now, expected) in [(at(0), Err(Some(libc::ECONNREFUSED))), (at(1000), Ok(()))] {
+            let result = manager.notify(now, &in_stage(Started));
+
+            assert_eq!(result.map_err(|error| error.raw_os_error()), expected);
+            assert_eq!(manager.due(now), Some(now + RETRY_PAUSE));
+            assert_eq!(manager.last_sent.state, Readiness::StartingUp);
+        }
+    }
+
+    /// Returns the protocol state after `received` has arrived twice: during startup, where it has
+    /// no effect, and at 3 ms, when the program is ready.
+    fn state_after_signal(received: Received, parent: Option<Pid>) -> SdNotifyState {
+        let mut manager = manager(Notify::Readiness, "");
+
+        manager.note_signal(at(1), received, parent);
+        let message = manager.last_sent.next_message(at(2), &in_stage(Started));
+        assert_eq!(message, "READY=1\n", "{received:?}");
+
+        manager.note_signal(at(3), received, parent);
+        manager.last_sent
+    }
+
+    #[test]
+    fn reload_is_reported_at_once_and_is_complete_after_a_heartbeat() {
+        for (received, parent) in [
+            (sent_by(SYSTEMD, Signal::HUP), SYSTEMD),
+            (sent_by(SYSTEMD, Signal::USR2), SYSTEMD),
+            // Under PrivatePIDs=, systemd is in another PID namespace.
+            (sent_by(None, Signal::HUP), None),
+        ] {
+            let mut state = state_after_signal(received, parent);
+
+            let message = state.next_message(at(4), &with_heartbeat_at(3));
             assert_eq!(
-                (manager.due(now), &manager.last_sent.state),
-                (Some(now + RETRY_PAUSE), &Readiness::StartsUp)
+                message, "RELOADING=1\nMONOTONIC_USEC=3000\n",
+                "{received:?}"
             );
+            assert_eq!(state.next_message(at(104), &with_heartbeat_at(3)), "");
+            assert_eq!(state.due(at(104)), Some(at(204)));
+
+            let message = state.next_message(at(204), &with_heartbeat_at(150));
+            assert_eq!(message, "READY=1\n", "{received:?}");
+            assert_eq!(state.next_message(at(304), &with_heartbeat_at(250)), "");
         }
     }
 
     #[test]
-    fn reload_is_answered_in_two_messages_and_done_after_a_heartbeat() {
-        let manager = Some(Pid::from_raw(1));
-        let sent_by = |sender, signal| Received {
-            sender,
-            ..Received::by_supervisor(signal)
-        };
-        let terminal = Received {
+    fn stop_signal_or_signal_from_elsewhere_is_not_a_reload() {
+        let from_terminal = Received {
             by_kernel: true,
             ..sent_by(None, Signal::HUP)
         };
-        let other = Pid::from_raw(70);
-        for (received, parent, is_reload) in [
-            (sent_by(manager, Signal::HUP), manager, true),
-            (sent_by(manager, Signal::USR2), manager, true),
-            // Under PrivatePIDs=.
-            (sent_by(None, Signal::HUP), None, true),
-            (sent_by(Some(other), Signal::HUP), manager, false),
-            (sent_by(Some(other), Signal::HUP), None, false),
-            (sent_by(manager, Signal::TERM), manager, false),
-            (sent_by(manager, Signal::CONT), manager, false),
-            (terminal, None, false),
+
+        for (received, parent) in [
+            (sent_by(OTHER_PROCESS, Signal::HUP), SYSTEMD),
+            (sent_by(OTHER_PROCESS, Signal::HUP), None),
+            (sent_by(SYSTEMD, Signal::TERM), SYSTEMD),
+            (sent_by(SYSTEMD, Signal::CONT), SYSTEMD),
+            (from_terminal, None),
         ] {
-            let mut manager = self::manager(Notify::Readiness, "");
-            let message = |manager: &mut ServiceManager, now, last_heartbeat| {
-                manager
-                    .last_sent
-                    .next(now, &current(HasStarted, last_heartbeat))
-            };
-            manager.note_signal(ms(1), received, parent);
-            assert_eq!(
-                message(&mut manager, ms(2), None),
-                "READY=1\n",
-                "no reload during the start"
-            );
-            manager.note_signal(ms(3), received, parent);
-            let reloading = if is_reload {
-                "RELOADING=1\nMONOTONIC_USEC=3000\n"
-            } else {
-                ""
-            };
-            assert_eq!(
-                message(&mut manager, ms(4), Some(ms(3))),
-                reloading,
-                "{received:?}"
-            );
-            assert_eq!(
-                message(&mut manager, ms(104), Some(ms(3))),
-                "",
-                "it may still reload"
-            );
-            assert_eq!(manager.last_sent.due(ms(104)), is_reload.then_some(ms(204)));
-            let ready = if is_reload { "READY=1\n" } else { "" };
-            assert_eq!(
-                message(&mut manager, ms(204), Some(ms(150))),
-                ready,
-                "{received:?}"
-            );
-            assert_eq!(message(&mut manager, ms(304), Some(ms(250))), "");
+            let mut state = state_after_signal(received, parent);
+
+            for (now, heartbeat) in [(4, 3), (104, 3), (204, 150), (304, 250)] {
+                let message = state.next_message(at(now), &with_heartbeat_at(heartbeat));
+                assert_eq!(message, "", "{received:?}");
+                assert_eq!(state.due(at(now)), None, "{received:?}");
+            }
         }
     }
 
     #[test]
     fn notify_socket_is_a_path_or_an_abstract_name() {
         let opens = |address| open(Notify::State, &format!("NOTIFY_SOCKET={address}")).is_some();
-        assert!(opens("/run/systemd/notify") && opens("@/org/systemd/notify"));
-        let long = "/x".repeat(100);
-        assert_eq!(
-            ["", "@", "/", "run/notify", "vsock:2:1234", &long].map(opens),
-            [false; 6]
-        );
+        assert!(opens("/run/systemd/notify"));
+        assert!(opens("@/org/systemd/notify"));
+
+        let too_long = "/x".repeat(100);
+        for address in ["", "@", "/", "run/notify", "vsock:2:1234", &too_long] {
+            assert!(!opens(address), "{address:?}");
+        }
+
         assert!(open(Notify::State, "WATCHDOG_USEC=1000000").is_none());
         assert!(open(Notify::Nothing, "NOTIFY_SOCKET=/run/systemd/notify").is_none());
     }
 
     #[test]
-    fn watchdog_that_names_this_process_is_fed_twice_per_period() {
-        let with = |limit| manager(Notify::State, &format!("WATCHDOG_USEC={limit}")).last_sent;
-        for limit in [
-            "",
-            "0",
-            "999",
-            "-1",
-            "soon",
-            "9000 WATCHDOG_PID=4712",
-            "9000 WATCHDOG_PID=",
+    fn watchdog_with_a_bad_timeout_or_for_another_process_is_ignored() {
+        for environment in [
+            "WATCHDOG_USEC=",
+            "WATCHDOG_USEC=0",
+            "WATCHDOG_USEC=999",
+            "WATCHDOG_USEC=-1",
+            "WATCHDOG_USEC=soon",
+            "WATCHDOG_USEC=9000 WATCHDOG_PID=4712",
+            "WATCHDOG_USEC=9000 WATCHDOG_PID=",
         ] {
-            assert_eq!(with(limit).watchdog, None, "{limit:?}");
-        }
-        for mut last_sent in ["30000000", "30000000 WATCHDOG_PID=4711"].map(with) {
-            let sent = |at| last_sent.next(ms(at), &current(HasStarted, None));
-            let alive = "WATCHDOG=1\n";
-            assert_eq!(
-                [0, 14_999, 15_000, 29_999, 31_000].map(sent),
-                [alive, "", alive, "", alive]
-            );
+            let state = manager(Notify::State, environment).last_sent;
+
+            assert_eq!(state.watchdog, None, "{environment}");
         }
     }
 
     #[test]
-    fn sigabrt_of_the_parent_is_the_watchdogs_only_while_it_watches_the_supervisor() {
-        let parent = Some(Pid::from_raw(1));
-        let sent_by = |signal, sender| Received {
-            sender,
-            ..Received::by_supervisor(signal)
-        };
+    fn watchdog_is_pinged_twice_per_timeout() {
+        let ping = "WATCHDOG=1\n";
+        for environment in [
+            "WATCHDOG_USEC=30000000",
+            "WATCHDOG_USEC=30000000 WATCHDOG_PID=4711",
+        ] {
+            let mut state = manager(Notify::State, environment).last_sent;
+
+            let times_ms = [0, 14_999, 15_000, 29_999, 31_000];
+            let messages = times_ms.map(|ms| state.next_message(at(ms), &in_stage(Started)));
+
+            assert_eq!(messages, [ping, "", ping, "", ping]);
+        }
+    }
+
+    #[test]
+    fn only_sigabrt_from_the_parent_with_an_active_watchdog_is_an_abort() {
         let watched = manager(Notify::State, "WATCHDOG_USEC=1000000");
-        assert!(watched.aborts_by(sent_by(Signal::ABRT, parent), parent));
-        assert!(!watched.aborts_by(sent_by(Signal::ABRT, Some(Pid::from_raw(70))), parent));
-        assert!(!watched.aborts_by(sent_by(Signal::TERM, parent), parent));
+        assert!(watched.is_abort(sent_by(SYSTEMD, Signal::ABRT), SYSTEMD));
+        assert!(!watched.is_abort(sent_by(OTHER_PROCESS, Signal::ABRT), SYSTEMD));
+        assert!(!watched.is_abort(sent_by(SYSTEMD, Signal::TERM), SYSTEMD));
+
         let unwatched = manager(Notify::State, "");
-        assert!(!unwatched.aborts_by(sent_by(Signal::ABRT, parent), parent));
+        assert!(!unwatched.is_abort(sent_by(SYSTEMD, Signal::ABRT), SYSTEMD));
     }
 }

@@ -29,15 +29,16 @@ fn start(example: &str) -> (Program, SocketAddr) {
     (server, address)
 }
 
-/// Crashes and hangs an example that has `loops` accept loops.
-fn survives(example: &str, loops: usize, errors: &[&str]) {
+/// Crashes and hangs an example, and checks that the visitor count survives. `errors` must appear
+/// in the log.
+fn survives_crashes_and_a_hang(example: &str, accept_loops: usize, errors: &[&str]) {
     let (mut server, address) = start(example);
     for (next, fault) in (2..).zip(["crash", "hang", "crash"]) {
         assert_eq!(ask(address, fault), "");
         let restarted = format!("instance {next} begins at {}", next - 1);
         let answer = format!("visitor {next}\n");
 
-        if loops == 1 {
+        if accept_loops == 1 {
             // This client connects while there is no instance.
             assert_eq!(ask(address, "hello"), answer);
             assert_eq!(server.line(), restarted);
@@ -48,22 +49,22 @@ fn survives(example: &str, loops: usize, errors: &[&str]) {
         }
     }
 
-    for _ in 0..loops {
+    for _ in 0..accept_loops {
         assert_eq!(ask(address, "quit"), "");
     }
     assert!(server.finish("", errors).success());
 }
 
 fn server_keeps_data_and_clients_over_crashes_and_hangs() {
-    survives("server", 1, &["exited 101", "died of SIGTERM"]);
+    survives_crashes_and_a_hang("server", 1, &["exited 101", "died of SIGTERM"]);
 }
 
 fn tokio_server_keeps_data_and_clients_over_crashes_and_hangs() {
-    survives("tokio", 1, &["died of SIGABRT", "died of SIGUSR1"]);
+    survives_crashes_and_a_hang("tokio", 1, &["died of SIGABRT", "died of SIGUSR1"]);
 }
 
 fn worker_that_panics_or_hangs_restarts_the_server() {
-    survives("workers", 3, &["worker \"server "]);
+    survives_crashes_and_a_hang("workers", 3, &["worker \"server "]);
 }
 
 fn idle_workers_exit_on_sigterm() {

@@ -42,6 +42,7 @@ fn undo_ignored_sigint() {
 }
 
 impl Program {
+    /// Starts the program `name` from `programs.rs`, with `variables` in its environment.
     pub fn start(name: &str, variables: &[(&str, &str)]) -> Program {
         undo_ignored_sigint();
 
@@ -114,10 +115,13 @@ impl Program {
 
     fn status_page(&self) -> Option<String> {
         let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid())).ok()?;
-        let page = descriptors.flatten().map(|fd| fd.path()).find(|fd| {
-            fs::read_link(fd).is_ok_and(|file| file.to_string_lossy().contains("memfd:sam-status"))
-        })?;
-        fs::read_to_string(page).ok()
+        for descriptor in descriptors.flatten() {
+            let target = fs::read_link(descriptor.path()).unwrap_or_default();
+            if target.to_string_lossy().contains("memfd:sam-status") {
+                return fs::read_to_string(descriptor.path()).ok();
+            }
+        }
+        None
     }
 
     /// Checks that the rest of standard output is `output`, and that standard error contains each

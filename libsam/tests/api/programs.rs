@@ -20,7 +20,7 @@ mod tokio_server;
 #[path = "../../examples/workers.rs"]
 mod workers;
 
-// This would not compile if the crate brought an allocator.
+// This would not compile if the crate set a global allocator of its own.
 #[global_allocator]
 static ALLOCATOR: std::alloc::System = std::alloc::System;
 
@@ -32,7 +32,7 @@ fn supervisor() -> Supervisor {
 }
 
 /// Starts an instance that is not restarted.
-fn once() -> Result<Instance<Started>> {
+fn start_unrestarted() -> Result<Instance<Started>> {
     supervisor().recovery(Recovery::Quit).register()?.start()
 }
 
@@ -42,6 +42,7 @@ fn hang() -> Result<()> {
     }
 }
 
+/// Runs the program `name`.
 pub fn run(name: &str) -> Result<()> {
     if let Some(scenario) = name.strip_prefix("graceful: ") {
         return graceful::server(scenario);
@@ -51,27 +52,27 @@ pub fn run(name: &str) -> Result<()> {
         "server" => server::main(),
         "tokio" => tokio_server::main(),
         "workers" => workers::main(),
-        "plain" => once()?.end(),
+        "plain" => start_unrestarted()?.end(),
         "thread" => {
             spawn_logger()?;
-            once()?.end()
+            start_unrestarted()?.end()
         }
         "chroot" => Ok(hide_proc()?),
         "thread without proc" => {
             hide_proc()?;
             spawn_logger()?;
-            once()?.end()
+            start_unrestarted()?.end()
         }
         "alone again without proc" => alone_again_without_proc(),
         "alone without proc" => {
             hide_proc()?;
             in_first_instance(supervisor(), |_| panic!("my panic"))
         }
-        "runtime" => tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?
-            .block_on(async { once()?.end() }),
-        "twice" => once().and_then(|_| once())?.end(),
+        "runtime" => register_in_async_runtime(),
+        "twice" => {
+            let _first = start_unrestarted()?;
+            start_unrestarted()?.end()
+        }
         "zero interval" => Supervisor::new(Duration::ZERO).register()?.end(),
         "endless interval" => Supervisor::new(Duration::MAX).register()?.end(),
         "bad default" => supervisor().restart_limit(0, INTERVAL).register()?.end(),
@@ -79,18 +80,14 @@ pub fn run(name: &str) -> Result<()> {
             .register()?
             .start_with(|| true)?
             .end(),
-        "failed without cmap" => once()?.mark_failed().map(drop),
+        "failed without cmap" => start_unrestarted()?.mark_failed().map(drop),
         "second attempt" => second_attempt(),
         "ends" => every_kind_of_exit(),
         "defaults" => defaults(),
         "waits" => waits(),
         "checks" => checks(),
-        "all hang" => {
-            let alive = once()?;
-            let _workers = [alive.worker("first\n\"one\""), alive.worker("second")];
-            alive.heartbeat().and_then(|()| hang())
-        }
-        "main hangs" => once()?.worker("busy").sleep(Duration::MAX),
+        "all hang" => all_hang(),
+        "main hangs" => start_unrestarted()?.worker("busy").sleep(Duration::MAX),
         "only worker hangs beside a check" => worker_hangs_beside_check(),
         "worker after the end" => worker_after_end(),
         "shutdown flag" => shutdown_flag(),
@@ -111,18 +108,41 @@ pub fn run(name: &str) -> Result<()> {
     }
 }
 
+fn register_in_async_runtime() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async { start_unrestarted()?.end() })
+}
+
+fn spawn_and_join_thread() {
+    thread::scope(|scope| drop(scope.spawn(|| ())));
+}
+
+/// Fails to register for lack of descriptors, and then tries again.
 fn second_attempt() -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, 3, hard).unwrap();
-    println!("{:?}", once().unwrap_err());
+    println!("{:?}", start_unrestarted().unwrap_err());
     setrlimit(Resource::RLIMIT_NOFILE, soft, hard).unwrap();
-    thread::scope(|scope| drop(scope.spawn(|| ())));
-    once()?.end()
+
+    spawn_and_join_thread();
+    start_unrestarted()?.end()
+}
+
+fn all_hang() -> Result<()> {
+    let alive = start_unrestarted()?;
+    let _workers = [alive.worker("first\n\"one\""), alive.worker("second")];
+
+    alive.heartbeat()?;
+    hang()
 }
 
 fn every_kind_of_exit() -> Result<()> {
+    // This text is still buffered at the fork, and must not be printed by every instance.
     print!("once ");
     let alive = supervisor().register()?.start()?;
+
     println!("{:?}", alive.restore()?);
     alive.store([alive.id() as u8])?;
     match alive.id() {
@@ -133,17 +153,22 @@ fn every_kind_of_exit() -> Result<()> {
     }
 }
 
+/// Sets defaults that the environment may override, and hangs in every instance.
 fn defaults() -> Result<()> {
-    let limited = supervisor().name("shop").restart_limit(1, 600 * INTERVAL);
-    println!(
-        "{}",
-        limited.warn_signal(Signal::USR1).register()?.start()?.id()
-    );
+    let alive = supervisor()
+        .name("shop")
+        .restart_limit(1, 600 * INTERVAL)
+        .warn_signal(Signal::USR1)
+        .register()?
+        .start()?;
+
+    println!("{}", alive.id());
     hang()
 }
 
+/// Spends more than an interval in each kind of wait.
 fn waits() -> Result<()> {
-    let alive = once()?;
+    let alive = start_unrestarted()?;
     let (mut peer, socket) = UnixStream::pair()?;
     let begin = Instant::now();
 
@@ -154,23 +179,27 @@ fn waits() -> Result<()> {
 
     assert!(!alive.wait_readable(&socket, INTERVAL * 3 / 2)?);
     alive.wait_for_workers()?;
-    assert!(begin.elapsed() >= 4 * INTERVAL && alive.wait_readable(&socket, Duration::ZERO)?);
+    assert!(begin.elapsed() >= 4 * INTERVAL);
+    assert!(alive.wait_readable(&socket, Duration::ZERO)?);
 
     let stopped = alive.stop()?;
     thread::sleep(INTERVAL * 3 / 2);
     stopped.start()?.end()
 }
 
+/// Runs a health check that fails, one that panics, one that is stopped, and one that passes.
 fn checks() -> Result<()> {
     let instance = supervisor().register()?;
     let (called, calls) = mpsc::channel();
     println!("{}", instance.id());
+
     let _alive = match instance.id() {
         1 => instance.start_with(|| false)?,
         2 => instance.start_with(|| panic!("my panic"))?,
         3 => instance.start_with(|| true)?.stop()?.start()?,
         _ => {
             let alive = instance.start_with(move || called.send(()).is_ok())?;
+            // Wait for the third call.
             calls.iter().nth(2);
             return alive.end();
         }
@@ -188,14 +217,13 @@ fn worker_hangs_beside_check() -> Result<()> {
 }
 
 fn worker_after_end() -> Result<()> {
-    let alive = once()?;
+    let alive = start_unrestarted()?;
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let worker = alive.worker("late");
     alive.end()?;
-    assert!(matches!(
-        worker.incoming(&listener).collect::<Vec<_>>()[..],
-        [Err(libsam::Error::Ended)]
-    ));
+
+    let clients: Vec<_> = worker.incoming(&listener).collect();
+    assert!(matches!(clients[..], [Err(libsam::Error::Ended)]));
     worker.store("late")
 }
 
@@ -226,9 +254,9 @@ pub const SKIPPED: i32 = 77;
 /// After a thread has existed, only the kernel knows that the process is alone again.
 fn alone_again_without_proc() -> Result<()> {
     hide_proc()?;
-    thread::scope(|scope| drop(scope.spawn(|| ())));
+    spawn_and_join_thread();
 
-    match once() {
+    match start_unrestarted() {
         Err(libsam::Error::System { source, .. }) if source.raw_os_error() == Some(libc::EPERM) => {
             std::process::exit(SKIPPED)
         }
@@ -250,6 +278,7 @@ fn in_first_instance(
     }
 }
 
+/// Reports a failed worker, and then acts as if nothing had happened.
 fn fail_and_continue(alive: Instance<Started>) -> Result<()> {
     let worker = alive.worker("failing");
     worker.fail();
@@ -286,6 +315,7 @@ fn shutdown_flag() -> Result<()> {
     alive.end()
 }
 
+/// Keeps sending heartbeats while the health check hangs (instance 1) or fails (instance 2).
 fn check_beside_heartbeats() -> Result<()> {
     let instance = supervisor().warn_signal(None).register()?;
     println!("{}", instance.id());
@@ -321,6 +351,7 @@ fn many_workers() -> Result<()> {
     alive.end()
 }
 
+/// Stores from a thread in the first instance, and prints the data in the second.
 fn store_handle() -> Result<()> {
     let alive = supervisor().register()?.start()?;
     let handle = alive.store_handle();

@@ -8,13 +8,13 @@ use crate::harness::{Program, run, trials};
 use crate::programs::SKIPPED;
 
 trials![
-    refusal_that_leaves_main_is_a_sentence,
+    error_returned_from_main_is_a_readable_message,
     register_works_after_a_failure_and_after_a_thread_has_exited,
     environment_overrides_defaults_of_the_program,
 ];
 
-fn refusal_that_leaves_main_is_a_sentence() {
-    for (program, sentence) in [
+fn error_returned_from_main_is_a_readable_message() {
+    for (program, message) in [
         (
             "thread",
             "cannot register a process with 2 threads (other threads: logger)",
@@ -43,7 +43,7 @@ fn refusal_that_leaves_main_is_a_sentence() {
             "the program has ended its supervision",
         ),
     ] {
-        let status = run(program, "", &[&format!("Error: {sentence}")]);
+        let status = run(program, "", &[&format!("Error: {message}")]);
         assert_eq!(status.code(), Some(1), "{program}");
     }
 

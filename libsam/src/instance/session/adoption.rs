@@ -10,7 +10,7 @@ use crate::shared::control_page::InstanceSide;
 use crate::supervisor::outcome::InstanceStartupData;
 use crate::sys::{clock, fork, process};
 
-/// The longest wait of a daemonized child for the exit of the processes that forked it.
+/// How long a daemonized child waits for the processes that forked it to exit.
 const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The longest wait for the supervisor, which looks for a daemonized child at least once a second.
@@ -30,11 +30,11 @@ pub(super) fn wait_until_orphaned() {
 /// is still running or has shut down, because the orphan is then just a background job or a worker.
 pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
     let page = &instance.control_page;
-    let own = process::own_pid().as_raw();
-    let is_decided = || page.is_adopted(own) || page.supervisor_is_gone();
+    let own_pid = process::own_pid().as_raw();
+    let is_decided = || page.is_adopted(own_pid) || page.supervisor_is_gone();
     let is_vacant = || !process::exists(page.instance_pid());
 
-    if page.was_stopped_without(own) {
+    if page.was_stopped_without(own_pid) {
         return;
     }
     clock::poll_until(DAEMON_EXIT_TIMEOUT, || is_decided() || is_vacant());
@@ -42,7 +42,7 @@ pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
         return;
     }
 
-    page.claim_as_heir(own);
+    page.claim_as_heir(own_pid);
     // No heartbeats are sent during the wait.
     page.stop_if_started(clock::now());
     signal_supervisor(instance);
@@ -50,19 +50,21 @@ pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
 }
 
 impl Session {
-    /// Returns `true` if this process is the instance. A process that the instance has forked is not, unless the
-    /// supervisor has adopted it.
+    /// Returns `true` if this process is the instance. A process that the instance has forked is
+    /// not, unless the supervisor has adopted it.
     pub(super) fn is_instance(&self) -> bool {
         let is_adopted = |page: &InstanceSide| page.is_adopted(process::own_pid().as_raw());
         !fork::is_forked() || self.page().is_some_and(is_adopted)
     }
 
-    /// Returns `true` in a process that was forked from the instance, and cannot take its place because its parent lives.
+    /// Returns `true` in a fork of the instance that cannot take its place, because its parent is
+    /// still running.
     pub(super) fn is_mere_child(&self) -> bool {
         !self.is_instance() && !fork::is_orphan()
     }
 
-    /// Like [`request_adoption`](Self::request_adoption), for a process that starts or stops health checking.
+    /// Like [`request_adoption`](Self::request_adoption), for a process that starts or stops health
+    /// checking.
     pub(super) fn request_adoption_as_heir(&self, control_page: &InstanceSide) {
         self.request_adoption(control_page);
         if fork::is_forked() && fork::is_orphan() {
@@ -70,19 +72,20 @@ impl Session {
         }
     }
 
-    /// Asks the supervisor to adopt this forked process as a daemonized child, or becomes the instance if it has.
+    /// Asks the supervisor to adopt this forked process as a daemonized child. If it already has,
+    /// makes this process the instance.
     pub(super) fn request_adoption(&self, control_page: &InstanceSide) {
-        let own = process::own_pid().as_raw();
-        let is_adopted = control_page.is_adopted(own);
+        let own_pid = process::own_pid().as_raw();
+        let is_adopted = control_page.is_adopted(own_pid);
         if is_adopted || fork::is_orphan() {
-            // Before that, the signal would report the exit of the process that forked this one.
+            // Any earlier, the signal would report the exit of the process that forked this one.
             self.arm_parent_death_signal();
         }
 
         if is_adopted {
             fork::become_instance();
         } else {
-            control_page.claim(own);
+            control_page.claim(own_pid);
         }
     }
 }

@@ -1,14 +1,17 @@
-//! The callback thread of an instance: it sends a heartbeat four times per interval, and calls the health check
-//! function of the application, the callback, before every fourth.
+//! The callback thread of an instance. It sends a heartbeat four times per interval, and calls the
+//! application's health check function before every fourth.
 //!
-//! The session makes the thread when the first callback is registered. The thread sleeps on a futex unless health
-//! checking is started, so `sam_start` and `sam_stop` are safe in signal handlers. A process that the instance forks,
-//! and that goes on in its place, makes a thread of its own in `sam_start`.
+//! The thread is created when the first callback is registered. It sleeps on a futex unless health
+//! checking is started, so `sam_start` and `sam_stop` only have to wake it, and are safe in signal
+//! handlers. A daemonized child creates a thread of its own in `sam_start`.
 //!
-//! The callback runs with the signal mask of the thread that registered it, and can be cancelled like any thread.
-//! Between two calls the thread blocks all signals but those of hardware faults, so that no handler of the application
-//! runs in it unexpectedly. A callback that exits the thread counts as one that does not return: the heartbeats stop.
-//! The C library unwinds the thread's frames then, so these have nothing to drop where the callback is called.
+//! The callback runs with the signal mask of the thread that registered it, and can be cancelled
+//! like any thread. Between calls, the thread blocks all signals except hardware faults, so that
+//! none of the application's handlers runs in it unexpectedly.
+//!
+//! A callback that exits the thread counts as one that does not return: the heartbeats stop. The C
+//! library unwinds the stack in that case, so the frames that call the callback must have nothing
+//! to drop.
 
 use std::time::Duration;
 
@@ -27,19 +30,21 @@ pub struct Callback {
     pub mask: nix::sys::signal::SigSet,
 }
 
+/// The main function of the callback thread.
 pub fn run() {
     let Some(session) = current() else { return };
     signals::unblock_faults();
-    let mut was_delivered = false;
+    let mut has_sent_sigterm = false;
     loop {
         let changes = EventCount(&session.changes);
         let seen = changes.count();
-        if session.is_over() {
+        if session.is_finalized() {
             return;
         }
-        session.rearm(&mut was_delivered);
+
+        session.rearm_parent_death_signal(&mut has_sent_sigterm);
         if let Some(callback) = session.callback_to_run() {
-            session.run_checks(callback, seen, &mut was_delivered);
+            session.run_checks(callback, seen, &mut has_sent_sigterm);
         }
         changes.wait(seen, None);
     }
@@ -54,18 +59,20 @@ impl Session {
         locked.callback
     }
 
-    /// Sends heartbeats, and calls the callback before every fourth, until health checking is stopped (`changes` is no
-    /// longer `seen`), or the callback returns "unhealthy".
-    fn run_checks(&self, callback: Callback, seen: u32, was_delivered: &mut bool) {
+    /// Sends heartbeats and calls the callback until it fails, or until the phase changes, which
+    /// moves the event count away from `seen`.
+    fn run_checks(&self, callback: Callback, seen: u32, has_sent_sigterm: &mut bool) {
         let interval = self.rules.interval.unwrap_or_default();
         let pause = (interval / HEARTBEATS_PER_INTERVAL).max(Duration::from_nanos(1));
+
         let mut due = clock::now() + pause;
         for heartbeat in (1..=HEARTBEATS_PER_INTERVAL).cycle() {
-            if EventCount(&self.changes).wait(seen, Some(due)) {
+            let has_changed = EventCount(&self.changes).wait(seen, Some(due));
+            if has_changed {
                 break;
             }
             if heartbeat == HEARTBEATS_PER_INTERVAL {
-                self.rearm(was_delivered);
+                self.rearm_parent_death_signal(has_sent_sigterm);
                 let own_mask = signals::set_mask(&callback.mask);
                 let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());
                 signals::set_mask(&own_mask);
@@ -73,56 +80,62 @@ impl Session {
                     return self.report_unhealthy(seen);
                 }
             }
-            // Refused if the supervisor has exited, or if the callback has stopped health checking.
+
+            // This fails if the supervisor has exited, or the callback has stopped health checking.
             if self.heartbeat().is_err() {
-                self.rearm(was_delivered);
+                self.rearm_parent_death_signal(has_sent_sigterm);
             }
             due = (due + pause).max(clock::now());
         }
     }
 
-    /// Reports a failed health check to the supervisor, and sends this process its warning signal. Does nothing if
-    /// health checking was stopped meanwhile.
+    /// Reports a failed health check to the supervisor, and sends this process its warning signal.
+    /// Does nothing if health checking was stopped meanwhile.
     pub(super) fn report_unhealthy(&self, seen: u32) {
         let Ok(_locked) = self.lock() else { return };
         let Ok(control_page) = self.control_page_in(&[CallState::Started]) else {
             return;
         };
-        if EventCount(&self.changes).count() == seen {
-            control_page.report_unhealthy(clock::now());
-            if let Some(signal) = Signal::from_number(control_page.warn_signal()) {
-                signals::send_to_self(signal);
-            }
-        }
-    }
-
-    /// Sets the parent-death signal of the callback thread: SIGTERM, which the kernel sends to the application when the
-    /// supervisor exits. The application gets this signal once.
-    ///
-    /// The kernel sends the parent-death signal of each thread, and takes it away from a thread whose credentials change
-    /// (PR_SET_PDEATHSIG in prctl(2)). So this thread alone has one, and sets it again before each callback. If the
-    /// supervisor has exited while none was set, the thread sends the signal itself.
-    fn rearm(&self, was_delivered: &mut bool) {
-        // The death of the parent tells of the supervisor's only if that is the parent.
-        let is_armed =
-            *was_delivered || process::signal_on_death_of_parent_now() == Some(Signal::TERM);
-        if is_armed || self.is_mere_child() {
+        if EventCount(&self.changes).count() != seen {
             return;
         }
-        let parent = process::parent();
-        let supervisor_is_gone = || self.page().is_some_and(InstanceSide::supervisor_is_gone);
-        let mut is_lost = supervisor_is_gone();
-        if !is_lost {
-            process::signal_on_death_of_parent(Some(Signal::TERM));
-            // The kernel marks the control page some time before it gives the child another parent, and sends the
-            // signal when it does the latter. If that has happened meanwhile, it was most likely before the signal was
-            // armed. A parent in another PID namespace is `None` before and after.
-            is_lost = supervisor_is_gone() && (parent.is_none() || process::parent() != parent);
+
+        control_page.report_unhealthy(clock::now());
+        if let Some(signal) = Signal::from_number(control_page.warn_signal()) {
+            signals::send_to_self(signal);
         }
-        // The supervisor closes the control page of an instance that has exited. Processes that such an instance left
-        // behind are not told.
-        if is_lost && self.is_instance() {
-            *was_delivered = true;
+    }
+    /// Ensures that the application receives SIGTERM, once, when the supervisor exits.
+    ///
+    /// The kernel sends the parent-death signal of each thread, and clears it when the thread's
+    /// credentials change (PR_SET_PDEATHSIG in prctl(2)). So only this thread has one, and it sets
+    /// it again before each callback. If the supervisor has exited while none was set, this thread
+    /// sends the signal itself.
+    fn rearm_parent_death_signal(&self, has_sent_sigterm: &mut bool) {
+        if *has_sent_sigterm || process::signal_on_death_of_parent_now() == Some(Signal::TERM) {
+            return;
+        }
+        // The signal would report the death of a parent other than the supervisor.
+        if self.is_mere_child() {
+            return;
+        }
+
+        let old_parent = process::parent();
+        let supervisor_is_gone = || self.page().is_some_and(InstanceSide::supervisor_is_gone);
+        let missed_signal = if supervisor_is_gone() {
+            true
+        } else {
+            process::signal_on_death_of_parent(Some(Signal::TERM));
+            // The kernel first marks the control page, and only later reparents this process and
+            // sends the signal. If the parent has changed by now, that most likely happened before
+            // the signal was armed. A parent in another PID namespace is `None` either way.
+            supervisor_is_gone() && (old_parent.is_none() || process::parent() != old_parent)
+        };
+
+        // The supervisor also closes the control page when the instance exits. The processes that
+        // the instance leaves behind must get no signal for that.
+        if missed_signal && self.is_instance() {
+            *has_sent_sigterm = true;
             signals::send_to_self(Signal::TERM);
         }
     }

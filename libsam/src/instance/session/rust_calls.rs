@@ -25,7 +25,10 @@ impl Session {
     }
 }
 
+/// Returns `true` if the program cannot tell its warning signal from a request to terminate.
 fn warning_looks_like_stop_request(page: &InstanceSide) -> bool {
-    Signal::from_number(page.warn_signal())
-        .is_some_and(|signal| Signal::TERMINATION.contains(&signal) && !signals::is_ignored(signal))
+    let Some(signal) = Signal::from_number(page.warn_signal()) else {
+        return false;
+    };
+    Signal::TERMINATION.contains(&signal) && !signals::is_ignored(signal)
 }

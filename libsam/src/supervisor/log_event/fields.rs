@@ -24,15 +24,7 @@ impl LogEvent {
             Some(ExitStatus::Unknown) | None => {}
         }
 
-        if let LogKind::StopRequested {
-            sender: Some(sender),
-            ..
-        }
-        | LogKind::PassedOn {
-            sender: Some(sender),
-            ..
-        } = self.kind
-        {
+        if let Some(sender) = sender_field(self.kind) {
             fields.push(("SENDER_PID", sender.to_string()));
         }
 
@@ -164,6 +156,14 @@ fn signal_field(kind: LogKind) -> Option<Signal> {
         | LogKind::KilledForQuorum { .. } => Some(Signal::KILL),
         LogKind::Aborted => Some(Signal::TERM),
         LogKind::Dying { end: status, .. } | LogKind::Lost { status, .. } => status.signal(),
+        _ => None,
+    }
+}
+
+/// Returns the value of `SAM_SENDER_PID`.
+fn sender_field(kind: LogKind) -> Option<Pid> {
+    match kind {
+        LogKind::StopRequested { sender, .. } | LogKind::PassedOn { sender, .. } => sender,
         _ => None,
     }
 }

@@ -60,10 +60,8 @@ fn describe_restarts(settings: &Settings) -> String {
         delay.first.as_millis(),
         Millis(delay.last)
     );
-    if settings
-        .restart_limit
-        .is_some_and(|limit| !can_exceed(limit, delay))
-    {
+    let limit = settings.restart_limit;
+    if limit.is_some_and(|limit| !can_exceed(limit, delay)) {
         text += " (too long to ever reach the limit)";
     }
     text
