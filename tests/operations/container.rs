@@ -1,81 +1,82 @@
-//! A program as process 1 of a container.
+//! Programs in containers and namespaces, in particular as process 1.
+
+use std::fmt::Display;
 
 use nix::sys::signal::Signal::SIGTERM;
 
-use super::{ONE_HANG, chrooted, program};
+use super::chroot::chrooted;
+use super::programs::{CALL_FAILED, ONE_HANG_EVENTS, supervised};
 use crate::common::machine::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
 use crate::common::{
     Process, Program, Status::Exit, TEST_TIMEOUT, signal, tools::Scratch, wait_until,
 };
 
-fn contained(program: Program) -> Program {
+/// Makes a program run as process 1 of a container.
+fn as_process_1(program: Program) -> Program {
     require(&[Ability::Container]);
     program.wrapped_by(&unshare(CONTAINER))
 }
 
-/// Process 1 cannot end by a signal of its own, so the supervisor exits with the status that a shell would report.
-pub fn process_1_exits_as_its_last_instance_ended() {
-    for (end, code) in [
+/// Process 1 cannot kill itself with a signal, so the supervisor exits with the status that a
+/// shell would report.
+pub fn process_1_exits_with_the_status_of_its_last_instance() {
+    let cases = [
         ("exit 3", 3),
         ("exit 0", 0),
-        ("raise KILL", 137),
-        ("raise SEGV", 139),
-    ] {
-        let outcome = contained(program(0, &[end]))
-            .envs(&[("SAM_RESTART_LIMIT", "2/3600")])
-            .run();
-        outcome.expect(Exit(code), &["instance 1", "instance 2", "instance 3"]);
+        ("raise KILL", 128 + libc::SIGKILL),
+        ("raise SEGV", 128 + libc::SIGSEGV),
+    ];
+    for (script, exit_code) in cases {
+        let program = supervised(0, &[script]).envs(&[("SAM_RESTART_LIMIT", "2/3600")]);
+
+        let outcome = as_process_1(program).run();
+
+        outcome.expect(Exit(exit_code), &["instance 1", "instance 2", "instance 3"]);
     }
 }
 
 pub fn sigterm_to_process_1_stops_the_container() {
-    let container = contained(program(0, &["await R; exit 4"])).start();
+    let container = as_process_1(supervised(0, &["await R; exit 4"])).start();
     container.instance(1);
-    // From outside of the namespace, as container engines do it. Process 1 is the only child of unshare(1).
+
+    // Send the signal from outside, as container engines do. Process 1 is unshare's only child.
     signal(Process::of(container.pid()).first_child(), SIGTERM);
+
     let line = container.wait_for_log_event("stopping");
     assert!(
         line.contains("SIGTERM passed on"),
-        "no sender has a pid in the container: {line}"
+        "the sender has no pid inside the container: {line}"
     );
-    container
-        .finish(TEST_TIMEOUT)
-        .expect(Exit(4), &["instance 1"]);
+    let outcome = container.finish(TEST_TIMEOUT);
+    outcome.expect(Exit(4), &["instance 1"]);
 }
 
 pub fn process_1_reaps_orphans() {
-    let program = Program::steps(&[
-        "initialize 0 quit; register; start; fork fork sleep 100; wait; children 1; stop",
-    ]);
-    contained(program)
-        .envs(&[("SAM_LOG", "off")])
-        .expect_instances(1);
+    // `children 1` returns only once the supervisor has reaped the orphaned grandchild.
+    let script = "initialize 0 quit; register; start; fork fork sleep 100; wait; children 1; stop";
+    let program = Program::steps(&[script]).envs(&[("SAM_LOG", "off")]);
+
+    as_process_1(program).expect_instances(1);
 }
 
-/// A container without /dev/log, without /proc, and with a root folder that cannot be written.
+/// The container has neither /dev/log nor /proc.
 pub fn process_1_restarts_without_proc_in_a_read_only_root() {
-    require(&[Ability::Container, Ability::Chroot]);
-    let folder = Scratch::new("container");
-    let program = chrooted(&folder, program(1500, &["raise KILL", "hang", "stop"]));
-    let enter =
+    const ENTER_READ_ONLY: &str =
         r#"mount --bind "$0" "$0" && mount -o remount,ro,bind "$0" && exec chroot "$0" "$@""#;
-    let words = [
-        unshare(PID_NAMESPACE),
-        vec!["--mount", "sh", "-c", enter, &folder.0],
-    ]
-    .concat();
-    let outcome = program
-        .wrapped_by(&words)
-        .envs(&[("SAM_LOG", "stderr")])
-        .expect_instances(3);
-    assert!(
-        outcome
-            .stderr_lines()
-            .iter()
-            .all(|line| line.starts_with("sam[1]: ")),
-        "{outcome}"
-    );
-    let steps = [
+    require(&[Ability::Container, Ability::Chroot]);
+    let root = Scratch::new("container");
+    let mut wrapper = unshare(PID_NAMESPACE);
+    wrapper.extend(["--mount", "sh", "-c", ENTER_READ_ONLY, &root.0]);
+    let program = chrooted(&root, supervised(1500, &["raise KILL", "hang", "stop"]))
+        .wrapped_by(&wrapper)
+        .envs(&[("SAM_LOG", "stderr")]);
+
+    let outcome = program.expect_instances(3);
+
+    for line in outcome.stderr_lines() {
+        assert!(line.starts_with("sam[1]: "), "{outcome}");
+    }
+    let expected = [
         "started",
         "lost",
         "restarted",
@@ -85,59 +86,95 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
         "restarted",
         "stopped",
     ];
-    assert_eq!(outcome.log_events(), steps, "{outcome}");
+    assert_eq!(outcome.log_events(), expected, "{outcome}");
 }
 
-/// The supervisor cannot list its children there, and one of them writes the log.
-pub fn exit_with_0_after_a_fork_is_a_loss_also_without_proc() {
+/// Without /proc the supervisor cannot list its children, and it must not mistake its log writer
+/// for a daemon that the instance has forked.
+pub fn exit_with_0_after_a_fork_is_restarted_without_proc() {
+    const HIDE_PROC: &str = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
     require(&[Ability::Container]);
-    let hide = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
-    let without_proc = [unshare("--mount"), vec!["sh", "-c", hide, "sh"]].concat();
+    let mut without_proc = unshare("--mount");
+    without_proc.extend(["sh", "-c", HIDE_PROC, "sh"]);
     let program = Program::steps(&[
         "initialize 0; register; start",
         "fork exit 0; wait; exit 0",
         "stop; exit 4",
     ]);
-    program
-        .wrapped_by(&without_proc)
-        .run()
-        .expect(Exit(4), &["instance 1", "instance 2"]);
+
+    let outcome = program.wrapped_by(&without_proc).run();
+
+    outcome.expect(Exit(4), &["instance 1", "instance 2"]);
 }
 
-/// As after `unshare --pid --fork`. The pids in /proc are those of other processes, such as kernel threads without memory.
+/// After `unshare --pid --fork`, the program's pids name unrelated processes in /proc, such as
+/// kernel threads, which have no memory.
 pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     require(&[Ability::PidNamespace]);
-    let outcome = program(1000, &["hang", "stop"])
-        .wrapped_by(&unshare(PID_NAMESPACE))
-        .expect_instances(2);
-    // The process that /proc shows under the instance's pid is another one.
-    let mut steps = ONE_HANG.to_vec();
-    steps.retain(|&step| step != "diagnosis");
-    assert_eq!(outcome.log_events(), steps, "{outcome}");
+    let program = supervised(1000, &["hang", "stop"]).wrapped_by(&unshare(PID_NAMESPACE));
+
+    let outcome = program.expect_instances(2);
+
+    // A diagnosis would describe the wrong process.
+    let mut expected = ONE_HANG_EVENTS.to_vec();
+    expected.retain(|&event| event != "diagnosis");
+    assert_eq!(outcome.log_events(), expected, "{outcome}");
 }
 
-pub fn supervisor_is_the_last_process_that_is_killed_when_memory_runs_out_unless_a_score_was_chosen()
- {
+pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
+    const RESTART: u32 = 0x02;
+    const QUORUM_RESTART: u32 = 0x0a;
+    const CS_ERR_NOT_SUPPORTED: u32 = 19;
+
+    // The first call that forks is refused. With a quorum policy, that is sam_initialize.
+    let cases = [
+        ("time", RESTART, "sam_register"),
+        ("pid", QUORUM_RESTART, "sam_initialize"),
+    ];
+    for (namespace, policy, refused_call) in cases {
+        let script = format!("unshare {namespace}; initialize 1000 {policy}; register");
+
+        let outcome = Program::steps(&[&script]).run();
+
+        let refusal = format!("{refused_call}: {CS_ERR_NOT_SUPPORTED}");
+        outcome.expect(Exit(CALL_FAILED), &[&refusal]);
+        assert_eq!(outcome.log_events(), ["namespace"], "{outcome}");
+    }
+}
+
+pub fn program_in_a_time_namespace_is_supervised_as_usual() {
+    require(&[Ability::TimeNamespace]);
+    let shifted_clock = unshare("--time --fork --kill-child --monotonic 100000");
+    let recovers_after_warning = "await R; beat; sleep 3000; stop";
+    let program = supervised(1000, &["raise KILL", recovers_after_warning]);
+
+    let outcome = program.wrapped_by(&shifted_clock).expect_instances(2);
+
+    assert_eq!(outcome.logged("recovered").len(), 1, "{outcome}");
+}
+
+fn oom_score_adj(pid: impl Display) -> String {
+    Process::of(pid).read("oom_score_adj").trim().to_owned()
+}
+
+pub fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen() {
+    const SET_SCORE: &str = r#"echo "$0" >/proc/self/oom_score_adj; exec "$@""#;
     require(&[Ability::OomScore]);
-    let score = |process: Process| process.read("oom_score_adj").trim().to_owned();
-    for (chosen, supervisor) in [("0", "-999"), ("100", "100")] {
-        let choose = [
-            "sh",
-            "-c",
-            r#"echo "$0" >/proc/self/oom_score_adj; exec "$@""#,
-            chosen,
-        ];
-        let program = program(0, &["await R; raise KILL", "await R; stop"])
-            .wrapped_by(&choose)
+
+    for (inherited_score, supervisor_score) in [("0", "-999"), ("100", "100")] {
+        let running = supervised(0, &["await R; raise KILL", "await R; stop"])
+            .wrapped_by(&["sh", "-c", SET_SCORE, inherited_score])
             .start();
-        for instance in (1..=2).map(|id| program.instance(id)) {
-            // The supervisor lowers its score after the fork.
+
+        for id in 1..=2 {
+            let instance = running.instance(id);
+            // The supervisor lowers its score only after the fork.
             wait_until("the supervisor's score", || {
-                score(Process::of(program.pid())) == supervisor
+                oom_score_adj(running.pid()) == supervisor_score
             });
-            assert_eq!(score(Process::of(&instance)), chosen);
+            assert_eq!(oom_score_adj(&instance), inherited_score);
             signal(instance, SIGTERM);
         }
-        program.expect_instances(2);
+        running.expect_instances(2);
     }
 }

@@ -1,159 +1,209 @@
-//! SAM_HANG_SIGNAL, SAM_HANG_GRACE and SAM_DEBUG_HOLD: the recovery of a hung instance.
+//! The recovery of a hung instance: SAM_WARN_SIGNAL, SAM_HANG_SIGNAL, SAM_HANG_GRACE,
+//! SAM_CORE_GRACE and SAM_DEBUG_HOLD.
 
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use nix::sys::signal::Signal::SIGUSR1;
 
-use super::{ONE_HANG, program};
+use super::programs::{ONE_HANG_EVENTS, supervised};
 use crate::common::machine::{Ability, require};
 use crate::common::tools::{Scratch, command_of};
 use crate::common::{Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until};
 
-/// Lets a program write core files into a folder.
-fn with_cores(program: Program, folder: &Scratch) -> Program {
+/// Makes a program write its core files into `directory`.
+fn with_core_files(program: Program, directory: &Scratch) -> Program {
     require(&[Ability::CoreFiles]);
-    program.wrapped_by(&["prlimit", "--core=unlimited", "env", "-C", &folder.0])
+    program.wrapped_by(&["prlimit", "--core=unlimited", "env", "-C", &directory.0])
+}
+
+pub fn instance_killed_by_its_warning_signal_is_restarted_and_the_log_says_why() {
+    let warn_with_sigkill = [("SAM_WARN_SIGNAL", "KILL")];
+
+    // The supervisor warns a silent instance.
+    let silent = supervised(1000, &["hang", "stop"]);
+    let outcome = silent.envs(&warn_with_sigkill).expect_instances(2);
+    let expected = [
+        "started",
+        "warned",
+        "diagnosis",
+        "lost",
+        "restarted",
+        "stopped",
+    ];
+    assert_eq!(outcome.log_events(), expected, "{outcome}");
+    let lost = outcome.logged("lost")[0];
+    assert!(lost.contains("after its silence"), "{outcome}");
+
+    // An instance whose health check fails sends itself the warning.
+    let unhealthy = Program::steps(&[
+        "initialize 2000; register",
+        "callback unhealthy; start; hang",
+        "start; stop",
+    ]);
+    let outcome = unhealthy.envs(&warn_with_sigkill).expect_instances(2);
+    let lost = outcome.logged("lost")[0];
+    assert!(lost.contains("health check"), "{outcome}");
+}
+
+pub fn warn_signal_of_the_environment_overrides_that_of_the_program() {
+    let program = Program::steps(&[
+        "on USR1 say USR1; on USR2 say USR2; initialize 1000; warn_signal USR1; register",
+        "start; hang",
+        "",
+    ]);
+
+    let outcome = program.clone().envs(&[("SAM_WARN_SIGNAL", "USR2")]).run();
+    outcome.expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
+
+    let without_warning = program.envs(&[("SAM_WARN_SIGNAL", "0")]);
+    without_warning.expect_instances(2);
 }
 
 pub fn hang_signal_is_sent_to_hung_instance() {
-    // A stopped instance is continued, or it would not notice the signal.
-    for (name, signal, hang) in [
-        ("USR2", "SIGUSR2", "hang"),
-        ("SIGTRAP", "SIGTRAP", "raise STOP"),
-        ("24", "SIGXCPU", "hang"),
-    ] {
-        let program = program(1500, &[hang, "stop"]).envs(&[("SAM_HANG_SIGNAL", name)]);
-        let outcome = program
-            .wrapped_by(&["prlimit", "--core=0"])
-            .expect_instances(2);
-        assert_eq!(outcome.log_events(), ONE_HANG, "{outcome}");
-        assert!(
-            outcome.logged("lost")[0].contains(&format!("died of {signal} ")),
-            "{outcome}"
-        );
+    let cases = [
+        ("USR2", "hang", "SIGUSR2"),
+        // The supervisor must continue a stopped instance, or the signal would stay pending.
+        ("SIGTRAP", "raise STOP", "SIGTRAP"),
+        ("24", "hang", "SIGXCPU"),
+    ];
+    for (setting, script, fatal_signal) in cases {
+        let program = supervised(1500, &[script, "stop"])
+            .envs(&[("SAM_HANG_SIGNAL", setting)])
+            .wrapped_by(&["prlimit", "--core=0"]);
+
+        let outcome = program.expect_instances(2);
+
+        assert_eq!(outcome.log_events(), ONE_HANG_EVENTS, "{outcome}");
+        let cause = format!("died of {fatal_signal} ");
+        assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
 }
 
 pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
-    // The spare is made only if a fork takes long, and is yet over long before the kill.
+    // With 512 MiB, a fork is slow enough to justify a spare, but finishes long before the kill.
+    // The spare is the supervisor's second child.
     let program = Program::steps(&[
         "memory 512; on TERM set A; initialize 4000; register; start",
         "children 1; await A; children 2; hang",
         "children 2; raise SEGV",
         "children 2; kill supervisor TERM; children 1; stop",
     ]);
-    // The writer of standard error would be a further child.
+
+    // The log writer would be a further child.
     program.envs(&[("SAM_LOG", "off")]).expect_instances(3);
 }
 
+/// Returns `true` if `file` has the ELF header of a core file. See elf(5).
+fn is_core_file(file: &[u8]) -> bool {
+    const ET_CORE: u16 = 4;
+    let e_type = &file[16..18];
+    file.starts_with(b"\x7fELF") && e_type == ET_CORE.to_ne_bytes()
+}
+
 pub fn hang_signal_abrt_leaves_core_file() {
-    let folder = Scratch::new("core");
-    let program = program(1500, &["hang", "stop"]).envs(&[("SAM_HANG_SIGNAL", "ABRT")]);
-    let outcome = with_cores(program, &folder).expect_instances(2);
-    assert!(
-        outcome.logged("lost")[0].contains("SIGABRT (core requested)"),
-        "{outcome}"
-    );
-    let cores: Vec<_> = fs::read_dir(&folder.0)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    let core = fs::read(&cores[0]).unwrap();
-    // Bytes 16 and 17 of an ELF header hold the type, here ET_CORE (elf(5)).
-    assert!(
-        core.starts_with(b"\x7fELF") && core[16..18] == 4_u16.to_ne_bytes(),
-        "{:?}",
-        &core[..20]
-    );
+    let directory = Scratch::new("core");
+    let program = supervised(1500, &["hang", "stop"]).envs(&[("SAM_HANG_SIGNAL", "ABRT")]);
+
+    let outcome = with_core_files(program, &directory).expect_instances(2);
+
+    let lost = outcome.logged("lost")[0];
+    assert!(lost.contains("SIGABRT (core requested)"), "{outcome}");
+    let mut entries = fs::read_dir(&directory.0).unwrap();
+    let entry = entries.next().expect("a core file").unwrap();
+    let core = fs::read(entry.path()).unwrap();
+    assert!(is_core_file(&core), "{:?}", &core[..20]);
 }
 
 pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
-    let program = program(1500, &["ignore ABRT; hang", "stop"]);
-    let program = program
+    let running = supervised(1500, &["ignore ABRT; hang", "stop"])
         .envs(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")])
         .start();
-    program.wait_for_stderr("sent SIGABRT");
-    let sent = Instant::now();
-    program.wait_for_stderr("sent SIGKILL");
-    let waited = sent.elapsed();
-    let outcome = program.expect_instances(2);
-    assert_eq!(
-        outcome.log_events()[1..6],
-        ["warned", "diagnosis", "killed", "killed", "lost"],
-        "{outcome}"
-    );
-    // The test allows 1500 ms less than the grace, because it may have read the first line late.
+
+    running.wait_for_stderr("sent SIGABRT");
+    let aborted_at = Instant::now();
+    running.wait_for_stderr("sent SIGKILL");
+    let grace = aborted_at.elapsed();
+    let outcome = running.expect_instances(2);
+
+    let expected = ["warned", "diagnosis", "killed", "killed", "lost"];
+    assert_eq!(outcome.log_events()[1..6], expected, "{outcome}");
+    // Half the grace period is enough, because the test may have read the first line late.
     assert!(
-        waited >= Duration::from_millis(1500),
-        "killed {waited:?} after SIGABRT"
+        grace >= Duration::from_millis(1500),
+        "killed {grace:?} after SIGABRT"
     );
 }
 
-/// A crash whose core file takes long is neither a silence nor a hang. The log tells the signal of the crash.
-pub fn core_dump_has_its_own_time_and_is_cut_short_after_it() {
-    let folder = Scratch::new("huge");
-    let hang = ["warned", "diagnosis", "killed", "dying", "killed", "lost"];
-    for (end, signal, steps) in [
-        ("raise SEGV", "SIGSEGV", &hang[3..]),
-        ("hang", "SIGABRT", &hang),
-    ] {
-        let program = program(1000, &[&format!("space; {end}"), "stop"]);
-        let variables = [
-            ("SAM_HANG_SIGNAL", "ABRT"),
-            ("SAM_HANG_GRACE", "500"),
-            ("SAM_CORE_GRACE", "1500"),
-        ];
-        let outcome = with_cores(program.envs(&variables), &folder).expect_instances(2);
-        assert_eq!(outcome.log_events()[1..=steps.len()], *steps, "{outcome}");
-        let cause = format!("died of {signal} (core requested)");
+/// A slow core dump does not count as a hang, and the log names the signal that caused the dump.
+pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
+    let directory = Scratch::new("huge");
+    let settings = [
+        ("SAM_HANG_SIGNAL", "ABRT"),
+        ("SAM_HANG_GRACE", "500"),
+        ("SAM_CORE_GRACE", "1500"),
+    ];
+    let after_crash = vec!["dying", "killed", "lost"];
+    let after_hang = vec!["warned", "diagnosis", "killed", "dying", "killed", "lost"];
+
+    let cases = [
+        ("space; raise SEGV", "SIGSEGV", after_crash),
+        ("space; hang", "SIGABRT", after_hang),
+    ];
+    for (script, fatal_signal, events) in cases {
+        let program = supervised(1000, &[script, "stop"]).envs(&settings);
+
+        let outcome = with_core_files(program, &directory).expect_instances(2);
+
+        assert_eq!(outcome.log_events()[1..=events.len()], events, "{outcome}");
+        let cause = format!("died of {fatal_signal} (core requested)");
         assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
 }
 
-/// Starts a program that is healthy until SIGUSR1, and then hangs. Returns it and a debugger that watches its instance
-/// until it is dropped.
-fn start_traced(variables: &[(&str, &str)]) -> (Running, Running) {
-    require(&[Ability::Tracing]);
-    let waits = "on USR1 { say hangs; silence }; say # ready; beat; sleep";
-    let program = program(1500, &[waits, "stop"]).envs(variables).start();
-    program.wait_for("# ready");
-    let pid = program.instance(1);
-    let tracer = Running::start_with_one_pipe(command_of(&[
-        "strace",
-        "-qq",
-        "-o",
-        "/dev/null",
-        "-p",
-        &pid,
-    ]));
-    wait_until("strace", || {
-        Process::of(&pid).status("TracerPid") == tracer.pid().to_string()
+/// Starts a program that is healthy until it receives SIGUSR1, and then hangs.
+fn start_hanging_on_sigusr1(variables: &[(&str, &str)]) -> Running {
+    let script = "on USR1 { say hangs; silence }; say # ready; beat; sleep";
+    let running = supervised(1500, &[script, "stop"]).envs(variables).start();
+    running.wait_for("# ready");
+    running
+}
+
+/// Attaches strace to a process. Dropping the result detaches it.
+fn attach_tracer(pid: &str) -> Running {
+    let strace = command_of(&["strace", "-qq", "-o", "/dev/null", "-p", pid]);
+    let tracer = Running::start_with_one_pipe(strace);
+    wait_until("strace to attach", || {
+        Process::of(pid).status("TracerPid") == tracer.pid().to_string()
     });
-    (program, tracer)
+    tracer
 }
 
 pub fn debug_hold_suspends_health_checks_of_traced_instance() {
-    let (program, tracer) = start_traced(&[("SAM_DEBUG_HOLD", "1")]);
-    program.wait_for_log_event("held");
-    signal(program.instance(1), SIGUSR1);
-    program.wait_for("hangs");
-    // Far more than the two intervals after which the supervisor would kill the instance.
+    require(&[Ability::Tracing]);
+    let running = start_hanging_on_sigusr1(&[("SAM_DEBUG_HOLD", "1")]);
+    let tracer = attach_tracer(&running.instance(1));
+    running.wait_for_log_event("held");
+
+    signal(running.instance(1), SIGUSR1);
+    running.wait_for("hangs");
+    // Without the hold, the supervisor would kill the instance after two intervals, or 3 s.
     thread::sleep(Duration::from_secs(6));
     drop(tracer);
-    let outcome = program.finish(TEST_TIMEOUT);
+
+    let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
-    assert_eq!(
-        outcome.log_events()[1..6],
-        ["held", "released", "warned", "diagnosis", "killed"],
-        "{outcome}"
-    );
+    let expected = ["held", "released", "warned", "diagnosis", "killed"];
+    assert_eq!(outcome.log_events()[1..6], expected, "{outcome}");
 }
 
 pub fn traced_hung_instance_is_killed_without_debug_hold() {
-    let (program, _tracer) = start_traced(&[]);
-    signal(program.instance(1), SIGUSR1);
-    program
-        .finish(TEST_TIMEOUT)
-        .expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
+    require(&[Ability::Tracing]);
+    let running = start_hanging_on_sigusr1(&[]);
+    let _tracer = attach_tracer(&running.instance(1));
+
+    signal(running.instance(1), SIGUSR1);
+
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
 }

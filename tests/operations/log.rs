@@ -1,411 +1,363 @@
-//! The destinations of the log.
+//! The destinations of the log, and the format of its lines in each.
+
+pub mod full;
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
+use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::{iter, net::Shutdown, sync::mpsc, thread};
 
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::sys::socket::{getsockopt, sockopt};
+use libc::{LOG_DAEMON, LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING};
 use nix::sys::{signal::Signal::SIGKILL, stat::fstat};
-use nix::unistd::pipe2;
+use nix::{fcntl::OFlag, unistd::pipe2};
 
-use super::{chrooted, fails_at_once, inside, journal, program, syslog};
-use crate::common::{
-    Process, Program, Running, Status::Exit, TEST_TIMEOUT, eventually, lines_until, signal,
-};
-use crate::common::{log::event_of, tools::Scratch};
+use super::chroot::{chrooted, journal_in, path_in, syslog_in};
+use super::programs::{CALL_FAILED, supervised};
+use crate::common::{Process, Program, Status::Exit, TEST_TIMEOUT, eventually, signal};
+use crate::common::{daemon::Daemon, log::event_of, tools::Scratch};
 
-fn message_id(step: &str) -> &'static str {
-    &include_str!("../../docs/log.md")
-        .split_once(&format!("| `{step}` | "))
-        .expect(step)
-        .1[..32]
+#[track_caller]
+fn assert_received_nothing(daemon: &Daemon) {
+    let messages = daemon.unread();
+    assert!(messages.is_empty(), "{messages:#?}");
 }
 
-/// Returns the priority and the step of a line for syslog: `<PRIORITY>Nov 22 04:05:06 steps[PID]: sam: ..`
-fn parse(record: &str, supervisor: u32) -> (u32, &'static str) {
-    let (priority, rest) = record
-        .strip_prefix('<')
-        .and_then(|rest| rest.split_once('>'))
-        .expect(record);
-    let is_date = rest
-        .bytes()
-        .zip("Nov 22 04:05:06 ".bytes())
-        .all(|(byte, model)| match model {
-            b'0'..=b'9' => byte.is_ascii_digit() || byte == b' ',
-            b'A'..=b'z' => byte.is_ascii_alphabetic(),
-            _ => byte == model,
-        });
-    assert!(
-        is_date && rest[16..].starts_with(&format!("steps[{supervisor}]: sam: ")),
-        "{record:?}"
-    );
-    (priority.parse().expect("a number"), event_of(record))
+/// Returns `true` if `text` has the form of a syslog timestamp.
+fn is_timestamp(text: &str) -> bool {
+    const MODEL: &str = "Nov 22 04:05:06 ";
+    text.chars().zip(MODEL.chars()).all(|(actual, model)| {
+        if model.is_ascii_digit() {
+            actual.is_ascii_digit() || actual == ' '
+        } else if model.is_ascii_alphabetic() {
+            actual.is_ascii_alphabetic()
+        } else {
+            actual == model
+        }
+    })
+}
+
+/// Checks that a syslog record has the form `<PRIORITY>Nov 22 04:05:06 steps[PID]: sam: ...` and
+/// the facility LOG_DAEMON. Returns its level and its log event.
+fn parse_syslog(record: &str, supervisor: u32) -> (i32, &'static str) {
+    let rest = record.strip_prefix('<').expect(record);
+    let (priority, rest) = rest.split_once('>').expect(record);
+    let (timestamp, message) = rest.split_at("Nov 22 04:05:06 ".len());
+
+    assert!(is_timestamp(timestamp), "{record:?}");
+    let tag = format!("steps[{supervisor}]: sam: ");
+    assert!(message.starts_with(&tag), "{record:?}");
+
+    let priority: i32 = priority.parse().expect("a number");
+    let level = priority & libc::LOG_PRIMASK;
+    assert_eq!(priority, LOG_DAEMON | level, "{record:?}");
+    (level, event_of(record))
 }
 
 pub fn lines_for_syslog_have_date_name_and_priority() {
-    let folder = Scratch::new("syslog");
-    let (syslog, journal) = (syslog(&folder), journal(&folder));
-    let program = chrooted(&folder, program(1500, &["raise KILL", "hang", "stop"])).start();
-    let supervisor = program.pid();
-    let outcome = program.expect_instances(3);
-    assert!(
-        outcome.stderr_lines().is_empty() && journal.unread().is_empty(),
-        "{outcome}"
-    );
-    let (priorities, steps): (Vec<_>, Vec<_>) = syslog
+    let root = Scratch::new("syslog");
+    let syslog = syslog_in(&root);
+    let journal = journal_in(&root);
+
+    let running = chrooted(&root, supervised(1500, &["raise KILL", "hang", "stop"])).start();
+    let supervisor = running.pid();
+    let outcome = running.expect_instances(3);
+
+    assert!(outcome.stderr_lines().is_empty(), "{outcome}");
+    assert_received_nothing(&journal);
+    let records: Vec<_> = syslog
         .unread()
         .iter()
-        .map(|line| parse(line, supervisor))
-        .unzip();
-    assert_eq!(
-        steps,
-        [
-            "started",
-            "lost",
-            "restarted",
-            "warned",
-            "killed",
-            "lost",
-            "restarted",
-            "stopped"
-        ]
+        .map(|record| parse_syslog(record, supervisor))
+        .collect();
+    let expected = [
+        (LOG_INFO, "started"),
+        (LOG_ERR, "lost"),
+        (LOG_NOTICE, "restarted"),
+        (LOG_WARNING, "warned"),
+        (LOG_ERR, "killed"),
+        (LOG_ERR, "lost"),
+        (LOG_NOTICE, "restarted"),
+        (LOG_INFO, "stopped"),
+    ];
+    assert_eq!(records, expected);
+}
+
+/// Returns the MESSAGE_ID that docs/log.md gives for a log event.
+fn documented_message_id(event: &str) -> &'static str {
+    const ID_LENGTH: usize = 32;
+    let documentation = include_str!("../../docs/log.md");
+    let row_start = format!("| `{event}` | ");
+    let (_, rest) = documentation.split_once(&row_start).expect(event);
+    &rest[..ID_LENGTH]
+}
+
+/// Returns the fields that follow MESSAGE in a journal entry. `details` lists the fields that are
+/// specific to the event, separated by spaces and without their prefix `SAM_`.
+fn journal_fields(instance: u32, pid: i64, level: i32, event: &str, details: &str) -> String {
+    let mut fields = format!(
+        "PRIORITY={level}\n\
+         SYSLOG_FACILITY=3\n\
+         SYSLOG_IDENTIFIER=steps\n\
+         MESSAGE_ID={}\n\
+         SAM_STEP={event}\n\
+         SAM_INSTANCE={instance}\n\
+         SAM_PID={pid}\n",
+        documented_message_id(event)
     );
-    assert_eq!(priorities, [30, 27, 29, 28, 27, 27, 29, 30]);
+    for detail in details.split_whitespace() {
+        fields += &format!("SAM_{detail}\n");
+    }
+    fields
 }
 
 pub fn lines_in_the_journal_have_fields() {
-    let folder = Scratch::new("journal");
-    let (syslog, journal) = (syslog(&folder), journal(&folder));
-    let program = chrooted(&folder, program(1500, &["exit 3", "hang", "stop"]))
-        .envs(&[("SAM_LOG", "journal")]);
-    let outcome = program.expect_instances(3);
-    assert!(
-        outcome.stderr_lines().is_empty() && syslog.unread().is_empty(),
-        "{outcome}"
-    );
+    let root = Scratch::new("journal");
+    let syslog = syslog_in(&root);
+    let journal = journal_in(&root);
+    let program = chrooted(&root, supervised(1500, &["exit 3", "hang", "stop"]));
+
+    let outcome = program.envs(&[("SAM_LOG", "journal")]).expect_instances(3);
+
+    assert!(outcome.stderr_lines().is_empty(), "{outcome}");
+    assert_received_nothing(&syslog);
+
     let version = env!("CARGO_PKG_VERSION");
+    let settings = format!("POLICY=restart INTERVAL_MS=1500 VERSION={version}");
     let expected = [
-        (
-            1,
-            6,
-            "started",
-            &*format!("POLICY=restart INTERVAL_MS=1500 VERSION={version}"),
-        ),
-        (1, 3, "lost", "REASON=exited EXIT_STATUS=3"),
-        (2, 5, "restarted", ""),
-        (2, 4, "warned", "REASON=silent SIGNAL=SIGTERM"),
-        (2, 3, "killed", "REASON=silent SIGNAL=SIGKILL"),
-        (2, 3, "lost", "REASON=silent SIGNAL=SIGKILL CORE=0"),
-        (3, 5, "restarted", ""),
-        (3, 6, "stopped", "REASON=exited EXIT_STATUS=0"),
+        // instance, level, event, details
+        (1, LOG_INFO, "started", settings.as_str()),
+        (1, LOG_ERR, "lost", "REASON=exited EXIT_STATUS=3"),
+        (2, LOG_NOTICE, "restarted", ""),
+        (2, LOG_WARNING, "warned", "REASON=silent SIGNAL=SIGTERM"),
+        (2, LOG_ERR, "killed", "REASON=silent SIGNAL=SIGKILL"),
+        (2, LOG_ERR, "lost", "REASON=silent SIGNAL=SIGKILL CORE=0"),
+        (3, LOG_NOTICE, "restarted", ""),
+        (3, LOG_INFO, "stopped", "REASON=exited EXIT_STATUS=0"),
     ];
     let entries = journal.unread();
     assert_eq!(entries.len(), expected.len(), "{entries:#?}");
-    for (entry, (instance, priority, step, fields)) in entries.iter().zip(expected) {
+    for (entry, (instance, level, event, details)) in entries.iter().zip(expected) {
         let pid = outcome.note(&format!("pid of {instance}"));
-        let fields: String = fields
-            .split_whitespace()
-            .map(|field| format!("SAM_{field}\n"))
-            .collect();
-        let fields = format!(
-            "PRIORITY={priority}\nSYSLOG_FACILITY=3\nSYSLOG_IDENTIFIER=steps\nMESSAGE_ID={}\nSAM_STEP={step}\n\
-             SAM_INSTANCE={instance}\nSAM_PID={pid}\n{fields}",
-            message_id(step)
-        );
-        let (message, rest) = entry.split_once('\n').expect("lines");
-        assert!(
-            message.starts_with("MESSAGE=sam: ") && rest == fields,
-            "expected {fields}, got {entry}"
-        );
+        let (message, fields) = entry.split_once('\n').expect("several lines");
+        assert!(message.starts_with("MESSAGE=sam: "), "{entry}");
+        assert_eq!(fields, journal_fields(instance, pid, level, event, details));
     }
 }
 
-pub fn absent_log_does_not_disturb_and_stderr_gets_only_what_went_wrong() {
-    for (route, steps) in [
-        ("syslog", &[][..]),
-        ("journal", &[]),
-        ("off", &[]),
-        ("auto", &["lost"]),
-    ] {
-        let folder = Scratch::new("absent");
-        let daemon = (route == "off").then(|| syslog(&folder));
-        let program = chrooted(&folder, program(0, &["exit 3", "stop"]));
-        let outcome = program.envs(&[("SAM_LOG", route)]).expect_instances(2);
-        assert!(
-            outcome.log_events() == steps && outcome.stderr_lines().len() == steps.len(),
-            "{outcome}"
-        );
-        assert!(daemon.is_none_or(|daemon| daemon.unread().is_empty()));
+pub fn absent_log_daemon_is_harmless_and_stderr_gets_only_failures() {
+    let cases = [
+        ("syslog", vec![]),
+        ("journal", vec![]),
+        ("off", vec![]),
+        ("auto", vec!["lost"]),
+    ];
+    for (destination, events_on_stderr) in cases {
+        let root = Scratch::new("absent");
+        // With SAM_LOG=off, even a daemon that is listening must receive nothing.
+        let syslog = (destination == "off").then(|| syslog_in(&root));
+        let program = chrooted(&root, supervised(0, &["exit 3", "stop"]));
+
+        let outcome = program
+            .envs(&[("SAM_LOG", destination)])
+            .expect_instances(2);
+
+        let line_count = outcome.stderr_lines().len();
+        assert_eq!(outcome.log_events(), events_on_stderr, "{outcome}");
+        assert_eq!(line_count, events_on_stderr.len(), "{outcome}");
+        if let Some(syslog) = syslog {
+            assert_received_nothing(&syslog);
+        }
     }
-}
-
-/// The number of restarts in a storm. More lines than the kernel keeps for a log that is full.
-const STORM: usize = 300;
-
-/// Checks a log that was full during a storm: each line is received or counted as lost. Taking `first` out of the log has
-/// made room, so the lines about one more restart report the lost ones.
-fn expect_all_lines_accounted_for(
-    program: &Running,
-    first: Vec<String>,
-    rest: impl Iterator<Item = String>,
-) {
-    signal(program.instance(STORM + 1), SIGKILL);
-    let lines = lines_until(
-        first.into_iter().chain(rest),
-        &format!("restarted as instance {} ", STORM + 2),
-    );
-    let (reports, received): (Vec<_>, Vec<_>) = lines
-        .iter()
-        .partition(|line| event_of(line) == "lines-lost");
-    let number = |line: &String| {
-        line.split_once(" line")?
-            .0
-            .rsplit(' ')
-            .next()?
-            .parse::<usize>()
-            .ok()
-    };
-    let lost: usize = reports.into_iter().filter_map(number).sum();
-    assert!(lost > 0, "the log reports no lost line: {lines:#?}");
-    // The first line, and two for each restart.
-    assert_eq!(received.len() + lost, 1 + 2 * (STORM + 1), "{lines:#?}");
-}
-
-pub fn full_syslog_socket_does_not_delay_supervisor() {
-    let folder = Scratch::new("full");
-    let syslog = syslog(&folder);
-    let program = chrooted(&folder, fails_at_once(STORM, "hang")).start();
-    program.instance(STORM + 1);
-    let rest = iter::from_fn(|| syslog.receive(TEST_TIMEOUT)).map(|(line, _)| line);
-    expect_all_lines_accounted_for(&program, syslog.unread(), rest);
-}
-
-/// Returns the lines of a file, until none arrives for `TEST_TIMEOUT`.
-fn lines_of(file: File) -> impl Iterator<Item = String> {
-    let (sender, receiver) = mpsc::channel();
-    thread::spawn(move || {
-        BufReader::new(file)
-            .lines()
-            .try_for_each(|line| sender.send(line.unwrap()))
-    });
-    iter::from_fn(move || receiver.recv_timeout(TEST_TIMEOUT).ok())
-}
-
-pub fn full_stderr_does_not_delay_supervisor() {
-    let (ours, theirs) = UnixStream::pair().unwrap();
-    for (reader, stderr) in [
-        pipe2(OFlag::O_CLOEXEC).unwrap(),
-        (ours.into(), theirs.into()),
-    ] {
-        let (mut reader, mut stderr) = (File::from(reader), File::from(stderr));
-        fcntl(&stderr, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).unwrap();
-        let filled = (0..).take_while(|_| stderr.write_all(b"x").is_ok()).count();
-        fcntl(&stderr, FcntlArg::F_SETFL(OFlag::empty())).unwrap();
-        let program = fails_at_once(STORM, "hang").start_with_stderr(&stderr);
-        program.instance(STORM + 1);
-        reader.read_exact(&mut vec![0; filled]).unwrap();
-        let mut lines = lines_of(reader);
-        // The supervisor has room only when the log writer has taken some lines.
-        expect_all_lines_accounted_for(&program, lines.by_ref().take(10).collect(), lines);
-    }
-}
-
-pub fn instance_that_holds_the_pipe_of_stderr_is_killed_and_restarted() {
-    Program::named("hold_log").expect_instances(2);
 }
 
 pub fn closed_reader_of_stderr_does_not_disturb_supervision() {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC).unwrap();
     drop(reader);
-    program(0, &["exit 3", "stop"])
-        .start_with_stderr(&writer)
-        .expect_instances(2);
+
+    let running = supervised(0, &["exit 3", "stop"]).start_with_stderr(&writer);
+
+    running.expect_instances(2);
 }
 
 pub fn log_lines_in_file_do_not_overwrite_lines_of_the_program() {
-    let folder = Scratch::new("file");
-    let path = folder.path("errors");
+    let directory = Scratch::new("file");
+    let path = directory.path("errors");
     let mut file = File::create(&path).unwrap();
+
     writeln!(file, "written before").unwrap();
-    program(0, &["exit 3", "stop"])
-        .start_with_stderr(&file)
-        .expect_instances(2);
+    let running = supervised(0, &["exit 3", "stop"]).start_with_stderr(&file);
+    running.expect_instances(2);
     writeln!(file, "written after").unwrap();
+
     let text = fs::read_to_string(&path).unwrap();
-    assert!(
-        text.starts_with("written before\nsam[") && text.ends_with("\nwritten after\n"),
-        "{text}"
-    );
+    assert!(text.starts_with("written before\nsam["), "{text}");
+    assert!(text.ends_with("\nwritten after\n"), "{text}");
     assert_eq!(text.lines().count(), 6, "{text}");
 }
 
 pub fn instance_has_no_descriptor_of_the_log() {
-    let folder = Scratch::new("descriptors");
-    let _syslog = syslog(&folder);
-    let program = chrooted(&folder, program(0, &["exit 3", "hang"])).start();
+    let root = Scratch::new("descriptors");
+    let _syslog = syslog_in(&root);
+    let running = chrooted(&root, supervised(0, &["exit 3", "hang"])).start();
+
     let mut others = Vec::new();
-    for (_, file) in Process::of(program.instance(2)).descriptors() {
+    for (_, file) in Process::of(running.instance(2)).descriptors() {
         if !(file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null") {
             others.push(file);
         }
     }
 
     // What remains is the one socket by which sam_finalize wakes the supervisor.
-    assert!(
-        matches!(&others[..], [file] if file.starts_with("socket:")),
-        "{others:?}"
-    );
+    assert_eq!(others.len(), 1, "{others:?}");
+    assert!(others[0].starts_with("socket:"), "{others:?}");
 }
 
-/// Returns the records of a connection, each ended by a NUL byte.
-fn records(connection: &UnixStream) -> impl Iterator<Item = String> {
-    BufReader::new(connection)
-        .split(0)
-        .map(|record| String::from_utf8(record.expect("a record")).unwrap())
-}
-
-/// Waits for a connection to the daemon and accepts it.
-fn accept(daemon: &UnixListener) -> UnixStream {
-    daemon.set_nonblocking(true).unwrap();
-    let connection = eventually("a connection to the syslog socket", || {
-        Some(daemon.accept().ok()?.0)
-    });
+/// Waits for a connection to a syslog stream socket, and accepts it.
+fn accept(syslog: &UnixListener) -> UnixStream {
+    syslog.set_nonblocking(true).unwrap();
+    let (connection, _) = eventually("a connection to the syslog socket", || syslog.accept().ok());
     connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     connection
 }
 
+/// Returns the NUL-terminated records of a syslog connection.
+fn records(connection: &UnixStream) -> impl Iterator<Item = String> {
+    BufReader::new(connection)
+        .split(b'\0')
+        .map(|record| String::from_utf8(record.expect("a record")).unwrap())
+}
+
 pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
-    let folder = Scratch::new("stream");
-    let daemon = UnixListener::bind(inside(&folder, "/dev/log")).unwrap();
-    let program = chrooted(&folder, program(0, &["exit 3", "hang", "stop"])).start();
-    let supervisor = program.pid();
-    let connection = accept(&daemon);
-    let first: Vec<_> = records(&connection)
-        .take(3)
-        .map(|record| parse(&record, supervisor))
-        .collect();
-    assert_eq!(first, [(30, "started"), (27, "lost"), (29, "restarted")]);
+    let root = Scratch::new("stream");
+    let syslog = UnixListener::bind(path_in(&root, "/dev/log")).unwrap();
+    let running = chrooted(&root, supervised(0, &["exit 3", "hang", "stop"])).start();
+    let supervisor = running.pid();
+    let parse = |record: String| parse_syslog(&record, supervisor);
+
+    let connection = accept(&syslog);
+    let before: Vec<_> = records(&connection).take(3).map(parse).collect();
+    let expected = [
+        (LOG_INFO, "started"),
+        (LOG_ERR, "lost"),
+        (LOG_NOTICE, "restarted"),
+    ];
+    assert_eq!(before, expected);
+
     // close(2) is not enough while a child of another test has a copy of the descriptor.
     connection.shutdown(Shutdown::Both).unwrap();
     drop(connection);
-    signal(program.instance(2), SIGKILL);
-    program.expect_instances(3);
-    let rest: Vec<_> = records(&accept(&daemon))
-        .map(|record| parse(&record, supervisor))
-        .collect();
-    assert_eq!(rest, [(27, "lost"), (29, "restarted"), (30, "stopped")]);
+    signal(running.instance(2), SIGKILL);
+    running.expect_instances(3);
+
+    let after: Vec<_> = records(&accept(&syslog)).map(parse).collect();
+    let expected = [
+        (LOG_ERR, "lost"),
+        (LOG_NOTICE, "restarted"),
+        (LOG_INFO, "stopped"),
+    ];
+    assert_eq!(after, expected);
 }
 
-pub fn full_syslog_stream_does_not_delay_supervisor() {
-    let folder = Scratch::new("stream-full");
-    let daemon = UnixListener::bind(inside(&folder, "/dev/log")).unwrap();
-    // More than the connection takes while the daemon does not read: a line needs 512 bytes at least, a restart logs two.
-    let restarts = getsockopt(&daemon, sockopt::SndBuf).unwrap() / 512;
-    chrooted(&folder, fails_at_once(restarts, "stop")).expect_instances(restarts + 1);
-    let received = records(&accept(&daemon)).count();
-    assert!(
-        (1..2 * restarts).contains(&received),
-        "the daemon received {received} records"
-    );
-}
-
-/// Runs a program whose standard error is a pipe that JOURNAL_STREAM names. Returns what the pipe received.
-fn run_with_journal_stream(folder: &Scratch, limit: &str, code: i32) -> Vec<String> {
+/// Runs a program with one restart, whose standard error is a pipe that JOURNAL_STREAM identifies
+/// as the journal. Returns the lines that the pipe received.
+fn run_with_journal_stream(root: &Scratch, restart_limit: &str, exit_code: i32) -> Vec<String> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC).unwrap();
     let stat = fstat(&writer).unwrap();
-    let stream = format!("{}:{}", stat.st_dev, stat.st_ino);
-    let program = chrooted(folder, program(0, &["exit 3", "stop"]));
-    let program = program.envs(&[("JOURNAL_STREAM", &stream), ("SAM_RESTART_LIMIT", limit)]);
+    let device_and_inode = format!("{}:{}", stat.st_dev, stat.st_ino);
+    let program = chrooted(root, supervised(0, &["exit 3", "stop"])).envs(&[
+        ("JOURNAL_STREAM", &device_and_inode),
+        ("SAM_RESTART_LIMIT", restart_limit),
+    ]);
+
     let outcome = program.start_with_stderr(&writer).finish(TEST_TIMEOUT);
     drop(writer);
-    assert_eq!(outcome.ended, Exit(code), "{outcome}");
-    BufReader::new(File::from(reader))
-        .lines()
-        .map(Result::unwrap)
-        .collect()
+    assert_eq!(outcome.ended, Exit(exit_code), "{outcome}");
+
+    let lines = BufReader::new(File::from(reader)).lines();
+    lines.map(Result::unwrap).collect()
 }
 
 pub fn log_goes_to_the_journal_if_stderr_does() {
-    let steps = ["started", "lost", "restarted", "stopped"];
-    let folder = Scratch::new("stream-journal");
-    let (syslog, journal) = (syslog(&folder), journal(&folder));
-    assert_eq!(run_with_journal_stream(&folder, "5/60", 0), [""; 0]);
-    assert_eq!(syslog.unread(), [""; 0]);
-    let entries = journal.unread();
-    let has_step = |(entry, step): (&String, &str)| entry.contains(&format!("SAM_STEP={step}\n"));
-    assert!(
-        entries.len() == 4 && entries.iter().zip(steps).all(has_step),
-        "{entries:#?}"
-    );
+    let expected = [
+        (LOG_INFO, "started"),
+        (LOG_ERR, "lost"),
+        (LOG_NOTICE, "restarted"),
+        (LOG_INFO, "stopped"),
+    ];
 
-    // The socket of the journal is hidden, but the stream is not.
-    let folder = Scratch::new("stream-alone");
-    let lines = run_with_journal_stream(&folder, "5/60", 0);
-    let expected = ["<6>sam: ", "<3>sam: ", "<5>sam: ", "<6>sam: "]
-        .into_iter()
-        .zip(steps);
-    assert!(
-        lines
-            .iter()
-            .map(|line| (&line[..8], event_of(line)))
-            .eq(expected),
-        "{lines:#?}"
-    );
+    // The library prefers the journal's socket, which supports fields.
+    let root = Scratch::new("stream-journal");
+    let syslog = syslog_in(&root);
+    let journal = journal_in(&root);
+    let lines = run_with_journal_stream(&root, "5/60", 0);
+    assert!(lines.is_empty(), "{lines:#?}");
+    assert_received_nothing(&syslog);
+    let entries = journal.unread();
+    assert_eq!(entries.len(), expected.len(), "{entries:#?}");
+    for (entry, (_, event)) in entries.iter().zip(expected) {
+        assert!(entry.contains(&format!("SAM_STEP={event}\n")), "{entry}");
+    }
+
+    // Without the socket, it writes to the stream, with the level as a prefix.
+    let root = Scratch::new("stream-alone");
+    let lines = run_with_journal_stream(&root, "5/60", 0);
+    assert_eq!(lines.len(), expected.len(), "{lines:#?}");
+    for (line, (level, event)) in lines.iter().zip(expected) {
+        assert!(line.starts_with(&format!("<{level}>sam: ")), "{line}");
+        assert_eq!(event_of(line), event, "{line}");
+    }
 }
 
-/// journald finds the unit of a datagram by the pid, and would find none for a process that has ended.
-pub fn malformed_variable_is_told_on_stderr_if_the_journal_reads_it() {
-    let folder = Scratch::new("stream-malformed");
-    let journal = journal(&folder);
-    let lines = run_with_journal_stream(&folder, "often", 99);
+/// journald looks up the unit of a datagram by the sender's pid, which fails if the sender has
+/// already exited.
+pub fn malformed_variable_is_reported_on_stderr_if_the_journal_reads_it() {
+    let root = Scratch::new("stream-malformed");
+    let journal = journal_in(&root);
+
+    let lines = run_with_journal_stream(&root, "often", CALL_FAILED);
+
     let [line] = &lines[..] else {
         panic!("expected one line: {lines:#?}")
     };
-    assert!(
-        line.starts_with("<3>sam: ") && line.contains("SAM_RESTART_LIMIT"),
-        "{line}"
-    );
-    assert_eq!(journal.unread(), [""; 0]);
+    assert!(line.starts_with(&format!("<{LOG_ERR}>sam: ")), "{line}");
+    assert!(line.contains("SAM_RESTART_LIMIT"), "{line}");
+    assert_received_nothing(&journal);
 }
 
-pub fn log_goes_to_no_file_that_the_program_has_opened_as_stderr() {
+pub fn log_is_not_written_to_a_file_that_reuses_descriptor_2() {
+    let root = Scratch::new("taken");
     let program = Program::steps(&[
         "close 2 2; files 1; initialize 0; register; start",
         "raise KILL",
         "file; stop",
     ]);
-    let folder = Scratch::new("taken");
-    chrooted(&folder, program)
-        .run()
-        .expect(Exit(0), &["instance 1", "instance 2", "the file is empty"]);
+
+    let outcome = chrooted(&root, program).run();
+
+    outcome.expect(Exit(0), &["instance 1", "instance 2", "the file is empty"]);
 }
 
-pub fn supervisor_leaves_the_number_of_a_closed_standard_error_free() {
-    let closed = ["sh", "-c", r#"exec "$@" 2>&-"#, "sh"];
-    let program = program(0, &["settle; say settled; hang"])
-        .wrapped_by(&closed)
-        .start();
-    // Until it sleeps, the supervisor may open a file for a moment, or not have opened its descriptors yet.
-    program.wait_for("settled");
-    let path = format!("/proc/{}/fd/2", program.pid());
-    assert!(
-        fs::read_link(&path).is_err(),
-        "{path} is {:?}",
-        fs::read_link(&path)
-    );
+pub fn supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed() {
+    let without_stderr = ["sh", "-c", r#"exec "$@" 2>&-"#, "sh"];
+    let program = supervised(0, &["settle; say settled; hang"]).wrapped_by(&without_stderr);
+
+    // Until the supervisor sleeps, it may have a file open briefly, or still be opening its own.
+    let running = program.start();
+    running.wait_for("settled");
+
+    let target = fs::read_link(format!("/proc/{}/fd/2", running.pid()));
+    assert!(target.is_err(), "descriptor 2 is {target:?}");
 }
 
-pub fn threads_that_stay_in_the_supervisor_are_counted_once() {
-    let outcome = Program::steps(&[
+pub fn threads_that_stay_in_the_supervisor_are_reported_once() {
+    let program = Program::steps(&[
         "initialize 0; thread sleep; register; start",
         "raise KILL",
         "stop",
-    ])
-    .expect_instances(2);
-    assert!(
-        outcome.logged("threads").len() == 1 && outcome.text().contains("1 thread "),
-        "{outcome}"
-    );
+    ]);
+
+    let outcome = program.expect_instances(2);
+
+    assert_eq!(outcome.logged("threads").len(), 1, "{outcome}");
+    assert!(outcome.text().contains("1 thread "), "{outcome}");
 }

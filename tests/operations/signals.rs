@@ -1,103 +1,171 @@
 //! Signals to the supervisor, and the processes that a dead instance leaves behind.
 
-use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use std::process;
 
-use super::{program, status::listed_when};
+use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGTERM, SIGUSR1};
+
+use super::programs::supervised;
+use super::status::query::{UNHEALTHY, wait_for_state};
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::machine::{Ability, require};
-use crate::common::{Program, TEST_TIMEOUT, signal};
+use crate::common::{Program, Running, TEST_TIMEOUT, signal};
+
+/// Starts a program with SIGINT and SIGQUIT ignored, as a shell script starts a background job.
+const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, "sh"];
 
 pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
-    // The sender waits for the end of the instance. The next one has no handlers at first, so a signal would kill it.
+    // A child sends the signals once the first instance has exited. The second instance installs
+    // its handlers late, so a signal that was forwarded too early would kill it.
     let program = Program::steps(&[
         "initialize 0; register",
-        "start; fork { orphan; kill supervisor USR1; kill supervisor 35 10; kill supervisor 35 20 }; exit 1",
-        "sleep 200; on USR1 say USR1; on 35 { value; set A }; start; await A; await A; stop; exit 3",
+        "start; \
+         fork { orphan; kill supervisor USR1; kill supervisor 35 10; kill supervisor 35 20 }; \
+         exit 1",
+        "sleep 200; on USR1 say USR1; on 35 { value; set A }; \
+         start; await A; await A; stop; exit 3",
     ]);
+
     let outcome = program.envs(&[("SAM_RESTART_DELAY", "3000")]).run();
-    let mut says = outcome.stdout_lines();
-    // The order between different signals is not promised.
-    says[2..].sort();
+
+    // The order of different signals is unspecified.
+    let mut lines = outcome.stdout_lines();
+    lines[2..].sort();
     let expected = ["instance 1", "instance 2", "USR1", "value 10", "value 20"];
-    assert!(outcome.ended == Exit(3) && says == expected, "{outcome}");
+    assert_eq!(lines, expected, "{outcome}");
+    assert_eq!(outcome.ended, Exit(3), "{outcome}");
+}
+
+/// Starts a program in the background, and waits until its first restart is being delayed.
+fn start_in_restart_delay(delay: &str) -> Running {
+    let running = supervised(0, &["exit 1", "stop"])
+        .envs(&[("SAM_RESTART_DELAY", delay)])
+        .wrapped_by(&IN_BACKGROUND)
+        .start();
+    running.wait_for_log_event("delayed");
+    running
+}
+
+pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
+    let running = start_in_restart_delay("600s");
+    signal(running.pid(), SIGTERM);
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(KilledBy(SIGTERM), &["instance 1"]);
+
+    let running = start_in_restart_delay("2s");
+    signal(running.pid(), SIGINT);
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(Exit(0), &["instance 1", "instance 2"]);
+}
+
+pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
+    let program = supervised(0, &["hang", "stop"]).wrapped_by(&IN_BACKGROUND);
+    let running = program.start();
+    running.instance(1);
+
+    // The supervisor handles SIGINT first, so it would log that before SIGUSR1 kills the instance.
+    signal(running.pid(), SIGINT);
+    signal(running.pid(), SIGUSR1);
+
+    let outcome = running.expect_instances(2);
+    assert!(outcome.logged("stopping").is_empty(), "{outcome}");
 }
 
 pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_status() {
-    let program = program(0, &["hang"]).start();
-    let pid = program.instance(1);
-    listed_when(&program, |one| one["state"] == "running");
-    signal(program.pid(), SIGTERM);
-    let line = program.wait_for_log_event("stopping");
-    assert!(
-        line.contains(&format!("from process {} ", std::process::id())),
-        "{line}"
-    );
-    let (one, code) = listed_when(&program, |one| one["state"] == "told to end");
-    assert_eq!((one["well"].as_bool(), code), (Some(false), 1), "{one}");
-    signal(program.pid(), SIGTERM);
-    signal(pid, SIGKILL);
-    let outcome = program.finish(TEST_TIMEOUT);
+    let running = supervised(0, &["hang"]).start();
+    let instance = running.instance(1);
+    wait_for_state(&running, "running");
+
+    signal(running.pid(), SIGTERM);
+
+    let line = running.wait_for_log_event("stopping");
+    let sender = format!("from process {} ", process::id());
+    assert!(line.contains(&sender), "{line}");
+    let shown = wait_for_state(&running, "told to end");
+    assert_eq!(shown.entry["well"], false, "{shown:?}");
+    assert_eq!(shown.exit_code, UNHEALTHY, "{shown:?}");
+
+    // A second SIGTERM is not logged again, and the instance is not restarted.
+    signal(running.pid(), SIGTERM);
+    signal(instance, SIGKILL);
+
+    let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(KilledBy(SIGKILL), &["instance 1"]);
     assert_eq!(outcome.logged("stopping").len(), 1, "{outcome}");
 }
 
 pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
-    let counts = Program::steps(&[
-        "on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
-                          await A; sleep 1000; exit 3",
-    ]);
-    let off = counts.clone().envs(&[("SAM_FORWARD_SIGNALS", "0")]);
-    // To the supervisor alone, and to its process group, which kill(2) takes as a negative pid.
-    for (program, sign) in [(&counts, 1), (&off, -1)] {
-        let program = program.start();
-        program.instance(1);
-        signal(sign * program.pid() as i32, SIGTERM);
-        program
-            .finish(TEST_TIMEOUT)
-            .expect(Exit(3), &["instance 1", "SIGTERM"]);
-    }
-    // The end is final also without forwarding.
-    let program = off.start();
-    let pid = program.instance(1);
-    signal(program.pid(), SIGTERM);
-    program.wait_for_log_event("stopping");
-    signal(pid, SIGKILL);
-    program
-        .finish(TEST_TIMEOUT)
-        .expect(KilledBy(SIGKILL), &["instance 1"]);
+    let script = "on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
+                  await A; sleep 1000; exit 3";
+    let forwarding = Program::steps(&[script]);
+    let not_forwarding = forwarding.clone().envs(&[("SAM_FORWARD_SIGNALS", "0")]);
+
+    // A signal to the supervisor is forwarded.
+    let running = forwarding.start();
+    running.instance(1);
+    signal(running.pid(), SIGTERM);
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(Exit(3), &["instance 1", "SIGTERM"]);
+
+    // Without forwarding, a signal to the process group arrives only once.
+    let running = not_forwarding.start();
+    running.instance(1);
+    let process_group = -(running.pid() as i32);
+    signal(process_group, SIGTERM);
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(Exit(3), &["instance 1", "SIGTERM"]);
+
+    // Without forwarding, a signal to the supervisor still prevents the next restart.
+    let running = not_forwarding.start();
+    let instance = running.instance(1);
+    signal(running.pid(), SIGTERM);
+    running.wait_for_log_event("stopping");
+    signal(instance, SIGKILL);
+    let outcome = running.finish(TEST_TIMEOUT);
+    outcome.expect(KilledBy(SIGKILL), &["instance 1"]);
 }
 
 pub fn kill_that_is_refused_is_logged_once() {
     require(&[Ability::OtherUser]);
+    // The supervisor runs as nobody, so it cannot signal the first instance while that is root.
     let program = Program::steps(&[
         "user 65534 0; ignore TERM; initialize 1000; register",
         "user 0; start; sleep 4000; user 65534; hang",
         "exit 3",
     ]);
+
     let outcome = program.run();
+
     outcome.expect(Exit(3), &["instance 1", "instance 2"]);
     assert_eq!(outcome.logged("refused").len(), 1, "{outcome}");
 }
 
-pub fn kill_group_ends_leftover_processes_before_next_instance() {
-    // Only SIGKILL ends the child and the orphan that the instance leaves. A process from before sam_register stays.
-    let program = "ignore TERM; fork sleep; initialize 0; register; start";
-    let leaves = "fork sleep; fork fork sleep; wait; exit 1";
-    // A warm spare is also a child of the supervisor, but no instance left it behind.
-    for (kill_group, standby, children, left) in
-        [("1", "0", 2, 1), ("1", "1", 3, 1), ("0", "0", 4, 3)]
-    {
-        let program = Program::steps(&[program, leaves, &format!("children {children}; stop")]);
-        let settings = [
-            ("SAM_KILL_GROUP", kill_group),
-            ("SAM_STANDBY", standby),
-            ("SAM_LOG", "off"),
-        ];
-        let outcome = program.envs(&settings).run();
-        assert_eq!(
-            (outcome.ended, outcome.left_behind.len()),
-            (Exit(0), left),
-            "{outcome}"
-        );
-    }
+/// Runs a program that forks a child before `sam_register`, and whose first instance leaves a child
+/// and an orphan. Only SIGKILL terminates these three.
+///
+/// The second instance exits when the supervisor has `children` children, including itself.
+/// Returns the number of processes that outlive the program.
+fn count_survivors(settings: &[(&str, &str)], children: usize) -> usize {
+    let program = Program::steps(&[
+        "ignore TERM; fork sleep; initialize 0; register; start",
+        "fork sleep; fork fork sleep; wait; exit 1",
+        &format!("children {children}; stop"),
+    ]);
+
+    let outcome = program.envs(settings).envs(&[("SAM_LOG", "off")]).run();
+
+    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    outcome.left_behind.len()
+}
+
+pub fn kill_group_kills_leftover_processes_before_next_instance() {
+    // Only the child from before sam_register survives.
+    let kill_group = [("SAM_KILL_GROUP", "1"), ("SAM_STANDBY", "0")];
+    assert_eq!(count_survivors(&kill_group, 2), 1);
+
+    // A spare is a further child of the supervisor, but not a leftover.
+    let with_spare = [("SAM_KILL_GROUP", "1"), ("SAM_STANDBY", "1")];
+    assert_eq!(count_survivors(&with_spare, 3), 1);
+
+    let no_kill_group = [("SAM_KILL_GROUP", "0"), ("SAM_STANDBY", "0")];
+    assert_eq!(count_survivors(&no_kill_group, 4), 3);
 }

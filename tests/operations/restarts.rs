@@ -1,0 +1,158 @@
+//! SAM_RESTART_LIMIT, SAM_RESTART_DELAY and SAM_RESTART_EARLY, and how the supervisor exits when it
+//! does not restart the program.
+
+use std::{os::unix::process::ExitStatusExt, time::Duration};
+
+use nix::sys::signal::Signal::{SIGKILL, SIGSEGV};
+
+use super::programs::supervised;
+use crate::common::Status::{Exit, KilledBy};
+use crate::common::machine::{Ability, require, unshare};
+use crate::common::{Outcome, Program, tools::Scratch};
+
+pub fn supervisor_exits_like_its_last_instance_at_the_restart_limit() {
+    let cases = [
+        ("exit 3", Exit(3)),
+        ("exit 0", Exit(0)),
+        ("raise KILL", KilledBy(SIGKILL)),
+    ];
+    for (script, status) in cases {
+        let program = supervised(0, &[script]).envs(&[("SAM_RESTART_LIMIT", "20/3600")]);
+
+        let outcome = program.run();
+
+        let instances = outcome.stdout_lines().len();
+        let events = outcome.log_events();
+        assert_eq!(outcome.ended, status, "{outcome}");
+        assert_eq!(instances, 21, "{outcome}");
+        assert!(events.ends_with(&["lost", "gave-up"]), "{outcome}");
+        assert!(outcome.left_behind.is_empty(), "{outcome}");
+    }
+}
+
+pub fn restarts_below_the_limit_continue() {
+    let fails_slowly = "sleep 1100; exit 1";
+    let program = supervised(0, &[fails_slowly, fails_slowly, fails_slowly, "stop"]);
+    let one_per_second = [("SAM_RESTART_LIMIT", "1/1")];
+
+    program.envs(&one_per_second).expect_instances(4);
+}
+
+/// Fails unless the log announces exactly these restart delays.
+#[track_caller]
+fn assert_delays(outcome: &Outcome, expected_ms: &[u32]) {
+    let lines = outcome.logged("delayed");
+    assert_eq!(lines.len(), expected_ms.len(), "{outcome}");
+    for (line, ms) in lines.iter().zip(expected_ms) {
+        assert!(line.contains(&format!(" {ms} ms")), "{outcome}");
+    }
+}
+
+pub fn restart_delay_doubles_up_to_its_maximum() {
+    // A real program, such as one whose port is in use, may take longer to fail than the delay.
+    let fails = "sleep 100; exit 1";
+    let program = supervised(0, &[fails, fails, fails, fails, "stop"]);
+
+    let outcome = program.envs(&[("SAM_RESTART_DELAY", "50..200")]).run();
+
+    assert_delays(&outcome, &[50, 100, 200, 200]);
+    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    let sleeps_and_delays = Duration::from_millis(4 * 100 + 50 + 100 + 200 + 200);
+    assert!(outcome.lived >= sleeps_and_delays, "{outcome}");
+}
+
+/// Runs a program whose first twelve instances execute `script`.
+fn run_twelve_restarts(script: &str, settings: &[(&str, &str)]) -> Outcome {
+    let mut instances = vec![script; 12];
+    instances.push("stop");
+    let program = supervised(0, &instances).envs(settings);
+    program.expect_instances(13)
+}
+
+pub fn crash_loop_is_delayed_by_default_but_not_after_success_or_with_a_setting() {
+    let by_default = run_twelve_restarts("exit 3", &[]);
+    assert_delays(&by_default, &[10, 20]);
+
+    let after_success = run_twelve_restarts("exit 0", &[]);
+    assert_delays(&after_success, &[]);
+
+    let with_zero_delay = run_twelve_restarts("exit 3", &[("SAM_RESTART_DELAY", "0")]);
+    assert_delays(&with_zero_delay, &[]);
+
+    let with_limit = run_twelve_restarts("exit 3", &[("SAM_RESTART_LIMIT", "20/3600")]);
+    assert_delays(&with_limit, &[]);
+}
+
+pub fn limit_that_the_delays_make_unreachable_is_reported_in_the_first_line() {
+    for (limit, is_unreachable) in [("20/10", true), ("5/60", false)] {
+        let program = supervised(0, &["hang"]).envs(&[
+            ("SAM_RESTART_LIMIT", limit),
+            ("SAM_RESTART_DELAY", "100..5000"),
+        ]);
+
+        let line = program.start().wait_for_log_event("started");
+
+        let is_reported = line.contains("too long to ever reach the limit");
+        assert_eq!(is_reported, is_unreachable, "{line}");
+    }
+}
+
+pub fn exit_before_sam_start_is_final_unless_restart_early_is_set() {
+    let only_first_starts = Program::steps(&[
+        "initialize 0; register",
+        "start; raise SEGV",
+        "raise SEGV",
+        "exit 4",
+    ]);
+
+    let outcome = only_first_starts.run();
+    outcome.expect(KilledBy(SIGSEGV), &["instance 1", "instance 2"]);
+    let expected = ["started", "lost", "restarted", "lost"];
+    assert_eq!(outcome.log_events(), expected, "{outcome}");
+
+    // The third instance also exits before sam_start, but by then the limit is reached.
+    let restart_early = [("SAM_RESTART_EARLY", "1"), ("SAM_RESTART_LIMIT", "2/3600")];
+    let outcome = only_first_starts.envs(&restart_early).run();
+    outcome.expect(Exit(4), &["instance 1", "instance 2", "instance 3"]);
+
+    // The first instance is never restarted before sam_start.
+    let never_starts = Program::steps(&["initialize 0; register; exit 5"]);
+    let outcome = never_starts.envs(&restart_early).run();
+    outcome.expect(Exit(5), &["instance 1"]);
+}
+
+pub fn supervisor_logs_that_it_gives_up_if_no_process_can_be_forked() {
+    require(&[Ability::PidNamespace]);
+    // Without --fork, the first child becomes process 1 of the namespace. Once that has exited,
+    // every fork fails (pid_namespaces(7)).
+    let program = supervised(0, &["exit 3"]).wrapped_by(&unshare("--pid"));
+
+    let outcome = program.run();
+
+    outcome.expect(Exit(3), &["instance 1"]);
+    assert_eq!(outcome.log_events().last(), Some(&"gave-up"), "{outcome}");
+}
+
+pub fn log_writer_gives_way_to_an_instance_at_the_process_limit() {
+    require(&[Ability::OtherUser]);
+    // RLIMIT_NPROC does not apply to root, so become a user who has no other processes.
+    let setup = "user 61184; limit self NPROC 2; initialize 0; register; start; sleep 50";
+    let program =
+        Program::steps(&[setup, "exit 1", "exit 1", "stop"]).envs(&[("SAM_RESTART_DELAY", "100")]);
+
+    let outcome = program.expect_instances(3);
+
+    assert_eq!(outcome.logged("restarted").len(), 2, "{outcome}");
+}
+
+/// The supervisor raises the signal that killed its instance, but only the instance may dump core.
+pub fn supervisor_that_dies_of_sigsegv_leaves_no_core_file() {
+    let directory = Scratch::new("crash");
+    let program = Program::steps(&["initialize 0 quit; register; start; raise SEGV"]);
+    let with_core_files = ["prlimit", "--core=unlimited", "env", "-C", &directory.0];
+
+    let outcome = program.wrapped_by(&with_core_files).run();
+
+    outcome.expect(KilledBy(SIGSEGV), &["instance 1"]);
+    assert!(!outcome.status.unwrap().core_dumped(), "{outcome}");
+}
