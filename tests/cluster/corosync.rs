@@ -8,16 +8,23 @@ use super::{namespace::Namespace, program::Program};
 use crate::common::tools::{command_of, output_of};
 use crate::common::{Process, Running, runner::explain_failure, signal, wait_until};
 
-const CONFIG: &str = "/run/corosync/corosync.conf";
-const LOG: &str = "/run/corosync/corosync.log";
+const CONFIG_PATH: &str = "/run/corosync/corosync.conf";
+const LOG_PATH: &str = "/run/corosync/corosync.log";
+
+// Lines in the output of `corosync-quorumtool -s`.
 const QUORATE: &str = "Quorate:          Yes";
+const NOT_QUORATE: &str = "Quorate:          No";
+const THREE_VOTES: &str = "Total votes:      3";
 
 /// The time without a token after which corosync declares a node lost.
 pub const TOKEN_MS: u64 = 1000;
 
+/// The keys that a program has in cmap, in alphabetical order.
+pub const PROGRAM_KEYS: [&str; 4] = ["last_updated", "poll_period", "recovery", "state"];
+
 /// A namespace with a corosync daemon.
 pub struct Node {
-    // Dropped before the namespace, which ends only when all its processes have been reaped.
+    // Dropped first, because the namespace cannot go away until all its processes are reaped.
     daemon: Option<Running>,
     pub namespace: Namespace,
 }
@@ -25,50 +32,52 @@ pub struct Node {
 impl Node {
     /// Starts a node that is alone in its cluster, and waits until it is quorate.
     pub fn alone() -> Node {
-        let mut node = Node::prepare(&["127.0.0.1"]);
+        let mut node = Node::configure(&["127.0.0.1"]);
         node.start();
         node
     }
 
-    /// Starts the same node, and makes it lose quorum.
+    /// Starts a node that is alone in its cluster, and makes it lose quorum.
     pub fn without_quorum() -> Node {
         let node = Node::alone();
         node.lose_quorum();
         node
     }
 
-    /// Makes a namespace in which corosync is configured and not started.
-    fn prepare(addresses: &[&str]) -> Node {
-        let node = Node {
+    /// Creates a node for a cluster with these addresses, but does not start corosync.
+    fn configure(addresses: &[&str]) -> Node {
+        let namespace = Namespace::new();
+        fs::write(namespace.outside_path(CONFIG_PATH), config(addresses)).unwrap();
+        Node {
             daemon: None,
-            namespace: Namespace::new(),
-        };
-        fs::write(node.namespace.path(CONFIG), config(addresses)).unwrap();
-        node
+            namespace,
+        }
     }
 
+    /// Starts corosync without waiting for it.
     fn spawn(&mut self) {
-        // Started by a shell, because nsenter itself would stop together with a frozen child, and never reap it.
-        let shell = self
-            .namespace
-            .command(&["sh", "-c", "corosync -f -c \"$0\" & wait", CONFIG]);
+        // Use a shell as the parent: nsenter stops itself when its child is frozen, and would then
+        // never reap it.
+        let script = "corosync -f -c \"$0\" & wait";
+        let shell = self.namespace.command(&["sh", "-c", script, CONFIG_PATH]);
         self.daemon = Some(Running::start_with_one_pipe(shell));
     }
 
     /// Starts corosync, and waits until it is quorate.
     pub fn start(&mut self) {
         self.spawn();
-        self.wait_for_status(&[QUORATE]);
+        self.wait_for_quorum_status(&[QUORATE]);
     }
 
-    /// Starts `c-tests/steps` on this node, and lets it register.
+    /// Starts the steps program on this node, and makes it register.
     pub fn register(&self, interval_ms: u64, policy: u32) -> Program {
         Program::steps(&self.namespace, &[]).register(interval_ms, policy)
     }
 
     /// Returns the pid of corosync, as seen from outside.
     fn pid(&self) -> i32 {
-        let shell = Process::of(self.daemon.as_ref().expect("corosync runs").pid()).first_child();
+        let nsenter = self.daemon.as_ref().expect("corosync runs").pid();
+        let shell = Process::of(nsenter).first_child();
         Process::of(shell).first_child()
     }
 
@@ -77,7 +86,7 @@ impl Node {
         drop(self.daemon.take().expect("corosync runs"));
     }
 
-    /// Stops corosync by SIGSTOP, so that it does not answer.
+    /// Stops corosync with SIGSTOP, so that it does not answer.
     pub fn freeze(&self) {
         signal(self.pid(), SIGSTOP);
         wait_until("corosync to stop", || {
@@ -90,109 +99,140 @@ impl Node {
         signal(self.pid(), SIGCONT);
     }
 
-    /// Makes the node, which has one vote, lose quorum.
+    /// Makes a single node, which has one vote, lose quorum.
     pub fn lose_quorum(&self) {
-        self.namespace
-            .must("corosync-cmapctl -s quorum.expected_votes u32 3");
-        self.wait_for_status(&["Quorate:          No"]);
+        self.set_expected_votes(3);
+        self.wait_for_quorum_status(&[NOT_QUORATE]);
     }
 
-    /// Makes the node quorate again.
+    /// Undoes [`Self::lose_quorum`].
     pub fn regain_quorum(&self) {
-        self.namespace
-            .must("corosync-cmapctl -s quorum.expected_votes u32 1");
-        self.wait_for_status(&[QUORATE]);
+        self.set_expected_votes(1);
+        self.wait_for_quorum_status(&[QUORATE]);
     }
 
-    fn wait_for_status(&self, lines: &[&str]) {
+    fn set_expected_votes(&self, votes: u32) {
+        let command = format!("corosync-cmapctl -s quorum.expected_votes u32 {votes}");
+        self.namespace.run(&command);
+    }
+
+    /// Waits until corosync-quorumtool prints all these lines.
+    fn wait_for_quorum_status(&self, lines: &[&str]) {
         wait_until(&lines.join(", "), || {
-            let status = self.namespace.run("corosync-quorumtool -s");
+            let status = self.namespace.output("corosync-quorumtool -s");
             lines.iter().all(|line| status.contains(line))
         });
     }
 
-    /// Returns the keys below `resources.process.` and `below`. Maps the rest of each name to "(type) = value".
-    pub fn keys(&self, below: &str) -> BTreeMap<String, String> {
-        let prefix = format!("resources.process.{below}");
-        let shown = self.namespace.run(&format!("corosync-cmapctl -b {prefix}"));
-        let keys = shown
+    /// Returns the cmap keys that start with `prefix`, without that prefix. Each value has the form
+    /// `(type) = value`.
+    fn keys_with_prefix(&self, prefix: &str) -> BTreeMap<String, String> {
+        let command = format!("corosync-cmapctl -b {prefix}");
+        self.namespace
+            .output(&command)
             .lines()
-            .filter_map(|line| line.strip_prefix(&prefix)?.split_once(' '));
-        keys.map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .filter_map(|line| line.strip_prefix(prefix)?.split_once(' '))
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .collect()
     }
 
-    pub fn keys_of(&self, program: &Program) -> BTreeMap<String, String> {
-        self.keys(&format!("{}.", program.supervisor))
+    /// Returns the cmap keys of all programs, with names such as `1234.state`.
+    pub fn all_keys(&self) -> BTreeMap<String, String> {
+        self.keys_with_prefix("resources.process.")
     }
 
-    /// Waits until cmap has all keys of a program, with this state.
+    /// Returns the cmap keys of one program, with names such as `state`.
+    pub fn keys_of(&self, program: &Program) -> BTreeMap<String, String> {
+        self.keys_with_prefix(&format!("resources.process.{}.", program.supervisor))
+    }
+
+    /// Waits until cmap has all keys of a program, and shows this state.
     pub fn wait_for_state(&self, program: &Program, state: &str) {
         wait_until(&format!("the state {state:?}"), || {
             let keys = self.keys_of(program);
-            let is_whole = keys
-                .keys()
-                .eq(["last_updated", "poll_period", "recovery", "state"]);
-            is_whole && keys["state"] == format!("(str) = {state}")
+            keys.keys().eq(PROGRAM_KEYS) && keys["state"] == format!("(str) = {state}")
         });
     }
 
-    /// Waits until cmap has no keys of any supervisor.
+    /// Waits until cmap has no keys of any program.
     pub fn wait_for_no_keys(&self) {
-        wait_until("the keys to go", || self.keys("").is_empty());
+        wait_until("the keys to be removed", || self.all_keys().is_empty());
     }
 
-    /// Returns all that corosync has logged.
+    /// Returns everything that corosync has logged.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.namespace.path(LOG)).unwrap_or_default()
+        fs::read_to_string(self.namespace.outside_path(LOG_PATH)).unwrap_or_default()
     }
 
     /// Waits until corosync has logged `text`.
-    pub fn logs(&self, text: &str) {
+    pub fn wait_for_log(&self, text: &str) {
         wait_until(text, || self.log().contains(text));
     }
 
     /// Fails if corosync's watchdog service has logged a failure.
-    pub fn assert_no_failure(&self) {
-        let is_failure = |line: &str| line.contains("failed!") || line.contains("too late");
-        assert_eq!(
-            self.log()
-                .lines()
-                .find(|line| line.contains("[WD ") && is_failure(line)),
-            None
-        );
+    pub fn assert_no_watchdog_failure(&self) {
+        for line in self.log().lines().filter(|line| line.contains("[WD ")) {
+            assert!(!line.contains("failed!"), "{line}");
+            assert!(!line.contains("too late"), "{line}");
+        }
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         if thread::panicking() {
-            explain_failure(&format!(
-                "keys: {:#?}\ncorosync: {}",
-                self.keys(""),
-                self.log()
-            ));
+            let keys = self.all_keys();
+            explain_failure(&format!("keys: {keys:#?}\ncorosync: {}", self.log()));
         }
     }
 }
 
-/// Returns a configuration of corosync for nodes with these addresses.
+/// Returns the corosync.conf(5) of a cluster whose nodes have these addresses.
 fn config(addresses: &[&str]) -> String {
-    let nodes: String = (1..)
-        .zip(addresses)
-        .map(|(id, address)| {
-            format!("node {{\nring0_addr: {address}\nnodeid: {id}\nname: node{id}\n}}\n")
-        })
-        .collect();
+    let votes = addresses.len();
+    let mut nodes = String::new();
+    for (id, address) in (1..).zip(addresses) {
+        nodes += &format!(
+            "
+            node {{
+                ring0_addr: {address}
+                nodeid: {id}
+                name: node{id}
+            }}"
+        );
+    }
+
     format!(
-        "totem {{\nversion: 2\ncluster_name: libsam\ntransport: knet\ncrypto_cipher: none\ncrypto_hash: none\n\
-         token: {TOKEN_MS}\ntoken_coefficient: 0\n}}\n\
-         nodelist {{\n{nodes}}}\n\
-         quorum {{\nprovider: corosync_votequorum\nexpected_votes: {}\n}}\n\
-         resources {{\nwatchdog_device: off\n}}\n\
-         system {{\nmove_to_root_cgroup: no\n}}\n\
-         logging {{\nto_stderr: no\nto_syslog: no\nto_logfile: yes\nlogfile: {LOG}\ntimestamp: hires\n}}\n",
-        addresses.len()
+        "
+        totem {{
+            version: 2
+            cluster_name: libsam
+            transport: knet
+            crypto_cipher: none
+            crypto_hash: none
+            token: {TOKEN_MS}
+            token_coefficient: 0
+        }}
+        nodelist {{
+            {nodes}
+        }}
+        quorum {{
+            provider: corosync_votequorum
+            expected_votes: {votes}
+        }}
+        resources {{
+            watchdog_device: off
+        }}
+        system {{
+            move_to_root_cgroup: no
+        }}
+        logging {{
+            to_stderr: no
+            to_syslog: no
+            to_logfile: yes
+            logfile: {LOG_PATH}
+            timestamp: hires
+        }}\n"
     )
 }
 
@@ -202,57 +242,57 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
 }
 
-const ADDRESSES: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
-
 impl Cluster {
+    const ADDRESSES: [&str; 3] = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
+
     /// Starts three nodes, and waits until they form one quorate partition.
     pub fn of_three() -> Cluster {
         let bridge = Namespace::new();
-        bridge.must("ip link add bridge type bridge forward_delay 0 stp_state 0");
-        bridge.must("ip link set bridge up");
+        bridge.run("ip link add bridge type bridge forward_delay 0 stp_state 0");
+        bridge.run("ip link set bridge up");
+
         let mut nodes = Vec::new();
-        for (index, address) in ADDRESSES.iter().enumerate() {
-            let mut node = Node::prepare(&ADDRESSES);
-            // Runs in the network namespace of the bridge, but with the pids of the test's namespace.
-            let mut enter = command_of(&[
-                "nsenter",
-                "--net",
-                "--target",
-                &bridge.first.to_string(),
-                "--",
-            ]);
-            let link = format!(
-                "ip link add port{index} type veth peer name eth0 netns {}",
-                node.namespace.first
-            );
-            output_of(enter.args(link.split(' ')));
-            bridge.must(&format!("ip link set port{index} master bridge up"));
-            node.namespace
-                .must(&format!("ip address add {address}/24 dev eth0"));
-            node.namespace.must("ip link set eth0 up");
+        for (index, address) in Self::ADDRESSES.iter().enumerate() {
+            let mut node = Node::configure(&Self::ADDRESSES);
+            connect(&bridge, index, &node.namespace, address);
             node.spawn();
             nodes.push(node);
         }
+
         let cluster = Cluster { bridge, nodes };
-        cluster.wait_whole();
+        cluster.wait_until_complete();
         cluster
     }
 
-    /// Disconnects one node from the bridge.
-    pub fn cut_off(&self, node: usize) {
-        self.bridge.must(&format!("ip link set port{node} down"));
+    /// Disconnects the node with this index from the bridge.
+    pub fn disconnect(&self, index: usize) {
+        self.bridge.run(&format!("ip link set port{index} down"));
     }
 
-    /// Reconnects the node, and waits until the cluster is whole.
-    pub fn heal(&self, node: usize) {
-        self.bridge.must(&format!("ip link set port{node} up"));
-        self.wait_whole();
+    /// Undoes [`Self::disconnect`], and waits until the node has rejoined.
+    pub fn reconnect(&self, index: usize) {
+        self.bridge.run(&format!("ip link set port{index} up"));
+        self.wait_until_complete();
     }
 
     /// Waits until every node sees three votes and is quorate.
-    fn wait_whole(&self) {
-        self.nodes
-            .iter()
-            .for_each(|node| node.wait_for_status(&[QUORATE, "Total votes:      3"]));
+    fn wait_until_complete(&self) {
+        for node in &self.nodes {
+            node.wait_for_quorum_status(&[QUORATE, THREE_VOTES]);
+        }
     }
+}
+
+/// Connects a node to a port of the bridge with a veth pair, and gives the node its address.
+fn connect(bridge: &Namespace, port: usize, node: &Namespace, address: &str) {
+    // Enter only the bridge's network namespace, because the node's pid is valid only outside.
+    let bridge_pid = bridge.init_pid.to_string();
+    let mut in_bridge_network = command_of(&["nsenter", "--net", "--target", &bridge_pid, "--"]);
+    let node_pid = node.init_pid;
+    let add_pair = format!("ip link add port{port} type veth peer name eth0 netns {node_pid}");
+    output_of(in_bridge_network.args(add_pair.split(' ')));
+
+    bridge.run(&format!("ip link set port{port} master bridge up"));
+    node.run(&format!("ip address add {address}/24 dev eth0"));
+    node.run("ip link set eth0 up");
 }

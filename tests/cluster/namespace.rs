@@ -1,7 +1,8 @@
-//! A namespace for a test: an isolated machine with its own processes, network, /run, /dev/shm and /var/lib.
+//! An isolated machine with its own processes, network, /run, /dev/shm and /var/lib.
 //!
-//! The namespace ends with all its processes when the value is dropped, or when the test process dies for any reason.
-//! Its first process reads from a pipe that the test holds, and the kernel kills the others when that process ends.
+//! All its processes are killed when the value is dropped, or when the test process dies for any
+//! reason: its init process reads from a pipe that the test holds, and when init exits, the kernel
+//! kills the others.
 
 use std::process::{Command, Stdio};
 
@@ -11,8 +12,8 @@ use crate::common::machine::{Ability, require, with_corosync};
 use crate::common::tools::{command_of, output_of};
 use crate::common::{Process, Running};
 
-/// The script of the first process. It is run by bash, because bash reaps orphans.
-const FIRST_PROCESS: &str = "
+/// The script of the init process. It runs in bash, because bash reaps orphans.
+const INIT_SCRIPT: &str = "
     mount -t proc proc /proc &&
     mount -t tmpfs tmpfs /run &&
     mount -t tmpfs tmpfs /dev/shm &&
@@ -24,76 +25,71 @@ const FIRST_PROCESS: &str = "
 
 /// An isolated machine.
 pub struct Namespace {
-    _outside: Running,
-    /// The pid of its first process, as seen from outside.
-    pub first: i32,
+    _unshare: Running,
+    /// The pid of the init process, as seen from outside.
+    pub init_pid: i32,
 }
 
 impl Namespace {
-    /// Makes a namespace. Ends the calling test as skipped if this machine cannot make one.
+    /// Creates a namespace, or skips the calling test if the host does not allow that.
     pub fn new() -> Namespace {
         require(&[Ability::Cluster]);
-        let mut unshare = Command::new("unshare");
-        unshare.args([
-            "--mount",
-            "--net",
-            "--pid",
-            "--fork",
-            "--",
-            "bash",
-            "-c",
-            FIRST_PROCESS,
-        ]);
-        unshare.stdin(Stdio::piped());
-        let outside = Running::start_with_one_pipe(unshare);
-        outside.wait_for("ready");
-        let first = Process::of(outside.pid()).first_child();
+
+        let mut command = Command::new("unshare");
+        command
+            .args(["--mount", "--net", "--pid", "--fork", "--"])
+            .args(["bash", "-c", INIT_SCRIPT])
+            .stdin(Stdio::piped());
+        let unshare = Running::start_with_one_pipe(command);
+        unshare.wait_for("ready");
+
         Namespace {
-            _outside: outside,
-            first,
+            init_pid: Process::of(unshare.pid()).first_child(),
+            _unshare: unshare,
         }
     }
 
     /// Returns a command that runs a program in the namespace.
     pub fn command(&self, words: &[&str]) -> Command {
-        let mut command =
-            command_of(&["nsenter", "--mount", "--net", "--pid", "--root", "--target"]);
+        let mut command = command_of(&["nsenter", "--mount", "--net", "--pid", "--root"]);
         with_corosync(&mut command)
-            .args([&self.first.to_string(), "--"])
+            .args(["--target", &self.init_pid.to_string(), "--"])
             .args(words);
         command
     }
 
-    /// Runs a command in the namespace, at most for 40 s. Returns its output, also if it fails.
-    pub fn run(&self, line: &str) -> String {
-        let output = self
-            .command(&["timeout", "40"])
-            .args(line.split(' '))
-            .output()
-            .expect("run nsenter");
+    /// Like [`Self::command`], for words separated by spaces, and with a time limit.
+    fn command_with_timeout(&self, line: &str) -> Command {
+        let mut command = self.command(&["timeout", "40s"]);
+        command.args(line.split(' '));
+        command
+    }
+
+    /// Runs a command line in the namespace, and returns its standard output even if it fails.
+    pub fn output(&self, line: &str) -> String {
+        let mut command = self.command_with_timeout(line);
+        let output = command.output().expect("run nsenter");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// Runs a command in the namespace, which must succeed within 40 s.
-    pub fn must(&self, line: &str) {
-        output_of(self.command(&["timeout", "40"]).args(line.split(' ')));
+    /// Runs a command line in the namespace. It must succeed.
+    pub fn run(&self, line: &str) {
+        output_of(&mut self.command_with_timeout(line));
     }
 
-    /// Sends a signal to a process, given by its pid in the namespace.
+    /// Sends a signal to the process that has this pid in the namespace.
     pub fn signal(&self, pid: i32, signal: Signal) {
-        self.must(&format!(
-            "kill -s {} {pid}",
-            signal.as_str().trim_start_matches("SIG")
-        ));
+        let name = signal.as_str().trim_start_matches("SIG");
+        self.run(&format!("kill -s {name} {pid}"));
     }
 
-    /// Returns a process, given by its pid in the namespace.
+    /// Returns the process that has this pid in the namespace.
     pub fn process(&self, pid: i32) -> Process {
-        Process(self.path(&format!("/proc/{pid}")))
+        Process(self.outside_path(&format!("/proc/{pid}")))
     }
 
-    /// Returns the path outside of a path inside the namespace.
-    pub fn path(&self, inside: &str) -> String {
-        format!("/proc/{}/root{inside}", self.first)
+    /// Returns the path by which the test can reach a file inside the namespace.
+    pub fn outside_path(&self, inside: &str) -> String {
+        format!("/proc/{}/root{inside}", self.init_pid)
     }
 }

@@ -1,188 +1,216 @@
-//! A corosync that hangs, dies and comes back. Supervision continues meanwhile. When corosync is back, the keys and the
-//! quorum state are right.
+//! Supervision continues while corosync is frozen or dead. Once corosync is back, the keys and the
+//! quorum state are correct again.
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::{SIGKILL, SIGSEGV};
 
-use super::{CMAP, LATE_MS, QUIT, QUORUM, RESTART, corosync::Node, now_ms, program::Program};
-use crate::common::{eventually, wait_until};
+use super::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
+use super::corosync::{Node, PROGRAM_KEYS};
+use super::program::{Program, REPORT_WARNINGS};
+use super::timing::{PUBLISH_TIMEOUT_MS, TOLERANCE_MS, measures_time, now_ms};
+use crate::common::{Status::KilledBy, eventually, wait_until};
 
 const INTERVAL_MS: u64 = 2000;
 
-/// Checks that a crash leads to a restart, and silence to a warning and a restart, each in time, twice.
-fn assert_supervised(program: &mut Program) {
-    super::measures_time();
+/// Checks twice that a crash and a hang each lead to a timely restart. The instance must be
+/// started and sending heartbeats, and so is its last successor afterwards.
+fn assert_recovers_in_time(program: &mut Program) {
+    measures_time();
     for _ in 0..2 {
-        let begin = program.does("time").at_ms;
-        program.send_line("raise 11");
-        let next = program.hear("register");
+        let crashed_ms = program.now_ms();
+        program.send("raise SEGV");
+        let restarted_ms = program.wait_for_report("register").at_ms;
         assert!(
-            next.at_ms < begin + LATE_MS,
+            restarted_ms < crashed_ms + TOLERANCE_MS,
             "the restart after a crash was late"
         );
-        program.do_all(&["note"]);
-        // With CMAP, sam_start may wait up to 1 s for corosync.
-        let start = program.does("start");
+
+        // The new instance starts, but sends no heartbeats.
+        program.execute_ok(&[REPORT_WARNINGS]);
+        let start = program.execute("start");
+        assert_eq!(start.value, CS_OK);
         assert!(
-            start.number == 1 && start.at_ms < next.at_ms + 1000 + LATE_MS,
-            "{start:?}"
+            start.at_ms < restarted_ms + PUBLISH_TIMEOUT_MS + TOLERANCE_MS,
+            "sam_start returned late"
         );
-        let (warned, _) = program.is_warned_and_replaced(INTERVAL_MS);
-        // The interval begins within sam_start, which may have waited for corosync after that.
+
+        // The interval begins before sam_start waits for corosync, so there is no lower bound.
+        let warning = program.expect_replacement(INTERVAL_MS).warning;
         assert!(
-            warned.at_ms < start.at_ms + INTERVAL_MS + LATE_MS,
+            warning.at_ms < start.at_ms + INTERVAL_MS + TOLERANCE_MS,
             "the warning was late"
         );
-        program.do_all(&["start", "beat"]);
+        program.execute_ok(&["start", "beat"]);
     }
 }
 
-/// Checks that supervision continues during an outage, and that the keys are right after it.
-fn supervision_goes_on(begin: fn(&mut Node), end: fn(&mut Node), logged: &[&str]) {
+/// A way to make corosync unavailable.
+struct Outage {
+    begin: fn(&mut Node),
+    end: fn(&mut Node),
+    /// What the library must log about it.
+    log_messages: &'static [&'static str],
+}
+
+/// Checks that supervision continues during an outage, and that the keys are correct after it.
+fn assert_supervision_survives(outage: Outage) {
     let mut node = Node::alone();
     let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
-    program.do_all(&["start", "beat"]);
-    begin(&mut node);
-    assert_supervised(&mut program);
-    let stop = program.does("time").at_ms;
-    program.do_all(&["stop"]);
+    program.execute_ok(&["start", "beat"]);
+
+    (outage.begin)(&mut node);
+    assert_recovers_in_time(&mut program);
+    let called_ms = program.now_ms();
+    program.execute_ok(&["stop"]);
     assert!(
-        program.does("time").at_ms < stop + 1000 + LATE_MS,
+        program.now_ms() < called_ms + PUBLISH_TIMEOUT_MS + TOLERANCE_MS,
         "sam_stop returned late"
     );
-    end(&mut node);
+
+    (outage.end)(&mut node);
     node.wait_for_state(&program, "stopped");
-    logged.iter().for_each(|text| program.logs(text));
-    program.do_all(&["start", "beat"]);
+    for message in outage.log_messages {
+        program.wait_for_output(message);
+    }
+
+    program.execute_ok(&["start", "beat"]);
     node.wait_for_state(&program, "running");
-    program.do_all(&["silence", "stop"]);
+    program.execute_ok(&["silence", "stop"]);
     program.exit(0);
     node.wait_for_no_keys();
 }
 
 pub fn frozen_corosync_delays_no_recovery() {
-    supervision_goes_on(|node| node.freeze(), |node| node.thaw(), &[]);
+    assert_supervision_survives(Outage {
+        begin: |node| node.freeze(),
+        end: |node| node.thaw(),
+        log_messages: &[],
+    });
 }
 
 pub fn dead_corosync_delays_no_recovery() {
-    let logged = [
-        "connection to corosync lost",
-        "connection to corosync regained",
-    ];
-    supervision_goes_on(Node::kill, Node::start, &logged);
+    assert_supervision_survives(Outage {
+        begin: Node::kill,
+        end: Node::start,
+        log_messages: &[
+            "connection to corosync lost",
+            "connection to corosync regained",
+        ],
+    });
 }
 
 pub fn restarted_corosync_gets_keys_of_running_programs_again() {
     let mut node = Node::alone();
-    let mut running = node.register(INTERVAL_MS, RESTART | CMAP);
-    running.do_all(&["start", "beat"]);
+    let mut started = node.register(INTERVAL_MS, RESTART | CMAP);
+    started.execute_ok(&["start", "beat"]);
     let registered = node.register(INTERVAL_MS, QUIT | CMAP);
-    let mut over = node.register(INTERVAL_MS, RESTART | CMAP);
-    over.exit(0);
+    let mut exited = node.register(INTERVAL_MS, RESTART | CMAP);
+    exited.exit(0);
+
     node.kill();
     node.start();
-    node.wait_for_state(&running, "running");
+
+    node.wait_for_state(&started, "running");
     node.wait_for_state(&registered, "stopped");
-    assert!(node.keys_of(&over).is_empty());
-    node.assert_no_failure();
+    assert!(node.keys_of(&exited).is_empty());
+    node.assert_no_watchdog_failure();
 }
 
 pub fn frozen_corosync_leaves_last_quorum_state_in_force() {
     let node = Node::alone();
     let mut program = node.register(INTERVAL_MS, RESTART | QUORUM | CMAP);
-    program.do_all(&["start", "beat"]);
+    program.execute_ok(&["start", "beat"]);
+
+    // New instances can still start, because the node was quorate.
     node.freeze();
-    assert_supervised(&mut program);
-    assert!(!program.text().contains("refused"));
+    assert_recovers_in_time(&mut program);
+    assert!(!program.output().contains("refused"));
+
+    // Afterwards, a loss of quorum is noticed again.
     node.thaw();
     node.lose_quorum();
-    program.hear("register");
-    program.send_line("start");
-    program.starts_only_with_quorum(&node, 1000);
+    program.wait_for_report("register");
+    program.send("start");
+    program.expect_start_only_with_quorum(&node, 1000);
+}
+
+/// Waits until the supervisor has a cluster helper, and returns the helper's pid.
+fn cluster_helper(node: &Node, program: &Program) -> i32 {
+    let supervisor = node.namespace.process(program.supervisor);
+    eventually("a cluster helper", || {
+        let mut children = supervisor.children().into_iter();
+        children.find(|&pid| node.namespace.process(pid).status("Name") == "sam-corosync")
+    })
+}
+
+fn wait_for_helper_exit(node: &Node, helper: i32) {
+    let process = node.namespace.process(helper);
+    wait_until("the cluster helper to exit", || !process.is_alive());
 }
 
 pub fn blocked_or_killed_cluster_helper_is_restarted() {
     let node = Node::alone();
     let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
-    program.do_all(&["start", "beat"]);
-    let helper = cluster_helper(&node, &program);
+    program.execute_ok(&["start", "beat"]);
+
+    let blocked_helper = cluster_helper(&node, &program);
     node.freeze();
     wait_until("another cluster helper", || {
-        cluster_helper(&node, &program) != helper
+        cluster_helper(&node, &program) != blocked_helper
     });
-    program.logs("no answer from corosync for ");
+    program.wait_for_output("no answer from corosync for ");
     node.thaw();
-    program.do_all(&["stop"]);
+    program.execute_ok(&["stop"]);
     node.wait_for_state(&program, "stopped");
 
-    // The supervisor also replaces a cluster helper that dies.
-    let helper = cluster_helper(&node, &program);
-    node.namespace.signal(helper, Signal::SIGKILL);
-    program.do_all(&["start", "beat"]);
+    let killed_helper = cluster_helper(&node, &program);
+    node.namespace.signal(killed_helper, SIGKILL);
+    program.execute_ok(&["start", "beat"]);
     node.wait_for_state(&program, "running");
-    assert_ne!(cluster_helper(&node, &program), helper);
+    assert_ne!(cluster_helper(&node, &program), killed_helper);
 }
 
-pub fn end_while_corosync_is_frozen_is_published_after_thaw() {
-    super::measures_time();
+pub fn exit_while_corosync_is_frozen_is_published_after_thaw() {
+    measures_time();
     let node = Node::alone();
-    let mut clean = node.register(INTERVAL_MS, RESTART | CMAP);
-    let mut failed = node.register(INTERVAL_MS, QUIT | CMAP);
-    clean.do_all(&["start", "beat"]);
-    failed.do_all(&["start", "beat"]);
-    let helpers = [&clean, &failed].map(|program| cluster_helper(&node, program));
+    let mut exiting = node.register(INTERVAL_MS, RESTART | CMAP);
+    let mut crashing = node.register(INTERVAL_MS, QUIT | CMAP);
+    exiting.execute_ok(&["start", "beat"]);
+    crashing.execute_ok(&["start", "beat"]);
+    let helpers = [&exiting, &crashing].map(|program| cluster_helper(&node, program));
+
+    // Both supervisors exit without waiting for corosync to come back.
     node.freeze();
-    let begin = clean.does("time").at_ms;
-    clean.do_all(&["silence", "stop"]);
-    clean.exit(0);
-    let took = now_ms() - begin;
+    let stopping_ms = exiting.now_ms();
+    exiting.execute_ok(&["silence", "stop"]);
+    exiting.exit(0);
+    let elapsed_ms = now_ms() - stopping_ms;
     assert!(
-        took < 1000 + INTERVAL_MS + LATE_MS,
-        "the end took {took} ms while corosync was frozen"
+        elapsed_ms < PUBLISH_TIMEOUT_MS + INTERVAL_MS + TOLERANCE_MS,
+        "the exit took {elapsed_ms} ms while corosync was frozen"
     );
-    failed.send_line("raise 11");
-    failed.ends_with(128 + 11);
+    crashing.send("raise SEGV");
+    crashing.expect_exit(KilledBy(SIGSEGV));
+
+    // Their helpers publish the final states, and then exit too.
     node.thaw();
-    node.wait_for_state(&failed, "failed");
-    wait_until("the keys to go", || node.keys("").len() == 4);
+    node.wait_for_state(&crashing, "failed");
+    wait_until("only the crashed program to have keys", || {
+        node.all_keys().len() == PROGRAM_KEYS.len()
+    });
     for helper in helpers {
-        wait_until("the end of the cluster helper", || {
-            !node.namespace.process(helper).is_alive()
-        });
+        wait_for_helper_exit(&node, helper);
     }
 }
 
-/// Waits for the cluster helper, which is the child of the supervisor named sam-corosync, and returns its pid.
-fn cluster_helper(node: &Node, program: &Program) -> i32 {
-    let supervisor = node.namespace.process(program.supervisor);
-    let is_helper = |pid: &i32| node.namespace.process(*pid).status("Name") == "sam-corosync";
-    eventually("a cluster helper", || {
-        supervisor.children().into_iter().find(is_helper)
-    })
-}
-
-pub fn cluster_helper_holds_no_pipe_of_application_and_ends_with_supervisor() {
+pub fn cluster_helper_holds_no_pipe_of_application_and_exits_with_supervisor() {
     let node = Node::alone();
     let program = node.register(INTERVAL_MS, RESTART | CMAP | QUORUM);
     let helper = cluster_helper(&node, &program);
-    let descriptors = node.namespace.process(helper).descriptors();
-    assert!(
-        !descriptors
-            .iter()
-            .any(|(_, file)| file.starts_with("pipe:")),
-        "{descriptors:#?}"
-    );
-    node.namespace.signal(program.supervisor, Signal::SIGKILL);
-    wait_until("the end of the cluster helper", || {
-        !node.namespace.process(helper).is_alive()
-    });
-}
 
-pub fn frozen_corosync_makes_quorum_initialize_and_cmap_register_fail() {
-    let node = Node::alone();
-    node.freeze();
-    let mut program = Program::steps(&node.namespace, &[]);
-    assert_eq!(program.initialize(1000, RESTART | QUORUM), 5);
-    super::cmap::assert_register_fails(&mut program, 9);
-    node.thaw();
-    program.do_all(&["register", "start"]);
+    for (path, target) in node.namespace.process(helper).descriptors() {
+        assert!(!target.starts_with("pipe:"), "{path:?} is {target}");
+    }
+
+    node.namespace.signal(program.supervisor, SIGKILL);
+    wait_for_helper_exit(&node, helper);
 }

@@ -1,66 +1,93 @@
-//! A cluster of three nodes from which one node is cut off.
+//! A cluster of three nodes, in which one node is disconnected or one program hangs.
 
+use nix::sys::signal::Signal::SIGUSR1;
+
+use super::constants::{CS_OK, QUORUM, RESTART};
 use super::corosync::{Cluster, TOKEN_MS};
-use super::{LATE_MS, QUORUM, RESTART, now_ms, program::Program, watch_for};
+use super::program::{Program, REPORT_WARNINGS};
+use super::timing::{TOLERANCE_MS, measures_time, now_ms, observe_for};
 use crate::common::{Built, build};
 
-/// The interval. It is longer than corosync takes, after the token timeout, to agree on the remaining nodes.
+/// Longer than corosync needs, after the token timeout, to agree on the remaining nodes.
 const INTERVAL_MS: u64 = 2000;
 
-pub fn node_cut_off_loses_its_instance_in_time_and_others_keep_running() {
-    super::measures_time();
-    let cluster = Cluster::of_three();
-    let mut programs =
-        [0, 1, 2].map(|node| cluster.nodes[node].register(INTERVAL_MS, RESTART | QUORUM));
-    programs
-        .iter_mut()
-        .for_each(|program| program.do_all(&["start", "note", "beat"]));
-    for cut in 0..3 {
-        let begin = now_ms();
-        cluster.cut_off(cut);
-        let (_, next) = programs[cut].is_warned_and_replaced(INTERVAL_MS);
-        let took = next.at_ms - begin;
-        assert!(
-            took < TOKEN_MS + 2 * INTERVAL_MS + LATE_MS,
-            "replaced {took} ms after the cut"
-        );
-        programs[cut].tell_all(&["start", "note", "beat"]);
-        watch_for(INTERVAL_MS);
-        assert!(!programs[cut].has_said("start"));
-        for other in (0..3)
-            .filter(|&node| node != cut)
-            .map(|node| &programs[node])
-        {
-            assert!(
-                !other.has_said("warned") && !other.has_said("instance"),
-                "the majority was disturbed"
-            );
+/// Starts health checking in an instance that stays healthy.
+const START_HEALTHY: [&str; 3] = ["start", REPORT_WARNINGS, "beat"];
+
+/// Disconnects one node for a while, and checks that only its program is affected.
+fn assert_partition_affects_only(minority: usize, cluster: &Cluster, programs: &mut [Program]) {
+    let disconnected_ms = now_ms();
+    cluster.disconnect(minority);
+    let replacement = programs[minority].expect_replacement(INTERVAL_MS);
+    let elapsed_ms = replacement.next_instance.at_ms - disconnected_ms;
+    assert!(
+        elapsed_ms < TOKEN_MS + 2 * INTERVAL_MS + TOLERANCE_MS,
+        "replaced {elapsed_ms} ms after the node was disconnected"
+    );
+
+    // The new instance blocks in sam_start, and the majority keeps running.
+    programs[minority].send_all(&START_HEALTHY);
+    observe_for(INTERVAL_MS);
+    for (index, program) in programs.iter().enumerate() {
+        if index == minority {
+            assert!(!program.has_unread_report("start"));
+        } else {
+            assert!(!program.has_unread_report("warned"), "node {index}");
+            assert!(!program.has_unread_report("instance"), "node {index}");
         }
-        cluster.heal(cut);
-        let start = programs[cut].hear("start");
-        assert_eq!((start.number, start.pid), (1, next.pid));
     }
+
+    cluster.reconnect(minority);
+    let start = programs[minority].wait_for_report("start");
+    assert_eq!(start.value, CS_OK);
+    assert_eq!(start.pid, replacement.next_instance.pid);
+}
+
+pub fn disconnected_node_loses_its_instance_in_time_and_others_keep_running() {
+    measures_time();
+    let cluster = Cluster::of_three();
+    let mut programs: Vec<Program> = cluster
+        .nodes
+        .iter()
+        .map(|node| node.register(INTERVAL_MS, RESTART | QUORUM))
+        .collect();
+    for program in &mut programs {
+        program.execute_ok(&START_HEALTHY);
+    }
+
+    for minority in 0..programs.len() {
+        assert_partition_affects_only(minority, &cluster, &mut programs);
+    }
+
     for program in &programs {
-        assert!(!program.has_said("warned") && !program.has_said("register"));
-        assert!(!program.text().contains("refused"));
+        assert!(!program.has_unread_report("warned"));
+        assert!(!program.has_unread_report("register"));
+        assert!(!program.output().contains("refused"));
     }
 }
 
 pub fn hung_group_member_is_restarted_and_joins_again() {
     let cluster = Cluster::of_three();
-    let program = build(Built::WithLibsamRs, "group_member");
-    let mut watcher = Program::start(&cluster.nodes[0].namespace, &[], &program);
-    assert_eq!(watcher.hear("members").number, 1);
-    let mut member = Program::start(&cluster.nodes[1].namespace, &[], &program);
-    let first = member.hear("joined").pid;
-    assert_eq!(watcher.hear("members").number, 2);
-    cluster.nodes[1]
-        .namespace
-        .signal(first, nix::sys::signal::Signal::SIGUSR1);
-    member.hear("hangs");
-    assert_eq!(watcher.hear("members").number, 1);
-    let second = member.hear("joined").pid;
-    assert_ne!(first, second);
-    assert_eq!(watcher.hear("members").number, 2);
-    assert_eq!(watcher.hear("member-2").number, i64::from(second));
+    let binary = build(Built::WithLibsamRs, "group_member");
+    let observer_node = &cluster.nodes[0].namespace;
+    let member_node = &cluster.nodes[1].namespace;
+
+    // Two programs join a process group. `members` reports the size of the group.
+    let mut observer = Program::start(observer_node, &[], &binary);
+    assert_eq!(observer.wait_for_report("members").value, 1);
+    let mut member = Program::start(member_node, &[], &binary);
+    let first_pid = member.wait_for_report("joined").pid;
+    assert_eq!(observer.wait_for_report("members").value, 2);
+
+    // One hangs, and leaves the group when its supervisor kills it.
+    member_node.signal(first_pid, SIGUSR1);
+    member.wait_for_report("hangs");
+    assert_eq!(observer.wait_for_report("members").value, 1);
+
+    // Its next instance joins. `member-2` reports the pid of the member with node id 2.
+    let second_pid = member.wait_for_report("joined").pid;
+    assert_ne!(first_pid, second_pid);
+    assert_eq!(observer.wait_for_report("members").value, 2);
+    let reported_pid = observer.wait_for_report("member-2").value;
+    assert_eq!(reported_pid, i64::from(second_pid));
 }

@@ -1,167 +1,209 @@
-//! A program under test that executes commands and reports each step.
+//! A program under test that reads commands and reports their results, such as the steps program
+//! in its interactive mode.
 
-use std::{ffi::OsStr, iter, process::Stdio};
+use std::{ffi::OsStr, process::Stdio};
 
-use super::{LATE_MS, corosync::Node, measures_time, namespace::Namespace, watch_for};
+use super::constants::{CMAP, CS_OK, RESTART};
+use super::timing::{TOLERANCE_MS, measures_time, observe_for};
+use super::{corosync::Node, namespace::Namespace};
 use crate::common::{Built, Running, Status, build, wait_until};
 
-/// A line of the program: `<CLOCK_MONOTONIC in ms> <pid> <what> <number>`.
+/// The command that makes an instance survive its warning signal and report it as `warned`.
+pub const REPORT_WARNINGS: &str = "on TERM say warned";
+
+/// A line of the form `<CLOCK_MONOTONIC in ms> <pid> <name> <value>`.
 #[derive(Debug, Clone)]
-pub struct Said {
+pub struct Report {
     pub at_ms: u64,
     pub pid: i32,
-    pub what: String,
-    pub number: i64,
+    /// The command that was executed, or an event such as `instance` or `warned`.
+    pub name: String,
+    /// The command's return code, or a number that belongs to the event.
+    pub value: i64,
 }
 
-impl Said {
-    /// Parses a line. Returns `None` for a line of another form.
-    pub fn parse(line: &str) -> Option<Said> {
+impl Report {
+    /// Parses a line. Returns `None` if the line is not a report.
+    pub fn parse(line: &str) -> Option<Report> {
         let mut words = line.split(' ');
-        let (at_ms, pid) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        let (what, number) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
-        Some(Said {
-            at_ms,
-            pid,
-            what,
-            number,
+        Some(Report {
+            at_ms: words.next()?.parse().ok()?,
+            pid: words.next()?.parse().ok()?,
+            name: words.next()?.to_owned(),
+            value: words.next()?.parse().ok()?,
         })
     }
+
+    /// Returns the name under which a command is reported, which is its first word.
+    pub fn name_of(command: &str) -> &str {
+        command.split(' ').next().unwrap_or(command)
+    }
+}
+
+/// The reports of an instance that was warned, and of the one that replaced it.
+pub struct Replacement {
+    pub warning: Report,
+    pub next_instance: Report,
 }
 
 /// A running program that reads commands.
 pub struct Program {
     pub running: Running,
-    /// The pid in the namespace of the process that has called `initialize`.
+    /// The pid, inside the namespace, of the process that has called `sam_initialize`.
     pub supervisor: i32,
 }
 
 impl Program {
-    /// Starts a program in a namespace with this library. The words `before` it are variables, or a command that runs it.
-    pub fn start(namespace: &Namespace, before: &[&str], program: impl AsRef<OsStr>) -> Program {
+    /// Starts a program in a namespace. `prefix` holds arguments for env(1): variables, or a
+    /// command that runs the program.
+    pub fn start(namespace: &Namespace, prefix: &[&str], program: impl AsRef<OsStr>) -> Program {
         let mut command = namespace.command(&["env", "SAM_LOG=stderr"]);
-        command.args(before).arg(program).stdin(Stdio::piped());
+        command.args(prefix).arg(program).stdin(Stdio::piped());
         Program {
             running: Running::start_with_one_pipe(command),
             supervisor: 0,
         }
     }
 
-    /// Starts `c-tests/steps` in the same way.
-    pub fn steps(namespace: &Namespace, before: &[&str]) -> Program {
-        Program::start(namespace, before, build(Built::WithLibsamRs, "steps"))
+    /// Like [`Self::start`], for the steps program.
+    pub fn steps(namespace: &Namespace, prefix: &[&str]) -> Program {
+        Program::start(namespace, prefix, build(Built::WithLibsamRs, "steps"))
     }
 
-    /// Lets the program call `sam_initialize`, and returns the code.
+    /// Calls `sam_initialize`, and returns its return code.
     pub fn initialize(&mut self, interval_ms: u64, policy: u32) -> i64 {
-        let said = self.does(&format!("initialize {interval_ms} {policy}"));
-        self.supervisor = said.pid;
-        said.number
+        let report = self.execute(&format!("initialize {interval_ms} {policy}"));
+        self.supervisor = report.pid;
+        report.value
     }
 
-    /// Lets the program call `sam_initialize` and `sam_register`, which must succeed.
+    /// Calls `sam_initialize` and `sam_register`, which must succeed.
     pub fn register(mut self, interval_ms: u64, policy: u32) -> Program {
-        assert_eq!(self.initialize(interval_ms, policy), 1);
-        self.do_all(&["register"]);
-        self.hear("supervisor");
+        assert_eq!(self.initialize(interval_ms, policy), CS_OK);
+        self.execute_ok(&["register"]);
+        self.wait_for_report("supervisor");
         self
     }
 
-    /// Writes a command to the program.
-    pub fn send_line(&mut self, command: &str) {
+    /// Sends a command without waiting for its result.
+    pub fn send(&mut self, command: &str) {
         self.running.send_line(command);
     }
 
-    /// Writes commands that the program executes one after the other. An instance that has started must send heartbeats
-    /// soon, and this process may be late.
-    pub fn tell_all(&mut self, commands: &[&str]) {
-        commands.iter().for_each(|command| self.send_line(command));
-    }
-
-    /// Waits for the next line about `what`, and skips other lines.
-    pub fn hear(&mut self, what: &str) -> Said {
-        let mut lines =
-            iter::from_fn(|| self.running.next_line()).filter_map(|line| Said::parse(&line));
-        lines
-            .find(|said| said.what == what)
-            .unwrap_or_else(|| panic!("the program ended without {what:?}"))
-    }
-
-    /// Writes a command, waits for the line about it, and returns the line.
-    pub fn does(&mut self, command: &str) -> Said {
-        self.send_line(command);
-        self.hear_about(command)
-    }
-
-    fn hear_about(&mut self, command: &str) -> Said {
-        self.hear(command.split(' ').next().unwrap())
-    }
-
-    /// Lets the program execute commands, each of which must succeed.
-    pub fn do_all(&mut self, commands: &[&str]) {
-        self.tell_all(commands);
+    /// Sends several commands without waiting for their results.
+    pub fn send_all(&mut self, commands: &[&str]) {
         for command in commands {
-            assert_eq!(
-                self.hear_about(command).number,
-                1,
-                "return code of {command:?}"
-            );
+            self.send(command);
         }
     }
 
-    /// Returns `true` if the unread lines contain one about `what`.
-    pub fn has_said(&self, what: &str) -> bool {
-        self.running
-            .unread()
-            .iter()
-            .filter_map(|line| Said::parse(line))
-            .any(|said| said.what == what)
+    /// Sends a command, and returns its report.
+    pub fn execute(&mut self, command: &str) -> Report {
+        self.send(command);
+        self.wait_for_report(Report::name_of(command))
     }
 
-    /// Waits until the program or the library's log has written a line that contains `text`.
-    pub fn logs(&self, text: &str) {
-        wait_until(text, || self.text().contains(text));
+    /// Executes commands that must all return CS_OK.
+    pub fn execute_ok(&mut self, commands: &[&str]) {
+        // Send everything first. After `start`, the instance must get its next command before the
+        // interval expires, even if this process is delayed.
+        self.send_all(commands);
+
+        for command in commands {
+            let report = self.wait_for_report(Report::name_of(command));
+            assert_eq!(report.value, CS_OK, "return code of {command:?}");
+        }
     }
 
-    /// Returns all that the program has written so far, standard error included.
-    pub fn text(&self) -> String {
+    /// Returns the program's current time, which is in step with its reports.
+    pub fn now_ms(&mut self) -> u64 {
+        self.execute("time").at_ms
+    }
+
+    /// Returns the next report with this name, and skips all lines before it.
+    pub fn wait_for_report(&mut self, name: &str) -> Report {
+        while let Some(line) = self.running.next_line() {
+            match Report::parse(&line) {
+                Some(report) if report.name == name => return report,
+                _ => {}
+            }
+        }
+        panic!("the program exited without reporting {name:?}")
+    }
+
+    /// Returns `true` if a report with this name has arrived and is still unread.
+    pub fn has_unread_report(&self, name: &str) -> bool {
+        let lines = self.running.unread();
+        let mut reports = lines.iter().filter_map(|line| Report::parse(line));
+        reports.any(|report| report.name == name)
+    }
+
+    /// Returns everything that the program and the library's log have written so far.
+    pub fn output(&self) -> String {
         self.running.lines_so_far().join("\n")
     }
 
-    /// Waits for a warning, and for the next instance about `grace_ms` later. Returns both lines.
-    pub fn is_warned_and_replaced(&mut self, grace_ms: u64) -> (Said, Said) {
-        measures_time();
-        let (warned, next) = (self.hear("warned"), self.hear("register"));
-        // The program may report the warning late.
-        let took = next.at_ms - warned.at_ms;
-        assert!(
-            (grace_ms / 2..grace_ms + LATE_MS).contains(&took),
-            "killed {took} ms after the warning"
-        );
-        (warned, next)
+    /// Waits until [`Self::output`] contains `text`.
+    pub fn wait_for_output(&self, text: &str) {
+        wait_until(text, || self.output().contains(text));
     }
 
-    /// Checks that a `sam_start` blocks for `watch_ms`, and succeeds when the node regains quorum. Returns its line.
-    pub fn starts_only_with_quorum(&mut self, node: &Node, watch_ms: u64) -> Said {
-        watch_for(watch_ms);
-        assert!(!self.has_said("start"));
+    /// Checks that `sam_register` with the CMAP policy returns `code` and does not fork.
+    pub fn expect_register_to_fail(&mut self, code: i64) {
+        assert_eq!(self.initialize(1000, RESTART | CMAP), CS_OK);
+
+        let register = self.execute("register");
+        assert_eq!(register.value, code);
+        assert_eq!(register.pid, self.supervisor);
+    }
+
+    /// Checks that the instance is warned, and is replaced about `grace_ms` later.
+    pub fn expect_replacement(&mut self, grace_ms: u64) -> Replacement {
+        measures_time();
+        let warning = self.wait_for_report("warned");
+        let next_instance = self.wait_for_report("register");
+
+        // The instance may have reported the warning late, so accept half the grace period.
+        let elapsed_ms = next_instance.at_ms - warning.at_ms;
+        assert!(
+            (grace_ms / 2..grace_ms + TOLERANCE_MS).contains(&elapsed_ms),
+            "killed {elapsed_ms} ms after the warning"
+        );
+        Replacement {
+            warning,
+            next_instance,
+        }
+    }
+
+    /// Checks that a pending `sam_start` blocks for `blocked_ms`. Then restores the node's quorum,
+    /// checks that the call succeeds, and returns its report.
+    pub fn expect_start_only_with_quorum(&mut self, node: &Node, blocked_ms: u64) -> Report {
+        observe_for(blocked_ms);
+        assert!(!self.has_unread_report("start"));
+
         node.regain_quorum();
-        let start = self.hear("start");
-        assert_eq!(start.number, 1);
+        let start = self.wait_for_report("start");
+        assert_eq!(start.value, CS_OK);
         start
     }
 
-    /// Lets the instance exit, which must end the supervisor with the same code.
+    /// Makes the instance exit, and checks that the supervisor exits with the same code.
     pub fn exit(&mut self, code: i32) {
-        self.send_line(&format!("exit {code}"));
-        self.ends_with(code);
+        self.send(&format!("exit {code}"));
+        self.expect_exit(Status::Exit(code));
     }
 
-    /// Waits for the end of the program. `status` is its exit code, or 128 plus the number of the signal that kills it.
-    pub fn ends_with(&mut self, status: i32) {
-        match self.running.wait_for_exit() {
-            Status::KilledBy(signal) => assert_eq!(128 + signal as i32, status),
-            ended => assert_eq!(ended, Status::Exit(status)),
-        }
+    /// Waits for the program to exit, and checks its status.
+    pub fn expect_exit(&mut self, expected: Status) {
+        let actual = self.running.wait_for_exit();
+        assert_eq!(as_shell_reports(actual), as_shell_reports(expected));
+    }
+}
+
+/// Converts death by signal N to the exit code 128 + N, so that both forms compare equal.
+fn as_shell_reports(status: Status) -> Status {
+    match status {
+        Status::KilledBy(signal) => Status::Exit(128 + signal as i32),
+        other => other,
     }
 }

@@ -1,177 +1,171 @@
 //! The QUORUM policies: instances run only while their partition is quorate.
 
-use nix::sys::signal::Signal::{SIGTERM, SIGUSR1};
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM, SIGUSR1};
 
-use super::{
-    CMAP, QUIT, QUORUM, RESTART, corosync::Node, namespace::Namespace, program::Program, watch_for,
-};
+use super::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
+use super::program::{Program, REPORT_WARNINGS};
+use super::{corosync::Node, timing::observe_for};
+use crate::common::Status::{Exit, KilledBy};
 use crate::common::tools::{Scratch, build_example};
 use crate::common::{Process, daemon::Daemon};
 
 pub fn start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats() {
+    const INTERVAL_MS: u64 = 2000;
     let node = Node::without_quorum();
-    let mut program = node.register(2000, RESTART | QUORUM);
-    program.tell_all(&["start", "note", "beat"]);
-    program.starts_only_with_quorum(&node, 3000);
-    program.hear("beat");
+    let mut program = node.register(INTERVAL_MS, RESTART | QUORUM);
+
+    // sam_start may block for longer than an interval.
+    program.send_all(&["start", REPORT_WARNINGS, "beat"]);
+    program.expect_start_only_with_quorum(&node, 3000);
+    program.wait_for_report("beat");
 
     node.lose_quorum();
-    let (warned, next) = program.is_warned_and_replaced(2000);
-    assert_eq!(warned.number, SIGTERM as i64);
-    assert!(!program.has_said("warned"), "the instance was warned twice");
-    program.logs("quorum lost");
-    program.logs("must not run without quorum, sent SIGTERM");
-    program.logs("after the loss of quorum and SIGTERM, sent SIGKILL");
+    let replacement = program.expect_replacement(INTERVAL_MS);
+    assert_eq!(replacement.warning.value, SIGTERM as i64);
+    assert!(!program.has_unread_report("warned"), "warned twice");
+    program.wait_for_output("quorum lost");
+    program.wait_for_output("must not run without quorum, sent SIGTERM");
+    program.wait_for_output("after the loss of quorum and SIGTERM, sent SIGKILL");
 
-    program.send_line("start");
-    assert_eq!(program.starts_only_with_quorum(&node, 3000).pid, next.pid);
-    program.logs("quorum regained");
+    // The next instance waits in the same way.
+    program.send("start");
+    let start = program.expect_start_only_with_quorum(&node, 3000);
+    assert_eq!(start.pid, replacement.next_instance.pid);
+    program.wait_for_output("quorum regained");
 }
 
-/// With SAM_NOTIFY=ready.
 pub fn wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start() {
     let node = Node::without_quorum();
-    let folder = Scratch::new("quorum-notify");
-    let manager = Daemon::at(&folder.path("notify"));
-    let variables = [
-        "SAM_NOTIFY=ready",
-        &format!("NOTIFY_SOCKET={}", manager.name),
-    ];
-    let mut program = Program::steps(&node.namespace, &variables).register(1000, RESTART | QUORUM);
-    // As seen from outside, the supervisor is the child of nsenter(1).
+    let directory = Scratch::new("quorum-notify");
+    let manager = Daemon::at(&directory.path("notify"));
+    let notify_socket = format!("NOTIFY_SOCKET={}", manager.name);
+    let program = Program::steps(&node.namespace, &["SAM_NOTIFY=ready", &notify_socket]);
+    let mut program = program.register(1000, RESTART | QUORUM);
+    // The manager sees the supervisor's pid outside the namespace, where it is nsenter's child.
     let supervisor = Process::of(program.running.pid()).first_child() as u32;
-    program.send_line("start");
-    let waiting = manager.receive_until(supervisor, "EXTEND_TIMEOUT_USEC=30000000");
+
+    program.send("start");
+    let mut messages = manager.receive_until(supervisor, "EXTEND_TIMEOUT_USEC=30000000");
+    let extension = messages.last().unwrap();
     assert!(
-        waiting
-            .last()
-            .unwrap()
-            .starts_with("STATUS=waiting for quorum: instance 1"),
-        "{waiting:#?}"
+        extension.starts_with("STATUS=waiting for quorum: instance 1"),
+        "{messages:#?}"
     );
-    program.starts_only_with_quorum(&node, 0);
-    let ready = manager.receive_until(supervisor, "READY=1");
-    assert!(
-        waiting
-            .iter()
-            .chain(&ready[..ready.len() - 1])
-            .all(|message| !message.contains("READY"))
-    );
+
+    program.expect_start_only_with_quorum(&node, 0);
+    messages.extend(manager.receive_until(supervisor, "READY=1"));
+    let (_ready, earlier) = messages.split_last().unwrap();
+    for message in earlier {
+        assert!(!message.contains("READY"), "{messages:#?}");
+    }
 }
 
 pub fn quorum_loss_without_interval_kills_instance_after_a_second() {
     let node = Node::alone();
     let mut program = node.register(0, RESTART | QUORUM);
-    program.do_all(&["start", "note"]);
+    program.execute_ok(&["start", REPORT_WARNINGS]);
+
     node.lose_quorum();
-    program.is_warned_and_replaced(1000);
+
+    program.expect_replacement(1000);
 }
 
-pub fn warm_spare_that_takes_over_waits_for_quorum() {
+pub fn spare_that_takes_over_waits_for_quorum() {
     let node = Node::alone();
-    let mut program =
-        Program::steps(&node.namespace, &["SAM_STANDBY=1"]).register(3000, RESTART | QUORUM | CMAP);
+    let program = Program::steps(&node.namespace, &["SAM_STANDBY=1"]);
+    let mut program = program.register(3000, RESTART | QUORUM | CMAP);
+
     for _ in 0..2 {
-        program.do_all(&["start", "note", "beat"]);
+        program.execute_ok(&["start", REPORT_WARNINGS, "beat"]);
         node.lose_quorum();
-        program.hear("register");
-        program.tell_all(&["start", "raise 9"]);
-        program.starts_only_with_quorum(&node, 1000);
-        program.hear("register");
+        program.wait_for_report("register");
+
+        // The former spare crashes once it has started, so the next round has a fresh instance.
+        program.send_all(&["start", "raise KILL"]);
+        program.expect_start_only_with_quorum(&node, 1000);
+        program.wait_for_report("register");
     }
 }
 
-pub fn quorum_loss_under_quit_ends_supervisor_with_instance() {
+pub fn quorum_loss_under_quit_terminates_supervisor_with_instance() {
     let node = Node::alone();
     let mut program = node.register(1500, QUIT | QUORUM);
-    program.do_all(&["start", "note", "beat"]);
+    program.execute_ok(&["start", REPORT_WARNINGS, "beat"]);
+
     node.lose_quorum();
-    program.ends_with(128 + 9);
+
+    program.expect_exit(KilledBy(SIGKILL));
 }
 
 pub fn stop_in_handler_of_quorum_warning_cancels_kill() {
     let node = Node::alone();
     let mut program = node.register(1500, RESTART | QUORUM);
-    program.do_all(&["start", "on TERM stop", "beat"]);
+    program.execute_ok(&["start", "on TERM stop", "beat"]);
+
     node.lose_quorum();
-    let stopped = program.hear("stop");
-    assert_eq!(stopped.number, 1);
-    program.send_line("start");
-    assert_eq!(
-        program.starts_only_with_quorum(&node, 1200).pid,
-        stopped.pid
-    );
+    let stop = program.wait_for_report("stop");
+    assert_eq!(stop.value, CS_OK);
+
+    // The same instance can start again.
+    program.send("start");
+    let start = program.expect_start_only_with_quorum(&node, 1200);
+    assert_eq!(start.pid, stop.pid);
 }
 
 pub fn quorum_loss_does_not_affect_instance_that_is_not_started() {
+    const INTERVAL_MS: u64 = 300;
     let node = Node::alone();
-    let mut program = node.register(300, RESTART | QUORUM);
-    program.does("note");
+    let mut program = node.register(INTERVAL_MS, RESTART | QUORUM);
+    program.execute(REPORT_WARNINGS);
+
     node.lose_quorum();
-    watch_for(900);
-    program.does("silence");
-    assert!(!program.text().contains("warned"));
+    observe_for(3 * INTERVAL_MS);
+
+    // Any command shows that the instance is alive, and that its earlier output has arrived.
+    program.execute("silence");
+    assert!(!program.output().contains("warned"));
 }
 
-pub fn instance_waiting_for_quorum_handles_signals_and_can_be_ended() {
+pub fn instance_waiting_for_quorum_handles_signals_and_can_be_terminated() {
     let node = Node::without_quorum();
     let mut program = node.register(1000, RESTART | QUORUM | CMAP);
-    let instance = program.does("on USR1 warn_signal TERM").pid;
-    program.send_line("start");
+    let instance = program.execute("on USR1 warn_signal TERM").pid;
+    program.send("start");
     node.wait_for_state(&program, "waiting for quorum");
+
+    // The handler runs during sam_start, and can call the library.
     node.namespace.signal(instance, SIGUSR1);
-    assert_eq!(program.hear("warn_signal").number, 1);
+    assert_eq!(program.wait_for_report("warn_signal").value, CS_OK);
+
     node.namespace.signal(program.supervisor, SIGTERM);
-    program.ends_with(128 + SIGTERM as i32);
+    program.expect_exit(KilledBy(SIGTERM));
 }
 
 pub fn death_of_corosync_counts_as_quorum_loss_until_it_is_restarted() {
+    const INTERVAL_MS: u64 = 2000;
     let mut node = Node::alone();
-    let mut program = node.register(2000, RESTART | QUORUM);
-    program.do_all(&["start", "note", "beat"]);
+    let mut program = node.register(INTERVAL_MS, RESTART | QUORUM);
+    program.execute_ok(&["start", REPORT_WARNINGS, "beat"]);
+
     node.kill();
-    program.is_warned_and_replaced(2000);
-    program.send_line("start");
+    program.expect_replacement(INTERVAL_MS);
+
+    program.send("start");
     node.start();
-    assert_eq!(program.hear("start").number, 1);
-}
-
-/// A call that tries corosync in a helper process causes no signal, also if a thread reaps every child that it finds.
-fn gets_no_signal(namespace: &Namespace, first: &[&str], call: &str, code: i64) {
-    let mut program = Program::steps(namespace, &[]);
-    program.do_all(first);
-    program.do_all(&["on CHLD say SIGCHLD", "thread reap", "thread allocate"]);
-    // Each fork may find another thread in malloc(3). Without corosync, the call fails at once and can be repeated.
-    for _ in 0..if code == 2 { 50 } else { 1 } {
-        assert_eq!(program.does(call).number, code);
-    }
-    program.do_all(&["sleep 20"]);
-    assert!(!program.text().contains("SIGCHLD 17"));
-}
-
-pub fn calls_that_try_corosync_cause_no_sigchld_in_the_program() {
-    let node = Node::alone();
-    for first in [&[][..], &["subreaper"]] {
-        gets_no_signal(&node.namespace, first, "initialize 1000 10", 1);
-    }
-    node.freeze();
-    // The codes are CS_ERR_TIMEOUT, and without corosync CS_ERR_LIBRARY and CS_ERR_BAD_HANDLE.
-    gets_no_signal(&node.namespace, &["subreaper"], "initialize 1000 10", 5);
-    let namespace = Namespace::new();
-    gets_no_signal(&namespace, &[], "initialize 1000 10", 2);
-    gets_no_signal(&namespace, &["initialize 1000 18"], "register", 9);
+    assert_eq!(program.wait_for_report("start").value, CS_OK);
 }
 
 pub fn quorum_example_works_once_quorum_is_regained() {
     let scratch = Scratch::new("quorum");
     let binary = build_example(&scratch, &["gcc", "-std=c11", "-D_GNU_SOURCE"], "quorum.c");
     let node = Node::without_quorum();
+
     let mut program = Program::start(&node.namespace, &[], binary);
-    program.logs("instance 1 waits for quorum");
-    watch_for(1000);
-    assert!(!program.text().contains("works"));
+    program.wait_for_output("instance 1 waits for quorum");
+    observe_for(1000);
+    assert!(!program.output().contains("works"));
 
     node.regain_quorum();
-    program.logs("instance 1 works");
-    program.ends_with(0);
+    program.wait_for_output("instance 1 works");
+    program.expect_exit(Exit(0));
 }

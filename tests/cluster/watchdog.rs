@@ -1,22 +1,27 @@
-//! corosync's watchdog service, which resets the machine when a resource fails. It must not see a failure while a
-//! program only waits, and it must see the loss of a program.
+//! corosync's watchdog service, which resets the machine when a resource fails. It must notice a
+//! lost program, but must not mistake a waiting program for a failed one.
 
-use super::{CMAP, QUIT, QUORUM, RESTART, corosync::Node, watch_for};
+use super::constants::{CMAP, QUIT, QUORUM, RESTART};
+use super::timing::{measures_time, observe_for};
+use super::{corosync::Node, program::REPORT_WARNINGS};
 
-pub fn programs_that_owe_no_heartbeat_are_not_reported() {
-    let (node, minority) = (Node::alone(), Node::without_quorum());
-    let not_started = node.register(1000, QUIT | CMAP);
-    let mut without_interval = node.register(0, QUIT | CMAP);
-    without_interval.do_all(&["start"]);
-    let mut without_quorum = minority.register(1000, QUIT | CMAP | QUORUM);
-    without_quorum.send_line("start");
-    watch_for(15_000);
+pub fn programs_that_need_not_send_heartbeats_are_not_reported() {
+    let quorate = Node::alone();
+    let inquorate = Node::without_quorum();
+    let not_started = quorate.register(1000, QUIT | CMAP);
+    let mut without_interval = quorate.register(0, QUIT | CMAP);
+    without_interval.execute_ok(&["start"]);
+    let mut waiting_for_quorum = inquorate.register(1000, QUIT | CMAP | QUORUM);
+    waiting_for_quorum.send("start");
+
+    observe_for(15_000);
+
     for (node, program) in [
-        (&node, &not_started),
-        (&node, &without_interval),
-        (&minority, &without_quorum),
+        (&quorate, &not_started),
+        (&quorate, &without_interval),
+        (&inquorate, &waiting_for_quorum),
     ] {
-        node.assert_no_failure();
+        node.assert_no_watchdog_failure();
         assert!(node.namespace.process(program.supervisor).is_alive());
         assert!(node.keys_of(program).contains_key("state"));
     }
@@ -25,46 +30,59 @@ pub fn programs_that_owe_no_heartbeat_are_not_reported() {
 pub fn program_that_stops_and_starts_health_checking_is_not_reported() {
     let node = Node::alone();
     let mut program = node.register(2000, QUIT | CMAP);
-    program.do_all(&["start", "beat"]);
-    watch_for(5000);
-    program.do_all(&["silence", "stop"]);
-    watch_for(5000);
-    program.do_all(&["start", "beat"]);
-    watch_for(5000);
-    node.assert_no_failure();
-    program.do_all(&["silence", "stop", "start", "stop"]);
+
+    // Stay in each state for more than two intervals.
+    for commands in [["start", "beat"], ["silence", "stop"], ["start", "beat"]] {
+        program.execute_ok(&commands);
+        observe_for(5000);
+    }
+    node.assert_no_watchdog_failure();
+
+    // Change the state quickly, and exit.
+    program.execute_ok(&["silence", "stop", "start", "stop"]);
     program.exit(0);
-    watch_for(2000);
-    node.assert_no_failure();
+    observe_for(2000);
+    node.assert_no_watchdog_failure();
 }
 
-/// corosync takes one and a half intervals of silence for a failure, and the supervisor two.
+/// corosync considers a resource failed after one and a half intervals of silence, whereas the
+/// supervisor allows two.
 pub fn program_that_recovers_after_its_warning_is_not_reported() {
-    super::measures_time();
+    measures_time();
     let node = Node::alone();
     let mut program = node.register(2000, QUIT | CMAP);
-    program.do_all(&["ignore TERM", "start"]);
-    // corosync looks once per interval, each time at another moment of the silence.
+    program.execute_ok(&["ignore TERM", "start"]);
+
+    // corosync checks once per interval, so it sees each silence at a different moment.
     for _ in 0..5 {
-        program.do_all(&["sleep 3500", "heartbeat"]);
+        program.execute_ok(&["sleep 3500", "heartbeat"]);
     }
-    node.assert_no_failure();
+
+    node.assert_no_watchdog_failure();
 }
 
 pub fn hang_or_crash_under_quit_and_mark_failed_are_reported() {
-    for (policy, failure) in [(QUIT, "hang"), (QUIT, "raise 11"), (RESTART, "mark_failed")] {
+    const RESET_IS_PENDING: &str = "NOT tickling the watchdog!";
+
+    let cases = [
+        (QUIT, "hang"),
+        (QUIT, "raise SEGV"),
+        (RESTART, "mark_failed"),
+    ];
+    for (policy, failure) in cases {
         let node = Node::alone();
         let mut program = node.register(1000, policy | CMAP);
-        program.tell_all(&["note", "start", failure]);
+
+        program.send_all(&[REPORT_WARNINGS, "start", failure]);
         program.running.wait_for_exit();
-        node.logs(&format!("resource \"{}\" failed!", program.supervisor));
-        // corosync stops feeding the watchdog, which resets the node, only if the key `recovery` is "quit".
-        let stops_feeding = "NOT tickling the watchdog!";
+
+        node.wait_for_log(&format!("resource \"{}\" failed!", program.supervisor));
+        // corosync lets the watchdog reset the node only if the key `recovery` is "quit".
         if policy == QUIT {
-            node.logs(stops_feeding);
+            node.wait_for_log(RESET_IS_PENDING);
         } else {
-            watch_for(5000);
-            assert!(!node.log().contains(stops_feeding));
+            observe_for(5000);
+            assert!(!node.log().contains(RESET_IS_PENDING));
         }
     }
 }

@@ -1,0 +1,146 @@
+//! How `sam_initialize` and `sam_register` connect to corosync, and how they fail if they cannot.
+
+use super::cmap::assert_state_after;
+use super::constants::{
+    CMAP, CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_ERR_NOT_SUPPORTED, CS_ERR_TIMEOUT, CS_OK, QUIT,
+    QUORUM, RESTART,
+};
+use super::{corosync::Node, namespace::Namespace, program::Program};
+use crate::common::machine::require_programs;
+
+#[track_caller]
+fn assert_no_children(namespace: &Namespace, pid: i32) {
+    let children = namespace.process(pid).children();
+    assert!(children.is_empty(), "{children:?}");
+}
+
+pub fn policies_that_need_corosync_are_refused_without_it() {
+    let namespace = Namespace::new();
+    let mut program = Program::steps(&namespace, &[]);
+
+    // A failed sam_initialize leaves no session open, so it can be called again.
+    for policy in [QUIT | QUORUM, RESTART | QUORUM, QUIT | QUORUM | CMAP] {
+        assert_eq!(program.initialize(1000, policy), CS_ERR_LIBRARY);
+    }
+
+    // With CMAP alone, it is sam_register that fails, and the program remains a single process.
+    program.expect_register_to_fail(CS_ERR_BAD_HANDLE);
+    assert_eq!(program.execute("start").pid, program.supervisor);
+    assert_no_children(&namespace, program.supervisor);
+
+    // The other policies work.
+    for policy in [QUIT, RESTART] {
+        let mut program = Program::steps(&namespace, &[]).register(10_000, policy);
+        program.execute_ok(&["start", "stop"]);
+    }
+}
+
+pub fn frozen_corosync_makes_quorum_initialize_and_cmap_register_fail() {
+    let node = Node::alone();
+    node.freeze();
+
+    let mut program = Program::steps(&node.namespace, &[]);
+    assert_eq!(program.initialize(1000, RESTART | QUORUM), CS_ERR_TIMEOUT);
+    program.expect_register_to_fail(CS_ERR_BAD_HANDLE);
+
+    node.thaw();
+    program.execute_ok(&["register", "start"]);
+}
+
+pub fn failed_fork_of_first_instance_leaves_no_key_and_no_process() {
+    require_programs(&["strace"]);
+    let node = Node::alone();
+    // The first fork creates the cluster helper, so make the second one fail.
+    let inject = "--inject=clone,clone3:error=EAGAIN:when=2";
+    let strace = ["strace", "-o", "/dev/null", "--trace=clone,clone3", inject];
+    let mut program = Program::steps(&node.namespace, &strace);
+
+    program.expect_register_to_fail(CS_ERR_LIBRARY);
+
+    node.wait_for_no_keys();
+    assert_no_children(&node.namespace, program.supervisor);
+    // A second attempt succeeds.
+    assert_state_after(&node, &mut program, &["register"], "stopped");
+}
+
+/// Makes a shared library unloadable inside a namespace.
+fn hide_library(namespace: &Namespace, soname: &str) {
+    let cache = namespace.output("ldconfig -p");
+    let path = cache
+        .split_whitespace()
+        .find(|word| word.ends_with(&format!("/{soname}")))
+        .expect(soname);
+    namespace.run(&format!("mount --bind /dev/null {path}"));
+}
+
+pub fn policies_that_need_client_libraries_are_not_supported_without_them() {
+    let node = Node::alone();
+    hide_library(&node.namespace, "libquorum.so.5");
+    hide_library(&node.namespace, "libcmap.so.4");
+    let mut program = Program::steps(&node.namespace, &[]);
+
+    let code = program.initialize(1000, RESTART | QUORUM);
+    assert_eq!(code, CS_ERR_NOT_SUPPORTED);
+    program.wait_for_output("libquorum.so.5");
+
+    program.expect_register_to_fail(CS_ERR_NOT_SUPPORTED);
+    program.wait_for_output("libcmap.so.4");
+
+    let mut standalone = node.register(10_000, RESTART);
+    standalone.execute_ok(&["start", "stop"]);
+}
+
+pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
+    let node = Node::alone();
+    let mut program = node.register(10_000, RESTART | QUORUM | CMAP);
+    program.execute_ok(&["start"]);
+
+    program.send("raise KILL");
+    let second_instance = program.wait_for_report("register").pid;
+
+    for pid in [second_instance, program.supervisor] {
+        let maps = node.namespace.process(pid).read("maps");
+        assert!(maps.contains("libsam.so.4"), "{maps}");
+        for library in ["libcmap", "libquorum", "libqb"] {
+            assert!(!maps.contains(library), "{library} in pid {pid}:\n{maps}");
+        }
+    }
+}
+
+/// Executes `setup`, and checks that `call` returns `code` without causing a SIGCHLD.
+///
+/// The call contacts corosync from a helper process. Meanwhile one thread of the program reaps
+/// every child that it can, and another allocates memory.
+fn assert_no_sigchld(namespace: &Namespace, setup: &[&str], call: &str, code: i64) {
+    let mut program = Program::steps(namespace, &[]);
+    program.execute_ok(setup);
+    program.execute_ok(&["on CHLD say SIGCHLD", "thread reap", "thread allocate"]);
+
+    // CS_ERR_LIBRARY is returned at once and the call can be repeated, so use that to make it
+    // likely that a fork finds the other thread inside malloc(3).
+    let attempts = if code == CS_ERR_LIBRARY { 50 } else { 1 };
+    for _ in 0..attempts {
+        assert_eq!(program.execute(call).value, code);
+    }
+
+    program.execute_ok(&["sleep 20"]);
+    let handler_report = format!("SIGCHLD {}", libc::SIGCHLD);
+    assert!(!program.output().contains(&handler_report));
+}
+
+pub fn calls_that_contact_corosync_cause_no_sigchld_in_the_program() {
+    let with_quorum = format!("initialize 1000 {}", RESTART | QUORUM);
+    let with_cmap = format!("initialize 1000 {}", RESTART | CMAP);
+
+    let node = Node::alone();
+    assert_no_sigchld(&node.namespace, &[], &with_quorum, CS_OK);
+    assert_no_sigchld(&node.namespace, &["subreaper"], &with_quorum, CS_OK);
+
+    node.freeze();
+    let frozen = &node.namespace;
+    assert_no_sigchld(frozen, &["subreaper"], &with_quorum, CS_ERR_TIMEOUT);
+
+    let no_corosync = Namespace::new();
+    assert_no_sigchld(&no_corosync, &[], &with_quorum, CS_ERR_LIBRARY);
+    assert_no_sigchld(&no_corosync, &[&with_cmap], "register", CS_ERR_BAD_HANDLE);
+}
