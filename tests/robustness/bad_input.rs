@@ -1,135 +1,135 @@
-//! Input that no program should produce. Garbage on the control page neither stops nor occupies the supervisor, and memory
-//! that runs out does not end the program.
-
-use std::thread;
+//! Conditions that a correct program never causes. Garbage on the control page must neither stop
+//! the supervisor nor keep it busy, and running out of memory must not kill the program.
 
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
-use crate::common::{
-    Outcome, Program,
-    Status::{Exit, KilledBy},
-};
+use super::parallel::map_in_parallel;
+use crate::common::Status::{Exit, KilledBy};
+use crate::common::{Outcome, Program};
 
-/// Runs instances that write these patterns to all memory that they share with the supervisor, do `then`, and are silent for
-/// six intervals. Returns the outcomes, and whether the supervisor ended the silence. Fails if a supervisor is busy or ends
-/// otherwise than it may.
-fn scribble(patterns: &[&str], then: &str) -> Vec<(Outcome, bool)> {
-    let run = |pattern| {
-        let instance = format!(
-            "start; scribble {pattern}; {then}; mark; sleep 9000; idle; say still here; raise KILL"
-        );
-        let next = "any getsize; any restore 8; store new; restore 8";
-        let outcome =
-            Program::steps(&["initialize 1500; store x; register", &instance, next]).run();
-        let said = outcome.stdout_lines();
-        assert!(
-            outcome.left_behind.is_empty() && !said.contains(&"the supervisor is busy"),
-            "{outcome}"
-        );
-        match said.contains(&"instance 2") {
-            true => assert!(
-                outcome.ended == Exit(0) && said.last() == Some(&"new-----"),
-                "{outcome}"
-            ),
-            false => assert!(
-                [KilledBy(SIGTERM), KilledBy(SIGKILL)].contains(&outcome.ended),
-                "{outcome}"
-            ),
-        }
-        let is_on_time = !said.contains(&"still here");
-        (outcome, is_on_time)
-    };
-    // All at the same time, because they sleep most of the time.
-    thread::scope(|scope| {
-        let running: Vec<_> = patterns
-            .iter()
-            .map(|pattern| scope.spawn(move || run(pattern)))
-            .collect();
-        running
-            .into_iter()
-            .map(|one| one.join().expect("no thread panics"))
-            .collect()
-    })
+/// Runs a program whose first instance overwrites all memory that it shares with the supervisor
+/// with `pattern`, executes `calls`, and is then silent for six intervals.
+///
+/// Fails if the supervisor is busy meanwhile, or if the program exits in an unexpected way.
+fn run_with_garbage(pattern: &str, calls: &str) -> Outcome {
+    let first_instance = format!(
+        "start; scribble {pattern}; {calls}; mark; sleep 9000; idle; say still here; raise KILL"
+    );
+    let program = Program::steps(&[
+        "initialize 1500; store x; register",
+        &first_instance,
+        "any getsize; any restore 8; store new; restore 8",
+    ]);
+
+    let outcome = program.run();
+
+    let lines = outcome.stdout_lines();
+    assert!(outcome.left_behind.is_empty(), "{outcome}");
+    assert!(!lines.contains(&"the supervisor is busy"), "{outcome}");
+    if lines.contains(&"instance 2") {
+        // The data store works again.
+        assert_eq!(outcome.ended, Exit(0), "{outcome}");
+        assert_eq!(lines.last(), Some(&"new-----"), "{outcome}");
+    } else {
+        // The garbage told the supervisor not to restart the program.
+        let killed = matches!(outcome.ended, KilledBy(SIGTERM | SIGKILL));
+        assert!(killed, "{outcome}");
+    }
+    outcome
 }
 
-fn hang_after_garbage_on_page_is_ended_on_time() {
+/// Returns `true` if the supervisor killed the silent instance of [`run_with_garbage`].
+fn was_killed_in_time(outcome: &Outcome) -> bool {
+    !outcome.stdout_lines().contains(&"still here")
+}
+
+fn hang_after_garbage_on_page_is_killed_in_time() {
     let patterns = [
         "zeros", "ones", "random", "future 0", "future 1", "future 2", "future 3",
     ];
-    let mut outcomes = scribble(&patterns, "any stop; try start");
-    // The garbage may mean that the supervisor has ended, so the calls may fail.
-    outcomes.retain(|(outcome, _)| outcome.stdout_lines().contains(&"sam_start: 1"));
+
+    let mut outcomes = map_in_parallel(patterns, |pattern| {
+        run_with_garbage(pattern, "any stop; try start")
+    });
+
+    // The garbage may say that the supervisor has exited, in which case sam_start fails.
+    let start_succeeded = "sam_start: 1";
+    outcomes.retain(|outcome| outcome.stdout_lines().contains(&start_succeeded));
     assert!(!outcomes.is_empty(), "sam_start failed in every instance");
-    outcomes
-        .iter()
-        .for_each(|(outcome, is_on_time)| assert!(is_on_time, "{outcome}"));
+    for outcome in outcomes {
+        assert!(was_killed_in_time(&outcome), "{outcome}");
+    }
 }
 
 fn garbage_on_page_neither_occupies_supervisor_nor_extends_a_deadline() {
     let patterns = [
         "ones", "random", "future 0", "future 1", "future 2", "future 3",
     ];
-    // A pattern may say that the instance has stopped. One of them says that it is started and active for another hour.
-    let outcomes = scribble(&patterns, "any heartbeat");
-    let seen: String = outcomes
-        .iter()
-        .map(|(outcome, _)| outcome.to_string())
-        .collect();
+
+    let outcomes = map_in_parallel(patterns, |pattern| {
+        run_with_garbage(pattern, "any heartbeat")
+    });
+
+    // Some patterns say that the instance has stopped health checking, so it may stay silent. But
+    // one says that it is started, with a heartbeat an hour in the future.
+    let transcripts: String = outcomes.iter().map(Outcome::to_string).collect();
     assert!(
-        outcomes.iter().any(|(_, is_on_time)| *is_on_time),
-        "no silence was ended:\n{seen}"
+        outcomes.iter().any(was_killed_in_time),
+        "no silent instance was killed:\n{transcripts}"
     );
 }
 
-/// Runs a program that gets no more memory after some allocations, with all settings on and 200 variables of others in
-/// its environment. Returns its line: the instance after 100 restarts, or the call that was refused.
-fn run_until_memory_is_short(limit: &str) -> String {
-    let others: Vec<String> = (0..200)
-        .map(|number| format!("OF_OTHERS_{number}"))
-        .collect();
-    let others: Vec<(&str, &str)> = others.iter().map(|name| (name.as_str(), "value")).collect();
-    let settings = [
+/// What `c-tests/failing_heap.c` prints when it has survived all its 100 restarts.
+const SURVIVED: &str = "instance 101";
+
+/// Runs `c-tests/failing_heap.c` with these arguments, with many features enabled and with a large
+/// environment. Returns the only line that it prints: [`SURVIVED`], or which call was refused.
+fn run_out_of_memory(arguments: &str) -> String {
+    let mut program = Program::named(&format!("failing_heap {arguments}")).envs(&[
         ("SAM_RESTART_LIMIT", "1000/1"),
         ("SAM_KILL_GROUP", "1"),
         ("SAM_STANDBY", "1"),
         ("SAM_NOTIFY", "1"),
         ("NOTIFY_SOCKET", "@libsam-test-nobody"),
-    ];
-    let outcome = Program::named(&format!("failing_heap {limit}"))
-        .envs(&settings)
-        .envs(&others)
-        .run();
-    let foreign: Vec<_> = outcome
-        .stderr_lines()
-        .into_iter()
-        .filter(|line| !line.starts_with("sam["))
-        .collect();
-    assert!(
-        outcome.ended == Exit(0) && outcome.stdout_lines().len() == 1,
-        "{limit}: {outcome}"
-    );
-    assert!(foreign.is_empty(), "{limit}: {foreign:#?}");
-    outcome.stdout_lines()[0].to_owned()
+    ]);
+    for number in 0..200 {
+        program = program.envs(&[(&format!("OF_OTHERS_{number}"), "value")]);
+    }
+
+    let outcome = program.run();
+
+    assert_eq!(outcome.ended, Exit(0), "{arguments}: {outcome}");
+    for line in outcome.stderr_lines() {
+        assert!(line.starts_with("sam["), "{arguments}: {outcome}");
+    }
+    let [result] = outcome.stdout_lines()[..] else {
+        panic!("{arguments}: expected one line: {outcome}")
+    };
+    result.to_owned()
 }
 
-fn failing_allocator_ends_neither_program_nor_supervisor() {
+fn failing_allocator_kills_neither_program_nor_supervisor() {
     for allocations in [0, 1, 2, 3, 5, 10, 20, 40] {
-        // The library's own blocks suffice.
-        let last = run_until_memory_is_short(&format!("heap {allocations}"));
-        assert_eq!(last, "instance 101", "{allocations}");
+        let result = run_out_of_memory(&format!("heap {allocations}"));
+
+        // No call is refused, because the library's static arena is large enough.
+        assert_eq!(result, SURVIVED, "after {allocations} allocations");
     }
 }
 
-fn full_address_space_ends_neither_program_nor_supervisor() {
-    let last = [0, 16, 64, 128, 256, 1024, 16384]
-        .map(|kib| run_until_memory_is_short(&format!("space {kib}")));
-    assert_eq!(last.first().unwrap(), "sam_register is refused", "{last:?}");
-    assert_eq!(last.last().unwrap(), "instance 101", "{last:?}");
+fn full_address_space_kills_neither_program_nor_supervisor() {
+    let free_kib = [0, 16, 64, 128, 256, 1024, 16384];
+
+    let results = free_kib.map(|kib| run_out_of_memory(&format!("space {kib}")));
+
+    let [with_least, .., with_most] = &results;
+    assert_eq!(with_least, "sam_register is refused", "{results:?}");
+    assert_eq!(with_most, SURVIVED, "{results:?}");
 }
 
 crate::common::runner::tests![
-    hang_after_garbage_on_page_is_ended_on_time,
+    hang_after_garbage_on_page_is_killed_in_time,
     garbage_on_page_neither_occupies_supervisor_nor_extends_a_deadline,
-    failing_allocator_ends_neither_program_nor_supervisor,
-    full_address_space_ends_neither_program_nor_supervisor,
+    failing_allocator_kills_neither_program_nor_supervisor,
+    full_address_space_kills_neither_program_nor_supervisor,
 ];

@@ -1,105 +1,117 @@
-//! A root supervisor with hostile instances that run as user nobody. They write garbage to all memory shared with the
-//! supervisor, and flood it with signals and children. The supervisor keeps running, signals only its instance, uses
-//! little processor time, and ends silent instances on time. The next instance starts whatever it finds in the data
-//! store.
+//! A root supervisor with hostile instances that run as the user nobody.
+//!
+//! The instances write garbage to all shared memory, or flood the supervisor with signals and
+//! children. The supervisor must keep running, signal only its instance, use little CPU time, and
+//! kill a silent instance in time. The next instance must start whatever the data store holds.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
-use crate::common::{
-    Outcome, Program,
-    Status::{Exit, KilledBy, KilledByRealTime},
-    machine::{Ability, require},
-};
+use super::parallel::map_in_parallel;
+use crate::common::Status::{Exit, KilledBy, KilledByRealTime};
+use crate::common::machine::{Ability, require};
+use crate::common::{Outcome, Program};
 
-/// The time for which each instance does harm.
-const HARM: Duration = Duration::from_secs(4);
-
-/// Runs hostile instances and returns the outcome. Fails if they left a process behind.
-fn run(harm: &str, seed: u64, time: Duration) -> Outcome {
-    let outcome = Program::named(&format!("hostile {harm} {seed} {}", time.as_millis())).run();
-    assert!(outcome.left_behind.is_empty(), "seed {seed}: {outcome}");
+/// Runs `c-tests/hostile.c`, whose instances misbehave for `duration` and then hang. Fails if the
+/// program leaves a process behind.
+fn run_hostile(mode: &str, seed: u64, duration: Duration) -> Outcome {
+    let command = format!("hostile {mode} {seed} {}", duration.as_millis());
+    let outcome = Program::named(&command).run();
+    assert!(outcome.left_behind.is_empty(), "{outcome}");
     outcome
 }
 
-/// Returns `true` if the instances reached their hang. Fails if the supervisor did not replace the hung instance within
-/// `TEST_TIMEOUT`.
-fn was_replaced(seed: u64, outcome: &Outcome) -> bool {
-    let said = outcome.stdout_lines();
+/// Returns `true` if the program was still running when it was time for its final hang.
+fn reached_hang(outcome: &Outcome) -> bool {
+    outcome.stdout_lines().first() == Some(&"hangs")
+}
+
+/// Fails unless the hung instance was replaced, and its successor could store data.
+///
+/// The restart is certain because, before it hangs, the instance restores the control page to its
+/// state after `sam_start`.
+fn assert_recovered_from_hang(outcome: &Outcome) {
     let expected = ["hangs", "instance after the hang", "new data"];
-    if !said.starts_with(&expected[..1]) {
-        return false;
-    }
-    // Before its hang the instance restores the page as it was after sam_start: started and silent.
+    assert_eq!(outcome.stdout_lines(), expected, "{outcome}");
+    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+}
+
+/// Fails unless the program terminated in a way that garbage can legitimately cause.
+///
+/// The garbage may say that health checking is stopped. The program is then not restarted when the
+/// instance exits, is killed, or is warned with a fatal signal that the garbage has named.
+fn assert_terminated_by_garbage(outcome: &Outcome) {
+    let is_plausible = matches!(outcome.ended, Exit(0) | KilledBy(_) | KilledByRealTime(_));
+    assert!(is_plausible, "{outcome}");
+    assert!(outcome.stdout_lines().is_empty(), "{outcome}");
+}
+
+/// Fails unless the supervisor used less than 5% of a CPU.
+fn assert_supervisor_was_mostly_idle(outcome: &Outcome) {
+    let cpu_ms = outcome.note("processor");
+    let lifetime_ms = outcome.lived.as_millis() as i64;
     assert!(
-        said == expected && outcome.ended == Exit(0),
-        "seed {seed}: {outcome}"
+        cpu_ms * 20 < lifetime_ms,
+        "the supervisor used {cpu_ms} ms of CPU time in {lifetime_ms} ms: {outcome}"
     );
-    true
 }
 
 fn garbage_from_unprivileged_instances_does_not_stop_root_supervisor() {
     const SEEDS: u64 = 24;
+    const DURATION: Duration = Duration::from_secs(4);
     require(&[Ability::OtherUser]);
-    let outcomes: Vec<_> = thread::scope(|scope| {
-        let start = |seed| scope.spawn(move || (seed, run("words", seed, HARM)));
-        let running: Vec<_> = (1..=SEEDS).map(start).collect();
-        running
-            .into_iter()
-            .map(|one| one.join().expect("no thread panics"))
-            .collect()
-    });
-    let mut replaced = 0;
-    for (seed, outcome) in outcomes {
-        if was_replaced(seed, &outcome) {
-            replaced += 1;
+
+    // An outcome shows its command line, and thus the seed, when an assertion fails.
+    let outcomes = map_in_parallel(1..=SEEDS, |seed| run_hostile("words", seed, DURATION));
+
+    let mut recovered = 0;
+    for outcome in &outcomes {
+        if reached_hang(outcome) {
+            assert_recovered_from_hang(outcome);
+            recovered += 1;
         } else {
-            // The garbage ended the recovery: the instance exited or was killed, or was warned by a deadly signal that the
-            // garbage named, while its page said that health checking was stopped.
-            let is_end = matches!(outcome.ended, Exit(0) | KilledBy(_) | KilledByRealTime(_));
-            assert!(
-                is_end && outcome.stdout_lines().is_empty(),
-                "seed {seed}: {outcome}"
-            );
+            assert_terminated_by_garbage(outcome);
         }
-        let (busy, lived) = (outcome.note("processor"), outcome.lived.as_millis() as i64);
-        assert!(
-            busy * 20 < lived,
-            "seed {seed}: the supervisor used {busy} ms of processor time in {lived} ms: {outcome}"
-        );
+        assert_supervisor_was_mostly_idle(outcome);
     }
-    println!("{replaced} of {SEEDS} programs reached the hang after {HARM:?}");
-    assert!(replaced > 0, "no program reached the hang");
+    println!("{recovered} of {SEEDS} programs reached the hang after {DURATION:?}");
+    assert!(recovered > 0, "no program reached the hang");
 }
 
 fn flood_of_signals_and_children_does_not_delay_restart() {
     require(&[Ability::OtherUser]);
-    let outcome = run("signals", 1, Duration::from_secs(1));
-    assert!(was_replaced(1, &outcome), "{outcome}");
+    let seed = 1;
+
+    let outcome = run_hostile("signals", seed, Duration::from_secs(1));
+
+    assert_recovered_from_hang(&outcome);
 }
 
 fn instance_as_nobody_reaches_no_other_page_of_its_supervisor() {
     require(&[Ability::OtherUser]);
-    // The children of the supervisor are the instance, the writer of the log, and a spare.
-    for (standby, command) in [("0", "reach_pages 2"), ("1", "reach_pages 3")] {
-        let outcome = Program::named(command)
-            .envs(&[("SAM_STANDBY", standby)])
-            .run();
+
+    // The supervisor's children are the instance, the log writer and possibly a spare.
+    for (standby, children) in [("0", 2), ("1", 3)] {
+        let program = Program::named(&format!("reach_pages {children}"));
+
+        let outcome = program.envs(&[("SAM_STANDBY", standby)]).run();
+
         outcome.expect(Exit(0), &["looked everywhere"]);
     }
 }
 
 fn process_left_by_an_instance_cannot_send_heartbeats_for_a_hung_successor() {
+    // The first instance leaves a child that forges heartbeats. The child waits for a signal from
+    // the second instance, by which time the supervisor is done with the first one's page.
     let program = Program::steps(&[
         "on USR1 set G; initialize 1500; register",
-        // Not before the supervisor has read the page of the first instance for the last time.
         "start; fork { await G; repeat 600 { scribble now; sleep 20 } }; raise KILL",
         "start; kill child USR1; hang",
         "kill child KILL",
     ]);
-    program
-        .envs(&[("SAM_STANDBY", "0")])
-        .run()
-        .expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
+
+    let outcome = program.envs(&[("SAM_STANDBY", "0")]).run();
+
+    outcome.expect(Exit(0), &["instance 1", "instance 2", "instance 3"]);
 }
 
 crate::common::runner::tests![

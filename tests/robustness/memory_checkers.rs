@@ -1,79 +1,81 @@
-//! Memory checkers. Valgrind checks both processes, library included. The sanitizers of the compiler check the C
-//! programs, and the use that the library makes of their buffers. Each program must behave as it does without the
-//! checker.
+//! Programs must behave the same under a memory checker, and the checker must report nothing.
+//!
+//! Valgrind checks the supervisor and the instances, including the library. The compiler's
+//! sanitizers check the C programs, and how the library uses their buffers.
 
-use std::thread;
+use super::parallel::map_in_parallel;
+use crate::common::machine::{Ability, require};
+use crate::common::{Built, Program};
 
-use crate::common::{
-    Built, Outcome, Program,
-    machine::{Ability, require},
-};
-
-/// Programs that together call every function, also in threads and callbacks, and that have no tight time limits.
+/// Returns programs without tight time limits that together call every function, including from
+/// threads and callbacks.
 fn programs() -> Vec<Program> {
-    vec![
-        Program::steps(&[
-            "initialize 5000; register; callback { heartbeat; warn_signal USR1; store inside; restore 8; \
-             try mark_failed; stop; callback none; finalize; set A }; start; await A",
-        ]),
-        Program::steps(&[
-            "atexit who; on USR1 say warned; initialize 0; store before; warn_signal USR1; register",
-            "restore 8; try restore 4; store; fill 8388608; start; exit 1",
-            "whole; store small; start; raise KILL",
-            "restore 8; start; stop; exit 4",
-        ]),
-        Program::named("threads"),
-    ]
+    let calls_in_callback = Program::steps(&[
+        "initialize 5000; register; callback { heartbeat; warn_signal USR1; store inside; \
+         restore 8; try mark_failed; stop; callback none; finalize; set A }; start; await A",
+    ]);
+    let data_across_restarts = Program::steps(&[
+        "atexit who; on USR1 say warned; initialize 0; store before; warn_signal USR1; register",
+        "restore 8; try restore 4; store; fill 8388608; start; exit 1",
+        "whole; store small; start; raise KILL",
+        "restore 8; start; stop; exit 4",
+    ]);
+    let calls_in_threads = Program::named("threads");
+
+    vec![calls_in_callback, data_across_restarts, calls_in_threads]
 }
 
-/// Programs that are too slow under Valgrind.
-fn fast_programs() -> Vec<Program> {
-    let cut_off = "initialize 0; fill 2097152; register quietly; whole; at 25 exit 0; start; \
-                   timer KILL 5000 0; repeat 100000 fill 2097152";
-    vec![Program::named("interrupted 3"), Program::steps(&[cut_off])]
+/// Returns further programs, which would be too slow under Valgrind.
+fn cpu_intensive_programs() -> Vec<Program> {
+    let calls_in_signal_handlers = Program::named("interrupted 3");
+    let killed_during_stores = Program::steps(&[
+        "initialize 0; fill 2097152; register quietly; whole; at 25 exit 0; start; \
+         timer KILL 5000 0; repeat 100000 fill 2097152",
+    ]);
+
+    vec![calls_in_signal_handlers, killed_during_stores]
 }
 
-/// Runs each program without and with a checker, all at the same time. Fails if the checker reports a problem or the program
-/// behaves differently. A report is a line on standard error that the program does not write itself.
-fn compare(programs: Vec<Program>, watched: impl Fn(Program) -> Outcome + Sync) {
-    let compare_one = |program: Program| {
-        let plain = program.run();
-        let outcome = watched(program);
-        let mut complaints = outcome.stderr_lines();
-        // Valgrind starts its own notes with "--".
-        complaints.retain(|line| !line.starts_with("sam[") && !line.starts_with("--"));
-        assert!(complaints.is_empty(), "{complaints:#?}: {outcome}");
-        plain.expect(outcome.ended, &outcome.stdout_lines());
-        assert!(outcome.left_behind.is_empty(), "{outcome}");
-    };
-    thread::scope(|scope| {
-        for program in programs {
-            scope.spawn(|| compare_one(program));
-        }
-    });
+/// Runs a program without and with a checker. Fails if the checker reports a problem, or if the
+/// program behaves differently.
+fn assert_checker_finds_nothing(plain: &Program, checked: &Program) {
+    let plain = plain.run();
+    let checked = checked.run();
+
+    // Every line is a finding, except the library's log and Valgrind's own notes.
+    let mut findings = checked.stderr_lines();
+    findings.retain(|line| !line.starts_with("sam[") && !line.starts_with("--"));
+    assert!(findings.is_empty(), "{findings:#?}: {checked}");
+
+    plain.expect(checked.ended, &checked.stdout_lines());
+    assert!(checked.left_behind.is_empty(), "{checked}");
 }
 
 fn valgrind_finds_no_error_and_no_leak_in_either_process() {
     require(&[Ability::Valgrind]);
-    let leaks = [
+    let valgrind = [
+        "valgrind",
+        "--quiet",
         "--leak-check=full",
         "--show-leak-kinds=definite",
         "--errors-for-leak-kinds=definite",
     ];
-    let valgrind = [&["valgrind", "--quiet"], &leaks[..]].concat();
-    compare(programs(), |program| program.wrapped_by(&valgrind).run());
+
+    map_in_parallel(programs(), |program| {
+        let under_valgrind = program.clone().wrapped_by(&valgrind);
+        assert_checker_finds_nothing(&program, &under_valgrind);
+    });
 }
 
 fn sanitizers_find_no_error_in_the_programs() {
     require(&[Ability::Sanitizers]);
-    // Leaks are Valgrind's part.
-    let sanitized = |program: Program| {
-        program
-            .built(Built::Sanitized)
-            .envs(&[("ASAN_OPTIONS", "detect_leaks=0")])
-            .run()
-    };
-    compare([programs(), fast_programs()].concat(), sanitized);
+    // The Valgrind test looks for leaks.
+    let options = [("ASAN_OPTIONS", "detect_leaks=0")];
+
+    map_in_parallel([programs(), cpu_intensive_programs()].concat(), |program| {
+        let sanitized = program.clone().built(Built::Sanitized).envs(&options);
+        assert_checker_finds_nothing(&program, &sanitized);
+    });
 }
 
 crate::common::runner::tests![

@@ -4,6 +4,7 @@ mod bad_input;
 mod counts;
 mod hostile;
 mod memory_checkers;
+mod parallel;
 mod soak;
 
 use crate::common::runner::Module;

@@ -1,0 +1,21 @@
+//! Runs the cases of one test at the same time, which pays when they sleep most of the time.
+
+use std::thread;
+
+/// Calls `run` for each input in a thread of its own, and returns the results in the same order.
+pub fn map_in_parallel<T: Send, R: Send>(
+    inputs: impl IntoIterator<Item = T>,
+    run: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for input in inputs {
+            threads.push(scope.spawn(|| run(input)));
+        }
+
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("a case of the test failed"))
+            .collect()
+    })
+}
