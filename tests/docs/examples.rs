@@ -1,123 +1,152 @@
-//! The programs of `examples/`: they compile without a warning, and show what they are meant to show.
+//! The programs in `examples/` compile without a warning, and show what they are meant to show.
 
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::SIGTERM;
 
 use crate::common::machine::{Ability, require};
 use crate::common::shell::{assert_contains, cmd, exits, files, output, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
-use crate::common::{Running, Status, TEST_TIMEOUT, signal};
+use crate::common::{Running, Status::Exit, TEST_TIMEOUT, signal};
 
-/// Compiles an example with the first compiler if it is in C, and otherwise with the second.
-fn compile_with([c, cxx]: [&str; 2], scratch: &Scratch, file: &str) -> PathBuf {
-    let (compiler, standard) = if file.ends_with(".c") {
-        (c, "-std=c11")
-    } else {
-        (cxx, "-std=c++11")
-    };
-    build_example(scratch, &[compiler, standard, "-D_GNU_SOURCE"], file)
+/// A pair of compilers for C and C++.
+struct Toolchain {
+    c: &'static str,
+    cxx: &'static str,
 }
 
-fn compile(scratch: &Scratch, file: &str) -> PathBuf {
-    compile_with(["gcc", "g++"], scratch, file)
+const GCC: Toolchain = Toolchain {
+    c: "gcc",
+    cxx: "g++",
+};
+
+const CLANG: Toolchain = Toolchain {
+    c: "clang",
+    cxx: "clang++",
+};
+
+impl Toolchain {
+    /// Compiles an example in C or C++, and returns the path of the program.
+    fn compile(&self, scratch: &Scratch, file: &str) -> PathBuf {
+        let compiler = if file.ends_with(".c") {
+            [self.c, "-std=c11", "-D_GNU_SOURCE"]
+        } else {
+            [self.cxx, "-std=c++11", "-D_GNU_SOURCE"]
+        };
+        build_example(scratch, &compiler, file)
+    }
+}
+
+/// Compiles and runs an example, and checks its exit code and its output.
+fn assert_example_prints(file: &str, arguments: &[&str], exit_code: i32, lines: &[&str]) {
+    let scratch = Scratch::new(file);
+    let binary = GCC.compile(&scratch, file);
+
+    let printed = exits(exit_code, cmd!(binary; arguments));
+
+    assert_eq!(printed, lines.join("\n") + "\n");
+}
+
+/// Reminds the author of a new example to test it.
+fn every_example_is_tested() {
+    let tested = [
+        "alerts.yml", // in tests/servers/test_alerts.py
+        "daemon.c",
+        "poll_loop.c",
+        "quorum.c",
+        "raii.cpp",
+        "ready.py", // in tests/docs/readme.rs
+        "server.c",
+        "state.c",
+        "supervised.py",
+        "supervised.service",
+        "upgrade.c",  // in tests/drop_in/test_upgrade_example.py
+        "visitors.c", // in tests/docs/readme.rs
+        "warning.c",
+    ];
+
+    let mut existing = files(&example(""));
+    existing.retain(|name| !name.starts_with('.'));
+
+    assert_eq!(existing, tested);
 }
 
 fn every_example_compiles_with_clang() {
     let scratch = Scratch::new("clang");
     for file in files(&example("")) {
         if file.ends_with(".c") || file.ends_with(".cpp") {
-            compile_with(["clang", "clang++"], &scratch, &file);
+            CLANG.compile(&scratch, &file);
         }
     }
 }
 
-/// Runs an example and compares its exit code and its output.
-fn prints(file: &str, arguments: &[&str], exit: i32, lines: &[&str]) {
-    let scratch = Scratch::new(file);
-    assert_eq!(
-        exits(exit, cmd!(compile(&scratch, file); arguments)),
-        lines.join("\n") + "\n"
-    );
-}
-
-/// tests/servers/test_alerts.py tests `alerts.yml`, and tests/drop_in/test_upgrade_example.py `upgrade.c`.
-fn every_example_is_tested() {
-    let mut there = files(&example(""));
-    there.retain(|name| !name.starts_with('.'));
-    let tested = "alerts.yml daemon.c poll_loop.c quorum.c raii.cpp ready.py server.c state.c supervised.py \
-        supervised.service upgrade.c visitors.c warning.c";
-    assert_eq!(there.join(" "), tested);
-}
-
-/// tests/docs/readme.rs runs this server, and `ready.py`, as README does.
 fn server_of_the_quick_start_compiles_without_a_warning() {
-    compile(&Scratch::new("visitors"), "visitors.c");
+    GCC.compile(&Scratch::new("visitors"), "visitors.c");
 }
 
 fn daemon_that_crashes_is_restarted() {
-    prints(
-        "daemon.c",
-        &["3"],
-        0,
-        &["instance 1 works", "instance 2 works", "instance 2 is done"],
-    );
+    let expected = ["instance 1 works", "instance 2 works", "instance 2 is done"];
+    assert_example_prints("daemon.c", &["3"], 0, &expected);
 }
 
 fn poll_loop_that_hangs_is_restarted() {
-    let says = [
+    let expected = [
         "instance 1: hello",
         "instance 1: hang",
         "instance 2: hello",
         "instance 2: hang",
         "instance 2: quit",
     ];
-    prints("poll_loop.c", &[], 0, &says);
+    assert_example_prints("poll_loop.c", &[], 0, &expected);
 }
 
 fn state_survives_crash_and_item_that_caused_it_is_skipped() {
-    let says = [
+    let expected = [
         "instance 1: \"state\", 5 letters so far",
         "instance 1: \"survives\", 13 letters so far",
         "instance 2: the one before ended at \"poison\", which is left out",
         "instance 2: \"as\", 15 letters so far",
         "instance 2: \"well\", 19 letters so far",
     ];
-    prints("state.c", &[], 0, &says);
+    assert_example_prints("state.c", &[], 0, &expected);
 }
 
 fn warning_handler_saves_only_consistent_state() {
-    let says = [
+    let expected = [
         "instance 1: credit 0, debit 0",
         "warned: saves",
         "instance 2: credit 20, debit 20",
         "instance 2: credit 60, debit 60",
     ];
-    prints("warning.c", &[], 0, &says);
+    assert_example_prints("warning.c", &[], 0, &expected);
 }
 
 fn quorum_is_waited_for_or_corosync_reported_unreachable() {
     let scratch = Scratch::new("quorum");
-    let (status, text) = run(command(compile(&scratch, "quorum.c")));
-    let works = ["instance 1 waits for quorum", "instance 1 works"];
+    let binary = GCC.compile(&scratch, "quorum.c");
+
+    let (status, text) = run(command(binary));
+
+    let lines: Vec<&str> = text.lines().collect();
     match status.code() {
-        // The machine runs corosync.
-        Some(0) => assert!(text.lines().eq(works), "{text}"),
+        // The host runs corosync.
+        Some(0) => assert_eq!(lines, ["instance 1 waits for quorum", "instance 1 works"]),
         Some(1) => assert!(
-            text.lines()
+            lines
+                .iter()
                 .any(|line| line.starts_with("quorum: corosync")),
             "{text}"
         ),
-        _ => panic!("the quorum example ended with {status}:\n{text}"),
+        _ => panic!("the quorum example failed with {status}:\n{text}"),
     }
 }
 
 fn exception_that_leaves_cxx_block_stops_health_checking() {
-    let says = [
+    let expected = [
         "instance 1: step 1",
         "instance 1: step 2",
         "instance 2: step 1",
@@ -125,97 +154,101 @@ fn exception_that_leaves_cxx_block_stops_health_checking() {
         "instance 2: step 3",
         "instance 2 gives up: no paper",
     ];
-    prints("raii.cpp", &[], 3, &says);
+    assert_example_prints("raii.cpp", &[], 3, &expected);
 }
 
 fn python_program_that_crashes_is_restarted_with_its_data() {
-    assert_eq!(
-        output(cmd!("/usr/bin/python3", example("supervised.py"))),
-        "instance 2 has one two three\n"
-    );
+    let printed = output(cmd!("/usr/bin/python3", example("supervised.py")));
+
+    assert_eq!(printed, "instance 2 has one two three\n");
 }
 
-/// Sends a server one line. Returns the connection and the answer, which is empty if the server closes the connection.
-fn ask(server: SocketAddr, line: &str) -> (TcpStream, String) {
+/// Sends a request on a new connection. Returns the response, which is empty if the server closes
+/// the connection.
+fn request(server: SocketAddr, line: &str) -> String {
     let mut client = TcpStream::connect(server).unwrap_or_else(|error| panic!("{line}: {error}"));
     client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.write_all(line.as_bytes()).unwrap();
-    let mut answer = [0; 64];
-    // A server that dies before it reads the line resets the connection.
-    let length = client.read(&mut answer).unwrap_or(0);
-    (
-        client,
-        String::from_utf8_lossy(&answer[..length]).into_owned(),
-    )
+
+    // A server that dies before it reads the request resets the connection.
+    let mut response = [0; 64];
+    let length = client.read(&mut response).unwrap_or(0);
+    String::from_utf8_lossy(&response[..length]).into_owned()
+}
+
+/// Starts `server.c`, with a restart delay that is long enough for a client to connect during it.
+fn start_server(scratch: &Scratch) -> Running {
+    // Like the command in docs/writing.md, this selects no standard and no feature test macro.
+    let binary = build_example(scratch, &["cc", "-pthread"], "server.c");
+
+    let mut server = command(binary);
+    server
+        .env("SAM_RESTART_DELAY", "3000")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    Running::start(server)
 }
 
 fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     require(&[Ability::Loopback]);
     let scratch = Scratch::new("server");
-    // The command of docs/writing.md selects no standard and no feature macro.
-    let mut server = command(build_example(&scratch, &["cc", "-pthread"], "server.c"));
-    // Clients come during the delay.
-    server.env("SAM_RESTART_DELAY", "3000");
-    server
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let server = Running::start(server);
+    let server = start_server(&scratch);
     let port: u16 = server.wait_for("port ").trim().parse().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     server.wait_for("instance 1 serves, sum 0");
-    assert_eq!(ask(address, "add 5\n").1, "5\n");
-    assert_eq!(ask(address, "crash\n").1, "");
-    // The kernel accepts the connection although there is no instance. The next instance answers.
-    let waiting = TcpStream::connect(address).expect("connect during the restart delay");
-    let said = server.lines_so_far();
-    assert!(
-        !said.iter().any(|line| line.starts_with("instance 2")),
-        "connected too late: {said:?}"
-    );
-    assert_eq!(ask(address, "add 1\n").1, "6\n");
-    drop(waiting);
+    assert_eq!(request(address, "add 5\n"), "5\n");
 
-    let mut hung = TcpStream::connect(address).unwrap();
-    hung.write_all(b"hang\n").unwrap();
+    // After a crash, the kernel accepts connections although there is no instance.
+    assert_eq!(request(address, "crash\n"), "");
+    let waiting_client = TcpStream::connect(address).expect("connect during the restart delay");
+    let lines = server.lines_so_far();
+    let has_restarted = lines.iter().any(|line| line.starts_with("instance 2"));
+    assert!(!has_restarted, "connected too late: {lines:?}");
+    assert_eq!(request(address, "add 1\n"), "6\n");
+    drop(waiting_client);
+
+    // During a hang, a request waits for the next instance.
+    let mut hung_client = TcpStream::connect(address).unwrap();
+    hung_client.write_all(b"hang\n").unwrap();
     server.wait_for_stderr("instance 2 hangs");
-    assert_eq!(ask(address, "add 1\n").1, "7\n");
-    signal(server.pid(), Signal::SIGTERM);
-    let serves = [
+    assert_eq!(request(address, "add 1\n"), "7\n");
+
+    signal(server.pid(), SIGTERM);
+    let expected = [
+        &format!("port {port}"),
         "instance 1 serves, sum 0",
         "instance 2 serves, sum 5",
         "instance 3 serves, sum 6",
+        "instance 3 stops",
     ];
-    let port = format!("port {port}");
-    server.finish(TEST_TIMEOUT).expect(
-        Status::Exit(0),
-        &[&[&*port], &serves[..], &["instance 3 stops"]].concat(),
-    );
+    server.finish(TEST_TIMEOUT).expect(Exit(0), &expected);
+}
+
+/// The program that `supervised.service` starts, which is not installed on the host.
+const DAEMON_PATH: &str = "/usr/local/bin/daemon";
+
+/// Writes a unit file, and returns the command that verifies it.
+fn verify_unit(scratch: &Scratch, unit: &str) -> Command {
+    let path = scratch.path("supervised.service");
+    fs::write(&path, unit.replace(DAEMON_PATH, "/bin/true")).unwrap();
+
+    let mut verify = cmd!("systemd-analyze", "verify");
+    verify.args(["--man=no", "--recursive-errors=no"]).arg(path);
+    verify
 }
 
 fn systemd_accepts_the_unit() {
     let scratch = Scratch::new("unit");
-    let unit = scratch.path("supervised.service");
-    let verify = |text: &str| {
-        fs::write(&unit, text.replace("/usr/local/bin/daemon", "/bin/true")).unwrap();
-        cmd!(
-            "systemd-analyze",
-            "verify",
-            "--man=no",
-            "--recursive-errors=no",
-            unit
-        )
-    };
-    let text = read(example("supervised.service"));
-    assert_contains(&text, &["/usr/local/bin/daemon"]);
-    assert_contains(
-        &run(verify(
-            &text.replace("KillMode=mixed", "KillMode=sometimes"),
-        ))
-        .1,
-        &["kill mode"],
-    );
-    assert_eq!(output(verify(&text)), "");
+    let unit = read(example("supervised.service"));
+    assert_contains(&unit, &[DAEMON_PATH]);
+
+    // First make sure that a mistake would be reported.
+    let broken_unit = unit.replace("KillMode=mixed", "KillMode=sometimes");
+    let (_, warnings) = run(verify_unit(&scratch, &broken_unit));
+    assert_contains(&warnings, &["kill mode"]);
+
+    assert_eq!(output(verify_unit(&scratch, &unit)), "");
 }
 
 crate::common::runner::tests![

@@ -22,7 +22,7 @@ fn log_ids(source: &str) -> Vec<(&str, &str)> {
     ids
 }
 
-fn documentation_lists_every_step_with_its_message_id() {
+fn documentation_lists_every_event_with_its_message_id() {
     let source = read("libsam/src/log/id.rs");
     let ids = log_ids(&source);
     assert!(ids.contains(&(LogId::Started.name(), LogId::Started.message_id())));
@@ -34,4 +34,4 @@ fn documentation_lists_every_step_with_its_message_id() {
     }
 }
 
-crate::common::runner::tests![documentation_lists_every_step_with_its_message_id];
+crate::common::runner::tests![documentation_lists_every_event_with_its_message_id];

@@ -1,304 +1,288 @@
-//! The installed manual pages: they exist and are well formed, they list the codes that each function returns, and
-//! their examples work when copied from the screen.
+//! The installed manual pages exist and are well formed, they agree with the library and the tools,
+//! and their examples work when copied from the screen.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::manual::{explained_names, man_directory, render, section, unwrap_lines, words};
+use crate::abi::codes::returned_by;
 use crate::common::machine::require_programs;
 use crate::common::shell::{assert_contains, cmd, files, output, read};
 use crate::common::tools::{Scratch, command, flags, run};
-use crate::common::{Program, prefix, wait_for};
+use crate::common::{Program, eventually, prefix};
 
-/// The functions, each with its command in `c-tests/steps`, and with the codes that `codes.rs` does not provoke: they need a
-/// supervisor that was killed, a process without memory, or a corosync that is absent, busy or not accessible to this user.
-const FUNCTIONS: [(&str, &str, &str); 12] = [
-    (
+/// A function of the C API.
+struct Function {
+    name: &'static str,
+    /// The command of the steps program that calls it.
+    command: &'static str,
+    /// The errors, without the prefix `CS_ERR_`, that `abi/codes.rs` does not provoke. They need a
+    /// killed supervisor, exhausted memory, or a corosync that is absent, busy or inaccessible.
+    rare_errors: &'static str,
+}
+
+const fn function(
+    name: &'static str,
+    command: &'static str,
+    rare_errors: &'static str,
+) -> Function {
+    Function {
+        name,
+        command,
+        rare_errors,
+    }
+}
+
+const FUNCTIONS: [Function; 12] = [
+    function(
         "sam_initialize",
         "initialize",
         "NO_MEMORY LIBRARY NOT_SUPPORTED TIMEOUT TRY_AGAIN ACCESS",
     ),
-    ("sam_register", "register", "LIBRARY NOT_SUPPORTED"),
-    ("sam_start", "start", "LIBRARY"),
-    ("sam_stop", "stop", "LIBRARY"),
-    ("sam_finalize", "finalize", ""),
-    ("sam_hc_send", "heartbeat", "LIBRARY"),
-    ("sam_hc_callback_register", "callback", "LIBRARY"),
-    ("sam_warn_signal_set", "warn_signal", "LIBRARY"),
-    ("sam_data_store", "store", "LIBRARY"),
-    ("sam_data_restore", "restore", "NO_MEMORY LIBRARY"),
-    ("sam_data_getsize", "getsize", "NO_MEMORY LIBRARY"),
-    ("sam_mark_failed", "mark_failed", "LIBRARY"),
+    function("sam_register", "register", "LIBRARY NOT_SUPPORTED"),
+    function("sam_start", "start", "LIBRARY"),
+    function("sam_stop", "stop", "LIBRARY"),
+    function("sam_finalize", "finalize", ""),
+    function("sam_hc_send", "heartbeat", "LIBRARY"),
+    function("sam_hc_callback_register", "callback", "LIBRARY"),
+    function("sam_warn_signal_set", "warn_signal", "LIBRARY"),
+    function("sam_data_store", "store", "LIBRARY"),
+    function("sam_data_restore", "restore", "NO_MEMORY LIBRARY"),
+    function("sam_data_getsize", "getsize", "NO_MEMORY LIBRARY"),
+    function("sam_mark_failed", "mark_failed", "LIBRARY"),
 ];
 
 const SAM_RUN: &str = "man1/sam-run.1";
 const ENVIRONMENT: &str = "man7/sam_environment.7";
 const SAM_STATUS: &str = "man8/sam-status.8";
 
+fn library_page(name: &str) -> String {
+    format!("man3/{name}.3")
+}
+
+/// Returns the pages of section 3: one for each function, and the overview.
+fn library_pages() -> BTreeSet<String> {
+    let mut pages = BTreeSet::from(FUNCTIONS.map(|function| library_page(function.name)));
+    pages.insert(library_page("sam_overview"));
+    pages
+}
+
+/// Returns all pages except the alias sam_overview(8).
+fn all_pages() -> BTreeSet<String> {
+    let mut pages = library_pages();
+    pages.extend([SAM_RUN, ENVIRONMENT, SAM_STATUS].map(str::to_owned));
+    pages
+}
+
+/// Returns what man(1) shows for sam_overview in this section of the manual.
+fn overview_in_section(number: &str) -> String {
+    let man = cmd!("man", "-M", man_directory(), number, "sam_overview");
+    unwrap_lines(&output(man))
+}
+
 fn every_function_has_an_installed_page_and_there_are_no_others() {
-    let others = [SAM_RUN, ENVIRONMENT, SAM_STATUS, "man8/sam_overview.8"].map(str::to_owned);
-    assert_eq!(
-        BTreeSet::from_iter(files(&manual())),
-        library_pages().chain(others).collect()
-    );
-    let overview = |section: &str| {
-        one_line(&output(cmd!(
-            "man",
-            "-M",
-            manual(),
-            section,
-            "sam_overview"
-        )))
-    };
-    assert_contains(&overview("3"), &["Simple Availability Manager"]);
-    assert_eq!(overview("8"), overview("3"));
+    let mut expected = all_pages();
+    expected.insert("man8/sam_overview.8".to_owned());
+    let installed = BTreeSet::from_iter(files(&man_directory()));
+    assert_eq!(installed, expected);
+
+    let overview = overview_in_section("3");
+    assert_contains(&overview, &["Simple Availability Manager"]);
+    assert_eq!(overview_in_section("8"), overview);
 }
 
 fn pages_cause_no_warning_of_mandoc_or_groff() {
+    const MANDOC: &str = r#"mandoc -T lint -W warning "$0""#;
+    // -Z skips the postprocessor, so that nothing but warnings reaches standard error.
+    const GROFF: &str =
+        r#"LC_ALL=C.UTF-8 MANWIDTH=80 man --warnings -E UTF-8 -Tutf8 -Z -l "$0" >/dev/null"#;
+    const BROKEN: &str = ".TH BROKEN 3 2026-01-01\n.SH NAME\nbroken \\- not right\n.nosuchmacro\n";
     require_programs(&["mandoc", "man", "groff"]);
     let scratch = Scratch::new("lint");
-    let broken = scratch.path("broken.3");
-    fs::write(
-        &broken,
-        ".TH BROKEN 3 2026-01-01\n.SH NAME\nbroken \\- not right\n.nosuchmacro\n",
-    )
-    .unwrap();
-    // -Z stops before the postprocessor, so that nothing but warnings reaches standard error.
-    let groff =
-        r#"LC_ALL=C.UTF-8 MANWIDTH=80 man --warnings -E UTF-8 -Tutf8 -Z -l "$0" >/dev/null"#;
-    for lint in [r#"mandoc -T lint -W warning "$0""#, groff] {
-        assert_contains(&run(cmd!("sh", "-c", lint, broken)).1, &["nosuchmacro"]);
-        for page in library_pages().chain([SAM_RUN, ENVIRONMENT, SAM_STATUS].map(str::to_owned)) {
-            assert_eq!(
-                output(cmd!("sh", "-c", lint, manual().join(&page))),
-                "",
-                "{page}"
-            );
+    let broken_page = scratch.path("broken.3");
+    fs::write(&broken_page, BROKEN).unwrap();
+
+    for linter in [MANDOC, GROFF] {
+        // First make sure that a mistake would be reported.
+        let (_, warnings) = run(cmd!("sh", "-c", linter, broken_page));
+        assert_contains(&warnings, &["nosuchmacro"]);
+
+        for page in all_pages() {
+            let warnings = output(cmd!("sh", "-c", linter, man_directory().join(&page)));
+            assert_eq!(warnings, "", "{page}");
         }
     }
+}
+
+fn long_options_in(text: &str) -> BTreeSet<&str> {
+    words(text)
+        .filter(|&word| word.starts_with("--") && word != "--")
+        .collect()
 }
 
 fn tools_pages_explain_the_options_that_help_lists() {
     for (tool, page) in [("bin/sam-status", SAM_STATUS), ("bin/sam-run", SAM_RUN)] {
         let help = output(cmd!(prefix().join(tool), "--help"));
-        let options = |text: &str| -> BTreeSet<String> {
-            words(text)
-                .filter(|word| word.len() > 2 && word.starts_with("--"))
-                .map(str::to_owned)
-                .collect()
-        };
-        assert!(options(&help).len() > 8, "{help}");
-        assert_eq!(options(&section(page, "OPTIONS")), options(&help));
+        let documentation = section(page, "OPTIONS");
+
+        let options = long_options_in(&help);
+        assert!(options.len() > 8, "found too few options in:\n{help}");
+        assert_eq!(long_options_in(&documentation), options);
     }
 }
 
-fn sam_status_page_explains_all_columns_and_members() {
-    let program = Program::steps(&["initialize 0; register; start; pid; hang"]).start();
-    program.wait_for("# pid of 1 ");
-    let pid = program.pid().to_string();
-    let said = |arguments: &[&str]| run(cmd!(prefix().join("bin/sam-status"), pid; arguments)).1;
-    // The supervisor may write its page a little after the instance has begun.
-    let list = wait_for(|| Some(said(&["--json"])).filter(|list| list.contains("\"running\"")));
-    let check = |title: &str, shown: Vec<&str>| {
-        let text = section(SAM_STATUS, title);
-        let missing: Vec<_> = shown
-            .iter()
-            .filter(|name| !words(&text).any(|word| word == **name))
-            .collect();
-        assert!(
-            shown.len() > 5 && missing.is_empty(),
-            "{title} does not explain {missing:?} of {shown:?}"
-        );
-    };
-    check(
-        "DESCRIPTION",
-        said(&[])
-            .lines()
-            .next()
-            .unwrap()
-            .split_whitespace()
-            .collect(),
-    );
-    let list: serde_json::Value = serde_json::from_str(&list.expect("a running program")).unwrap();
-    check(
-        "OPTIONS",
-        list[0]
-            .as_object()
-            .unwrap()
-            .keys()
-            .map(String::as_str)
-            .collect(),
-    );
+/// Fails unless a section of sam-status(8) mentions all `names`.
+fn assert_sam_status_page_mentions(title: &str, names: &[&str]) {
+    assert!(names.len() > 5, "found too few names: {names:?}");
+
+    let text = section(SAM_STATUS, title);
+    let mentioned: BTreeSet<&str> = words(&text).collect();
+    let mut missing = names.to_vec();
+    missing.retain(|name| !mentioned.contains(name));
+    assert!(missing.is_empty(), "{title} does not explain {missing:?}");
 }
 
-/// Returns the words of a text: runs of letters, digits, `-` and `_`.
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !(c.is_ascii_alphanumeric() || "-_".contains(c)))
-        .filter(|word| !word.is_empty())
+/// Returns what sam-status prints about one program.
+fn sam_status(supervisor: u32, options: &[&str]) -> String {
+    let binary = prefix().join("bin/sam-status");
+    let (_, text) = run(cmd!(binary, supervisor.to_string(); options));
+    text
+}
+
+fn sam_status_page_explains_all_columns_and_members() {
+    let running = Program::steps(&["initialize 0; register; start; pid; hang"]).start();
+    running.instance(1);
+
+    // The supervisor may write its status page a little after the instance has started.
+    let json = eventually("a running program", || {
+        let json = sam_status(running.pid(), &["--json"]);
+        json.contains("\"running\"").then_some(json)
+    });
+    let table = sam_status(running.pid(), &[]);
+
+    let header = table.lines().next().unwrap();
+    let columns: Vec<&str> = header.split_whitespace().collect();
+    assert_sam_status_page_mentions("DESCRIPTION", &columns);
+
+    let entries: serde_json::Value = serde_json::from_str(&json).unwrap();
+    let entry = entries[0].as_object().unwrap();
+    let members: Vec<&str> = entry.keys().map(String::as_str).collect();
+    assert_sam_status_page_mentions("OPTIONS", &members);
+}
+
+/// Returns the library's pages to which a text refers in the form `sam_start(3)`.
+fn library_references(text: &str) -> BTreeSet<String> {
+    text.match_indices("(3)")
+        .filter_map(|(position, _)| words(&text[..position]).last())
+        .filter(|name| name.starts_with("sam_"))
+        .map(library_page)
+        .collect()
 }
 
 fn referenced_pages_exist() {
-    for page in library_pages() {
-        let text = text_of(&page);
-        let names = text
-            .match_indices("(3)")
-            .filter_map(|(end, _)| words(&text[..end]).last());
-        let ours: BTreeSet<_> = names
-            .filter(|name| name.starts_with("sam_"))
-            .map(page_of)
-            .collect();
-        assert!(
-            ours.len() > 1 && ours.is_subset(&library_pages().collect()),
-            "{page} refers to {ours:?}"
-        );
+    let pages = library_pages();
+    for page in &pages {
+        let references = library_references(&render(page));
+
+        assert!(references.len() > 1, "{page} refers only to {references:?}");
+        assert!(references.is_subset(&pages), "{page}: {references:?}");
     }
 }
 
 fn variables_that_the_library_reads_are_explained() {
-    let explained = tags(&section(ENVIRONMENT, "DESCRIPTION"));
-    assert_eq!(
-        explained,
-        libsam::engine::settings::variables()
-            .map(str::to_owned)
-            .collect()
-    );
+    let variables = libsam::engine::settings::variables().map(str::to_owned);
+
+    let explained = explained_names(&section(ENVIRONMENT, "DESCRIPTION"));
+
+    assert_eq!(explained, variables.collect());
+}
+
+/// Compiles code from a page against the installed library, and returns the path of the program.
+fn compile(scratch: &Scratch, page: &str, code: &str) -> PathBuf {
+    let binary = scratch.path("").join(Path::new(page).file_stem().unwrap());
+    let source = binary.with_extension("c");
+    fs::write(&source, code).unwrap();
+
+    output(cmd!("cc", "-Wall", "-Wextra", "-Wpedantic", "-Werror", source, "-o", binary; flags()));
+    binary
 }
 
 fn synopsis_agrees_with_the_header() {
+    // The only type that a page defines. In C99, repeating a typedef is an error.
+    const TYPEDEF: &str = "typedef int (*sam_hc_callback_t)(void);";
     let scratch = Scratch::new("synopsis");
+
     for page in library_pages() {
-        // The only type that a page defines. In C99 a repeated typedef is an error.
-        let synopsis =
-            section(&page, "SYNOPSIS").replace("typedef int (*sam_hc_callback_t)(void);", "");
+        let synopsis = section(&page, "SYNOPSIS").replace(TYPEDEF, "");
         let declarations = synopsis.split("Compile and link").next().unwrap();
         assert!(
             declarations.contains("cs_error_t sam_"),
             "{page} declares no function"
         );
+
         // A declaration that differs from the header's is a compile error.
-        compile(
-            &scratch,
-            &page,
-            &format!("{declarations}\nint main(void) {{ return 0; }}\n"),
-        );
+        let code = format!("{declarations}\nint main(void) {{ return 0; }}\n");
+        compile(&scratch, &page, &code);
     }
 }
 
 fn example_copied_from_page_compiles_and_runs() {
     let scratch = Scratch::new("examples");
+
     for page in library_pages() {
-        let example = section(&page, "EXAMPLES");
-        let start = example
-            .find("#include")
-            .unwrap_or_else(|| panic!("{page}: no program in EXAMPLES"));
-        output(command(compile(&scratch, &page, &example[start..])));
+        let examples = section(&page, "EXAMPLES");
+        let Some(code_start) = examples.find("#include") else {
+            panic!("{page} has no program in EXAMPLES")
+        };
+
+        let binary = compile(&scratch, &page, &examples[code_start..]);
+        output(command(binary));
+    }
+}
+
+/// Returns the name that the installed `corotypes.h` gives to a return code.
+fn code_name(code: i32) -> String {
+    let header = read(prefix().join("include/corosync/corotypes.h"));
+
+    // The header defines other enums too.
+    let (name, _) = header
+        .lines()
+        .filter_map(|line| line.trim().trim_end_matches(',').split_once(" = "))
+        .filter(|(name, _)| *name == "CS_OK" || name.starts_with("CS_ERR_"))
+        .find(|(_, value)| value.parse() == Ok(code))
+        .expect("a known return code");
+    name.to_owned()
+}
+
+impl Function {
+    /// Returns the names of the codes that the function's page lists.
+    fn documented_codes(&self) -> BTreeSet<String> {
+        let page = library_page(self.name);
+        let mut codes = explained_names(&section(&page, "ERRORS"));
+
+        let returns = unwrap_lines(&section(&page, "RETURN VALUE"));
+        if returns.contains("CS_OK on success") || returns.contains("CS_OK in every instance") {
+            codes.insert("CS_OK".to_owned());
+        }
+        codes
+    }
+
+    /// Returns the names of the codes that the function can return.
+    fn possible_codes(&self) -> BTreeSet<String> {
+        let tested = returned_by(self.command).into_iter().map(code_name);
+        let rare = words(self.rare_errors).map(|error| format!("CS_ERR_{error}"));
+        tested.chain(rare).collect()
     }
 }
 
 fn pages_list_exactly_the_codes_of_each_function() {
-    let header = read(prefix().join("include/corosync/corotypes.h"));
-    let values = header
-        .lines()
-        .filter_map(|line| line.trim().trim_end_matches(',').split_once(" = "));
-    let codes = values.filter(|(name, _)| *name == "CS_OK" || name.starts_with("CS_ERR_"));
-    let name_of = |code| {
-        codes
-            .clone()
-            .find(|(_, value)| value.parse() == Ok(code))
-            .unwrap()
-            .0
-            .to_owned()
-    };
-    assert_eq!(name_of(9), "CS_ERR_BAD_HANDLE");
-    for (function, command, more) in FUNCTIONS {
-        let mut documented = tags(&section(&page_of(function), "ERRORS"));
-        let returns = one_line(&section(&page_of(function), "RETURN VALUE"));
-        if returns.contains("CS_OK on success") || returns.contains("CS_OK in every instance") {
-            documented.insert("CS_OK".into());
-        }
-        let usual = crate::abi::codes::returned_by(command)
-            .into_iter()
-            .map(name_of);
-        let possible = usual.chain(words(more).map(|code| format!("CS_ERR_{code}")));
-        assert_eq!(documented, possible.collect(), "{function}");
+    assert_eq!(code_name(9), "CS_ERR_BAD_HANDLE");
+
+    for function in FUNCTIONS {
+        let documented = function.documented_codes();
+        assert_eq!(documented, function.possible_codes(), "{}", function.name);
     }
-}
-
-fn manual() -> PathBuf {
-    prefix().join("share/man")
-}
-
-fn page_of(name: &str) -> String {
-    format!("man3/{name}.3")
-}
-
-fn library_pages() -> impl Iterator<Item = String> {
-    FUNCTIONS
-        .into_iter()
-        .map(|(name, ..)| name)
-        .chain(["sam_overview"])
-        .map(page_of)
-}
-
-/// Returns a page without its header and footer, as mandoc prints it on a screen that is wide enough for every line.
-fn text_of(page: &str) -> String {
-    let text = output(cmd!(
-        "mandoc",
-        "-T",
-        "ascii",
-        "-O",
-        "width=200",
-        manual().join(page)
-    ));
-    let body = &text[text.find('\n').unwrap()..text.trim_end().rfind('\n').unwrap()];
-    // A backspace erases the character before it: mandoc overstrikes what is bold or underlined.
-    let parts = body.split_inclusive('\u{8}');
-    parts
-        .map(|part| {
-            if part.ends_with('\u{8}') {
-                &part[..part.len() - 2]
-            } else {
-                part
-            }
-        })
-        .collect()
-}
-
-fn section(page: &str, title: &str) -> String {
-    let text = text_of(page);
-    let (_, rest) = text
-        .split_once(&format!("\n{title}\n"))
-        .unwrap_or_else(|| panic!("{page}: no {title}"));
-    rest.split_inclusive('\n')
-        .take_while(|line| !line.starts_with(char::is_uppercase))
-        .collect()
-}
-
-/// Returns a text without regard to how the formatter fills its lines.
-fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
-/// Returns the entries that a section explains: the lines that consist of one name in capitals.
-fn tags(section: &str) -> BTreeSet<String> {
-    let is_tag = |line: &&str| {
-        line.contains('_') && line.chars().all(|c| c.is_ascii_uppercase() || c == '_')
-    };
-    section
-        .lines()
-        .map(str::trim)
-        .filter(is_tag)
-        .map(str::to_owned)
-        .collect()
-}
-
-/// Compiles a program against the installed library, as the pages say.
-fn compile(scratch: &Scratch, page: &str, program: &str) -> PathBuf {
-    let binary = scratch.path("").join(Path::new(page).file_stem().unwrap());
-    let source = binary.with_extension("c");
-    fs::write(&source, program).unwrap();
-    output(cmd!("cc", "-Wall", "-Wextra", "-Wpedantic", "-Werror", source, "-o", binary; flags()));
-    binary
 }
 
 crate::common::runner::tests![

@@ -3,7 +3,9 @@
 mod examples;
 mod log;
 mod man;
+mod manual;
 mod readme;
+mod references;
 
 use crate::common::runner::Module;
 
@@ -13,5 +15,6 @@ pub fn modules() -> Vec<Module> {
         log::tests(),
         man::tests(),
         readme::tests(),
+        references::tests(),
     ]
 }

@@ -1,36 +1,20 @@
-//! The commands of README.md and of the guides work as printed, in a shell whose home is a private folder. Of README, `make
-//! demo` and `make check` are left to scripts/ci/check-fresh.
+//! The commands in README.md and in the guides work as printed, in a shell with a private home
+//! directory. `make demo` and `make check` are left to scripts/ci/check-fresh.
 
-use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::{env, fs, net::TcpListener, path::PathBuf, process};
 
 use crate::common::machine::{Ability, require, require_programs};
 use crate::common::shell::{assert_contains, cmd, files, output, read, source_dir};
 use crate::common::tools::Scratch;
 
-/// Returns the text of a section of README.
-fn section(title: &str) -> String {
-    let readme = read("README.md");
-    let start = format!("{title}\n");
-    readme
-        .split("\n## ")
-        .find_map(|part| part.strip_prefix(&start))
-        .expect(title)
-        .to_owned()
-}
-
-/// Returns the shell blocks of a text, also those in lists.
-fn blocks(text: &str) -> Vec<String> {
-    text.split("```sh\n")
-        .skip(1)
-        .map(|block| block.split("```").next().unwrap().to_owned())
-        .collect()
-}
-
-/// Shell functions that replace commands in the scripts. `git` makes a link to the sources in place of a clone. `kill`
-/// returns when the process has gone, and `sam-status` waits until an instance runs, because a reader is slower than a
-/// script. The program has a name that no program of another test has.
-const WORLD: &str = r#"
+/// Shell functions that replace some commands of the documents.
+///
+/// - `git clone` links to the source directory.
+/// - `kill` waits until the process has exited, and `sam-status --pid` until an instance runs,
+///   because a script is faster than a person who types.
+/// - `sam-status` is given the unique `$SAM_NAME` instead of `$PROGRAM`, which another test may be
+///   running as well.
+const PRELUDE: &str = r#"
 git() { ln -s "$SOURCES" "$3"; }
 kill() {
     command kill "$@"
@@ -48,267 +32,181 @@ sam-status() {
 started() { sam-status --pid "$PROGRAM" >/dev/null; }
 "#;
 
-/// Runs a script, whose home and working folder is the private folder. `program` is the program that it starts. Returns the
-/// output.
-fn follow(scratch: &Scratch, program: &str, script: &str) -> String {
-    let port = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port()
-        .to_string();
-    let script = script
-        .replace("&\n", "&\nstarted\n")
-        .replace("7000", &port)
-        .replace("8080", &port)
-        .replace("sam-run ", "sam-run --name \"$SAM_NAME\" ");
-    let home = scratch.path("");
-    let mut shell = cmd!("bash", "-euc", format!("{WORLD}{script}"));
-    shell.current_dir(&home).env("HOME", &home);
-    shell
-        .env("SOURCES", source_dir())
-        .env("PROGRAM", program)
-        .env_remove("LD_LIBRARY_PATH");
-    shell.env("SAM_NAME", format!("{program}-{}", std::process::id()));
-    // The compiler and the crates of this machine may be in the real home.
-    let home_of_user = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
-    for (variable, folder) in [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")] {
-        shell.env(
-            variable,
-            std::env::var_os(variable).unwrap_or_else(|| home_of_user.join(folder).into()),
-        );
-    }
-    // These come from the make and the cargo that run the tests.
-    shell
-        .env_remove("MAKEFLAGS")
-        .env_remove("MFLAGS")
-        .env_remove("CARGO_MAKEFLAGS");
-    output(shell)
+/// Returns the text of a section of README.md.
+fn readme_section(title: &str) -> String {
+    let heading = format!("{title}\n");
+    read("README.md")
+        .split("\n## ")
+        .find_map(|section| section.strip_prefix(&heading))
+        .expect(title)
+        .to_owned()
 }
 
-fn commands_of_quick_start_and_guides_work() {
-    require(&[Ability::Loopback, Ability::Python]);
-    require_programs(&["journalctl", "man", "pkg-config"]);
-    let scratch = Scratch::new("readme");
-    let readme = read("README.md");
-    let clone = blocks(&readme)[0].replace("make ", "true ");
-    let quick_start = section("Quick start");
-    let steps = blocks(&quick_start);
-    let [install, variables, start, visits, end, sam_run] = &steps[..] else {
-        panic!("{steps:#?}")
-    };
-
-    let script = [&clone, install, variables, start, visits, end]
-        .map(String::as_str)
-        .concat();
-    let text = follow(&scratch, "visitors", &script);
-    assert_contains(&text, &["PROGRAM", "running"]);
-    let answers: Vec<&str> = visits
-        .lines()
-        .filter_map(|line| Some(line.split_once("# ")?.1))
-        .collect();
-    assert_eq!(answers.len(), 3, "{visits}");
-    assert_contains(&text, &answers);
-
-    // A new terminal, in the folder of the sources.
-    let begin = format!("cd libsam-rs\n{variables}");
-    assert_contains(
-        &follow(&scratch, "ready.py", &format!("{begin}{sam_run}")),
-        &["served by process "],
-    );
-
-    let writing = blocks(&read("docs/writing.md")).concat();
-    let text = follow(&scratch, "server", &format!("{begin}{writing}"));
-    assert_contains(&text, &["died of SIGSEGV", "sent SIGKILL"]);
-    assert_contains(
-        &text,
-        &["instance 3 stops", "exited 0, the supervisor ends"],
-    );
-    let sums: Vec<&str> = text
-        .lines()
-        .filter(|line| ["5", "10", "15"].contains(line))
-        .collect();
-    assert_eq!(sums, ["5", "10", "15"], "{text}");
-
-    let begin = format!(
-        "{begin}cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon\ncd ~\n"
-    );
-    let migrating = blocks(&read("docs/migrating.md"))
-        .concat()
-        .replace("/opt/libsam", "~/libsam");
-    let text = follow(&scratch, "daemon", &format!("{begin}{migrating}"));
-    assert_contains(&text, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
-
-    let operations = blocks(&read("docs/operations.md"))
-        .concat()
-        .replace("/var/lib/prometheus/node-exporter", "~")
-        .replace("ulimit -c unlimited", "ulimit -c 0")
-        .replace("./daemon", "./daemon 3");
-    let text = follow(&scratch, "daemon", &format!("{begin}{operations}"));
-    assert_contains(&text, &["counter needs attention", "instance 2 is done"]);
-    assert_contains(&read(scratch.path("sam.prom")), &["sam_failing"]);
-
-    let troubleshooting = blocks(&read("docs/troubleshooting.md")).concat();
-    follow(
-        &scratch,
-        "daemon",
-        &format!("{begin}./daemon &\n{troubleshooting}kill $!\n"),
-    );
-}
-
-/// `sudo` is a function here that installs below a private folder.
-fn commands_to_install_for_all_users_and_to_uninstall_work() {
-    let scratch = Scratch::new("install");
-    let stage = scratch.path("root");
-    std::fs::create_dir(&stage).unwrap();
-    let begin = r#"cd "$SOURCES"; sudo() { "$@" DESTDIR="$HOME/root"; }"#;
-    let as_printed = |script: &str| follow(&scratch, "", &format!("{begin}\n{script}"));
-    as_printed(&blocks(&section("Install")).concat());
-    assert!(
-        stage.join("opt/libsam/include/corosync/sam.h").exists(),
-        "{:?}",
-        files(&stage)
-    );
-    let uninstall = "sudo make uninstall prefix=/opt/libsam";
-    assert!(section("Install").contains(&format!("`{uninstall}`")));
-    as_printed(uninstall);
-    assert_eq!(files(&stage), Vec::<String>::new());
-}
-
-/// Returns the anchors that GitHub makes of the headings of a document.
-fn anchors(text: &str) -> Vec<String> {
-    let headings = text.lines().filter(|line| line.starts_with('#'));
-    let is_dropped = |c: char| !c.is_alphanumeric() && !" -_".contains(c);
-    headings
-        .map(|line| {
-            line.replace(is_dropped, "")
-                .trim()
-                .to_lowercase()
-                .replace(' ', "-")
-        })
+/// Returns the shell code blocks of a Markdown text, including those in lists.
+fn shell_blocks(markdown: &str) -> Vec<String> {
+    markdown
+        .split("```sh\n")
+        .skip(1)
+        .map(|block| block.split("```").next().unwrap().to_owned())
         .collect()
 }
 
-fn relative_links_lead_to_existing_files_and_headings() {
-    let mut seen = 0;
-    let documents = ["", "docs"]
-        .into_iter()
-        .flat_map(|folder| source_dir().join(folder).read_dir().unwrap());
-    let documents = documents.map(|entry| entry.unwrap().path());
-    for document in documents.filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
-        let text = read(&document);
-        let targets = text
-            .split("](")
-            .skip(1)
-            .map(|rest| rest.split(')').next().unwrap());
-        for target in targets.filter(|target| !target.contains("://")) {
-            let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let path = if file.is_empty() {
-                document.clone()
-            } else {
-                document.parent().unwrap().join(file)
-            };
-            let is_there = path.exists()
-                && (anchor.is_empty() || anchors(&read(path)).contains(&anchor.into()));
-            assert!(
-                is_there,
-                "{} has a link to {target}, which does not exist",
-                document.display()
-            );
-            seen += 1;
-        }
-    }
-    assert!(
-        seen > 5,
-        "found only {seen} links; does the search still work?"
-    );
+/// Returns all shell code blocks of a document as one script.
+fn commands_in(document: &str) -> String {
+    shell_blocks(&read(document)).concat()
 }
 
-/// A file may be named by the end of its path, such as `machine/health.rs`.
-fn files_that_the_documents_name_exist() {
-    let folders = [
-        "src",
-        "libsam",
-        "tools",
-        "tests",
-        "c-tests",
-        "docs",
-        "fuzz",
-        "scripts",
-        "packaging",
-        "examples",
-        "benches",
-    ];
-    let paths = |folder| {
-        files(&source_dir().join(folder))
-            .into_iter()
-            .map(move |file| Path::new(folder).join(file))
+fn unused_port() -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.local_addr().unwrap().port()
+}
+
+/// Changes a script so that it waits for background programs, and uses its own port and name.
+fn isolate(script: &str) -> String {
+    let port = unused_port().to_string();
+    script
+        .replace("&\n", "&\nstarted\n")
+        .replace("7000", &port)
+        .replace("8080", &port)
+        .replace("sam-run ", "sam-run --name \"$SAM_NAME\" ")
+}
+
+/// Runs a script in a new shell, whose home and working directory is `home`, and returns its
+/// output. `program` is the name of the supervised program that the script starts.
+fn run_in_new_shell(home: &Scratch, program: &str, script: &str) -> String {
+    let mut shell = cmd!("bash", "-euc", format!("{PRELUDE}{}", isolate(script)));
+    shell
+        .current_dir(home.path(""))
+        .env("HOME", home.path(""))
+        .env("SOURCES", source_dir())
+        .env("PROGRAM", program)
+        .env("SAM_NAME", format!("{program}-{}", process::id()))
+        .env_remove("LD_LIBRARY_PATH");
+
+    // The Rust toolchain and the downloaded crates may be in the real home directory.
+    let real_home = PathBuf::from(env::var_os("HOME").unwrap_or_default());
+    for (variable, default) in [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")] {
+        let directory = env::var_os(variable).unwrap_or_else(|| real_home.join(default).into());
+        shell.env(variable, directory);
+    }
+
+    // These belong to the make and the cargo that run the tests.
+    for variable in ["MAKEFLAGS", "MFLAGS", "CARGO_MAKEFLAGS"] {
+        shell.env_remove(variable);
+    }
+
+    output(shell)
+}
+
+/// Follows the quick start, which installs the library in `home`. Returns the commands that prepare
+/// another shell to use that installation, in the source directory.
+fn follow_quick_start(home: &Scratch) -> String {
+    let clone = shell_blocks(&read("README.md"))[0].replace("make ", "true ");
+    let blocks = shell_blocks(&readme_section("Quick start"));
+    let [install, exports, start, visits, stop, sam_run] = &blocks[..] else {
+        panic!("expected six code blocks: {blocks:#?}")
     };
-    let known: Vec<PathBuf> = folders.into_iter().flat_map(paths).collect();
-    for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"] {
-        let mut seen = 0;
-        let text = read(document);
-        let words = text
-            .split('`')
-            .skip(1)
-            .step_by(2)
-            .filter(|code| !code.contains(char::is_whitespace));
-        for name in words.filter(|word| word.ends_with(".rs") || word.starts_with("src/")) {
-            let is_there =
-                source_dir().join(name).exists() || known.iter().any(|path| path.ends_with(name));
-            assert!(is_there, "{document} names {name}, which does not exist");
-            seen += 1;
-        }
-        assert!(
-            seen > 0,
-            "found no name in {document}; does the search still work?"
-        );
-    }
+
+    let script = format!("{clone}{install}{exports}{start}{visits}{stop}");
+    let printed = run_in_new_shell(home, "visitors", &script);
+    assert_contains(&printed, &["PROGRAM", "running"]);
+
+    // The comment after each request shows the server's response.
+    let responses: Vec<&str> = visits
+        .lines()
+        .filter_map(|line| line.split_once("# "))
+        .map(|(_command, comment)| comment)
+        .collect();
+    assert_eq!(responses.len(), 3, "{visits}");
+    assert_contains(&printed, &responses);
+
+    let setup = format!("cd libsam-rs\n{exports}");
+    let printed = run_in_new_shell(home, "ready.py", &format!("{setup}{sam_run}"));
+    assert_contains(&printed, &["served by process "]);
+    setup
 }
 
-fn measured_times_are_those_of_the_benchmarks() {
-    let benchmarks = read("docs/benchmarks.md");
-    let mut seen = 0;
-    for page in [
-        "README.md",
-        "docs/writing.md",
-        "docs/operations.md",
-        "docs/migrating.md",
-    ] {
-        let text = read(page);
-        // Without the code blocks, whose times are examples.
-        let prose: String = text.split("```").step_by(2).collect();
-        let words: Vec<&str> = prose.split_whitespace().collect();
-        for pair in words.windows(2) {
-            let unit = pair[1].trim_matches(|c: char| !c.is_alphabetic());
-            if matches!(unit, "ns" | "µs") || unit == "ms" && pair[0].contains('.') {
-                let figure = format!("{} {unit}", pair[0]);
-                assert!(
-                    benchmarks.contains(&figure),
-                    "{page} says {figure}, docs/benchmarks.md does not"
-                );
-                seen += 1;
-            }
-            if unit == "times" && pair[0].contains('.') {
-                let ratio = pair[0];
-                assert!(
-                    benchmarks.contains(&format!("| {ratio} |")),
-                    "{page} says {ratio} times, docs/benchmarks.md does not"
-                );
-                seen += 1;
-            }
-        }
-    }
-    assert!(
-        seen > 1,
-        "found only {seen} figures; does the search still work?"
-    );
+fn follow_writing_guide(home: &Scratch, setup: &str) {
+    let commands = commands_in("docs/writing.md");
+
+    let printed = run_in_new_shell(home, "server", &format!("{setup}{commands}"));
+
+    assert_contains(&printed, &["died of SIGSEGV", "sent SIGKILL"]);
+    assert_contains(&printed, &["instance 3 stops"]);
+    assert_contains(&printed, &["exited 0, the supervisor ends"]);
+    let expected_sums = ["5", "10", "15"];
+    let sums: Vec<&str> = printed
+        .lines()
+        .filter(|line| expected_sums.contains(line))
+        .collect();
+    assert_eq!(sums, expected_sums, "{printed}");
+}
+
+fn follow_migration_guide(home: &Scratch, setup: &str) {
+    let commands = commands_in("docs/migrating.md").replace("/opt/libsam", "~/libsam");
+
+    let printed = run_in_new_shell(home, "daemon", &format!("{setup}{commands}"));
+
+    assert_contains(&printed, &["/libsam/lib/libsam.so.4", "instance 3 works"]);
+}
+
+fn follow_operations_guide(home: &Scratch, setup: &str) {
+    let commands = commands_in("docs/operations.md")
+        .replace("/var/lib/prometheus/node-exporter", "~")
+        .replace("ulimit -c unlimited", "ulimit -c 0")
+        .replace("./daemon", "./daemon 3");
+
+    let printed = run_in_new_shell(home, "daemon", &format!("{setup}{commands}"));
+
+    assert_contains(&printed, &["counter needs attention", "instance 2 is done"]);
+    assert_contains(&read(home.path("sam.prom")), &["sam_failing"]);
+}
+
+fn follow_troubleshooting_guide(home: &Scratch, setup: &str) {
+    let commands = commands_in("docs/troubleshooting.md");
+    let script = format!("{setup}./daemon &\n{commands}kill $!\n");
+    run_in_new_shell(home, "daemon", &script);
+}
+
+/// This is a single test, because the guides use the installation from the quick start.
+fn commands_of_quick_start_and_guides_work() {
+    const BUILD_DAEMON: &str =
+        "cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon\ncd ~\n";
+    require(&[Ability::Loopback, Ability::Python]);
+    require_programs(&["journalctl", "man", "pkg-config"]);
+    let home = Scratch::new("readme");
+
+    let setup = follow_quick_start(&home);
+    follow_writing_guide(&home, &setup);
+
+    // The other guides assume that the reader has a program named `daemon`.
+    let setup = setup + BUILD_DAEMON;
+    follow_migration_guide(&home, &setup);
+    follow_operations_guide(&home, &setup);
+    follow_troubleshooting_guide(&home, &setup);
+}
+
+fn commands_to_install_for_all_users_and_to_uninstall_work() {
+    // `sudo` is replaced by a function that redirects the installation to a private directory.
+    const SETUP: &str = r#"cd "$SOURCES"; sudo() { "$@" DESTDIR="$HOME/root"; }"#;
+    const UNINSTALL: &str = "sudo make uninstall prefix=/opt/libsam";
+    let home = Scratch::new("install");
+    let root = home.path("root");
+    fs::create_dir(&root).unwrap();
+    let instructions = readme_section("Install");
+
+    let install = shell_blocks(&instructions).concat();
+    run_in_new_shell(&home, "", &format!("{SETUP}\n{install}"));
+    let header = root.join("opt/libsam/include/corosync/sam.h");
+    assert!(header.exists(), "{:?}", files(&root));
+
+    assert_contains(&instructions, &[&format!("`{UNINSTALL}`")]);
+    run_in_new_shell(&home, "", &format!("{SETUP}\n{UNINSTALL}"));
+    let remaining = files(&root);
+    assert!(remaining.is_empty(), "{remaining:?}");
 }
 
 crate::common::runner::tests![
     commands_of_quick_start_and_guides_work,
     commands_to_install_for_all_users_and_to_uninstall_work,
-    relative_links_lead_to_existing_files_and_headings,
-    files_that_the_documents_name_exist,
-    measured_times_are_those_of_the_benchmarks,
 ];

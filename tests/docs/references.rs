@@ -1,0 +1,177 @@
+//! The links, file names and figures in the Markdown documents are up to date.
+//!
+//! Each test also requires a minimum number of matches, in case its search stops finding anything.
+
+use std::path::{Path, PathBuf};
+
+use crate::common::shell::{files, read, source_dir};
+
+/// Returns the Markdown files in the top directory and in `docs/`.
+fn documents() -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for directory in [source_dir().to_owned(), source_dir().join("docs")] {
+        let entries = directory.read_dir().unwrap();
+        paths.extend(entries.map(|entry| entry.unwrap().path()));
+    }
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    paths
+}
+
+/// Returns the targets of the relative links in a Markdown text.
+fn relative_links(markdown: &str) -> impl Iterator<Item = &str> {
+    markdown
+        .split("](")
+        .skip(1)
+        .map(|rest| rest.split(')').next().unwrap())
+        .filter(|target| !target.contains("://"))
+}
+
+/// Returns the anchor that GitHub generates for a heading.
+fn anchor_of(heading: &str) -> String {
+    let text = heading.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
+    text.trim().to_lowercase().replace(' ', "-")
+}
+
+/// Returns `true` if a link in `document` leads to an existing file and, if it has an anchor, to a
+/// heading in that file.
+fn link_target_exists(document: &Path, target: &str) -> bool {
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let path = if file.is_empty() {
+        document.to_owned()
+    } else {
+        document.parent().unwrap().join(file)
+    };
+
+    if !path.exists() {
+        return false;
+    }
+    if anchor.is_empty() {
+        return true;
+    }
+    read(path)
+        .lines()
+        .any(|line| line.starts_with('#') && anchor_of(line) == anchor)
+}
+
+fn relative_links_lead_to_existing_files_and_headings() {
+    let mut checked = 0;
+
+    for document in documents() {
+        for target in relative_links(&read(&document)) {
+            assert!(
+                link_target_exists(&document, target),
+                "{} has a link to {target}, which does not exist",
+                document.display()
+            );
+            checked += 1;
+        }
+    }
+
+    assert!(checked > 5, "found only {checked} links");
+}
+
+/// Returns the project's files, relative to the top directory.
+fn project_files() -> Vec<PathBuf> {
+    const DIRECTORIES: [&str; 11] = [
+        "benches",
+        "c-tests",
+        "docs",
+        "examples",
+        "fuzz",
+        "libsam",
+        "packaging",
+        "scripts",
+        "src",
+        "tests",
+        "tools",
+    ];
+
+    let mut paths = Vec::new();
+    for directory in DIRECTORIES {
+        for file in files(&source_dir().join(directory)) {
+            paths.push(Path::new(directory).join(file));
+        }
+    }
+    paths
+}
+
+/// Returns the code spans of a Markdown text that look like the name of a source file.
+fn source_file_names(markdown: &str) -> Vec<&str> {
+    let code_spans = markdown.split('`').skip(1).step_by(2);
+    code_spans
+        .filter(|span| !span.contains(char::is_whitespace))
+        .filter(|span| span.ends_with(".rs") || span.starts_with("src/"))
+        .collect()
+}
+
+fn files_that_the_documents_name_exist() {
+    let project_files = project_files();
+
+    for document in ["ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"] {
+        let text = read(document);
+        let names = source_file_names(&text);
+        assert!(!names.is_empty(), "found no file name in {document}");
+
+        for name in names {
+            // A document may give only the end of a path, such as `machine/health.rs`.
+            let exists = source_dir().join(name).exists()
+                || project_files.iter().any(|path| path.ends_with(name));
+            assert!(exists, "{document} names {name}, which does not exist");
+        }
+    }
+}
+
+/// If two adjacent words are a measurement, returns it as docs/benchmarks.md would write it.
+///
+/// A whole number of milliseconds or of times is taken to be a setting or a count.
+fn as_benchmark_figure(number: &str, next_word: &str) -> Option<String> {
+    let unit = next_word.trim_matches(|c: char| !c.is_alphabetic());
+    let has_fraction = number.contains('.');
+
+    match unit {
+        "ns" | "µs" => Some(format!("{number} {unit}")),
+        "ms" if has_fraction => Some(format!("{number} ms")),
+        // A ratio has a table cell of its own.
+        "times" if has_fraction => Some(format!("| {number} |")),
+        _ => None,
+    }
+}
+
+/// Returns the measurements in a Markdown text, except those in code blocks, which are examples.
+fn benchmark_figures(markdown: &str) -> Vec<String> {
+    let prose: String = markdown.split("```").step_by(2).collect();
+    let words: Vec<&str> = prose.split_whitespace().collect();
+    words
+        .windows(2)
+        .filter_map(|pair| as_benchmark_figure(pair[0], pair[1]))
+        .collect()
+}
+
+fn measured_times_are_those_of_the_benchmarks() {
+    let benchmarks = read("docs/benchmarks.md");
+    let documents = [
+        "README.md",
+        "docs/writing.md",
+        "docs/operations.md",
+        "docs/migrating.md",
+    ];
+    let mut checked = 0;
+
+    for document in documents {
+        for figure in benchmark_figures(&read(document)) {
+            assert!(
+                benchmarks.contains(&figure),
+                "{document} has the figure {figure:?}, but docs/benchmarks.md does not"
+            );
+            checked += 1;
+        }
+    }
+
+    assert!(checked > 1, "found only {checked} figures");
+}
+
+crate::common::runner::tests![
+    relative_links_lead_to_existing_files_and_headings,
+    files_that_the_documents_name_exist,
+    measured_times_are_those_of_the_benchmarks,
+];
