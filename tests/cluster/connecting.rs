@@ -111,7 +111,7 @@ pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
 ///
 /// The call contacts corosync from a helper process. Meanwhile one thread of the program reaps
 /// every child that it can, and another allocates memory.
-fn assert_no_sigchld(namespace: &Namespace, setup: &[&str], call: &str, code: i64) {
+fn assert_no_sigchld(namespace: &Namespace, setup: &[&str], call: &str, code: i32) {
     let mut program = Program::steps(namespace, &[]);
     program.execute_ok(setup);
     program.execute_ok(&["on CHLD say SIGCHLD", "thread reap", "thread allocate"]);

@@ -11,8 +11,8 @@ use crate::common::{Status::KilledBy, eventually, wait_until};
 
 const INTERVAL_MS: u64 = 2000;
 
-/// Checks twice that a crash and a hang each lead to a timely restart. The instance must be
-/// started and sending heartbeats, and so is its last successor afterwards.
+/// Checks twice that a crash and a hang each lead to a timely restart. Before and after this
+/// function, the current instance is started and sends heartbeats.
 fn assert_recovers_in_time(program: &mut Program) {
     measures_time();
     for _ in 0..2 {

@@ -89,5 +89,5 @@ pub fn hung_group_member_is_restarted_and_joins_again() {
     assert_ne!(first_pid, second_pid);
     assert_eq!(observer.wait_for_report("members").value, 2);
     let reported_pid = observer.wait_for_report("member-2").value;
-    assert_eq!(reported_pid, i64::from(second_pid));
+    assert_eq!(reported_pid, second_pid);
 }

@@ -19,7 +19,7 @@ pub struct Report {
     /// The command that was executed, or an event such as `instance` or `warned`.
     pub name: String,
     /// The command's return code, or a number that belongs to the event.
-    pub value: i64,
+    pub value: i32,
 }
 
 impl Report {
@@ -71,7 +71,7 @@ impl Program {
     }
 
     /// Calls `sam_initialize`, and returns its return code.
-    pub fn initialize(&mut self, interval_ms: u64, policy: u32) -> i64 {
+    pub fn initialize(&mut self, interval_ms: u64, policy: u32) -> i32 {
         let report = self.execute(&format!("initialize {interval_ms} {policy}"));
         self.supervisor = report.pid;
         report.value
@@ -149,7 +149,7 @@ impl Program {
     }
 
     /// Checks that `sam_register` with the CMAP policy returns `code` and does not fork.
-    pub fn expect_register_to_fail(&mut self, code: i64) {
+    pub fn expect_register_to_fail(&mut self, code: i32) {
         assert_eq!(self.initialize(1000, RESTART | CMAP), CS_OK);
 
         let register = self.execute("register");

@@ -21,7 +21,7 @@ pub fn start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats(
 
     node.lose_quorum();
     let replacement = program.expect_replacement(INTERVAL_MS);
-    assert_eq!(replacement.warning.value, SIGTERM as i64);
+    assert_eq!(replacement.warning.value, SIGTERM as i32);
     assert!(!program.has_unread_report("warned"), "warned twice");
     program.wait_for_output("quorum lost");
     program.wait_for_output("must not run without quorum, sent SIGTERM");

@@ -22,10 +22,12 @@ fn assert_received_nothing(daemon: &Daemon) {
     assert!(messages.is_empty(), "{messages:#?}");
 }
 
+const SAMPLE_TIMESTAMP: &str = "Nov 22 04:05:06 ";
+
 /// Returns `true` if `text` has the form of a syslog timestamp.
 fn is_timestamp(text: &str) -> bool {
-    const MODEL: &str = "Nov 22 04:05:06 ";
-    text.chars().zip(MODEL.chars()).all(|(actual, model)| {
+    let mut characters = text.chars().zip(SAMPLE_TIMESTAMP.chars());
+    characters.all(|(actual, model)| {
         if model.is_ascii_digit() {
             actual.is_ascii_digit() || actual == ' '
         } else if model.is_ascii_alphabetic() {
@@ -41,7 +43,7 @@ fn is_timestamp(text: &str) -> bool {
 fn parse_syslog(record: &str, supervisor: u32) -> (i32, &'static str) {
     let rest = record.strip_prefix('<').expect(record);
     let (priority, rest) = rest.split_once('>').expect(record);
-    let (timestamp, message) = rest.split_at("Nov 22 04:05:06 ".len());
+    let (timestamp, message) = rest.split_at(SAMPLE_TIMESTAMP.len());
 
     assert!(is_timestamp(timestamp), "{record:?}");
     let tag = format!("steps[{supervisor}]: sam: ");

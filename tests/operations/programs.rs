@@ -5,9 +5,6 @@ use crate::common::{Built, Program, has_corosync_libsam};
 /// The exit code of `c-tests/steps` when a call of the library fails.
 pub const CALL_FAILED: i32 = 99;
 
-/// The id of the user nobody and of its group.
-pub const NOBODY: u32 = 65534;
-
 /// The log events of a program whose first instance hangs and whose second exits normally.
 pub const ONE_HANG_EVENTS: [&str; 7] = [
     "started",

@@ -6,13 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::chroot::{chrooted, syslog_in};
-use super::programs::{CALL_FAILED, NOBODY, supervised};
-use crate::common::machine::{Ability, require};
+use super::programs::{CALL_FAILED, supervised};
+use crate::common::error_codes::{CS_ERR_INVALID_PARAM, CS_OK};
+use crate::common::machine::{Ability, NOBODY, require};
 use crate::common::tools::{Scratch, copy_program, flags, output_of};
 use crate::common::{Outcome, Status::Exit, prefix};
-
-const CS_OK: i32 = 1;
-const CS_ERR_INVALID_PARAM: i32 = 7;
 
 /// Fails unless the program exited because `sam_initialize` refused a setting.
 fn assert_refused(outcome: &Outcome) {

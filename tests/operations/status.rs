@@ -297,7 +297,7 @@ pub fn heartbeat_age_follows_heartbeats() {
         "the age went from {first} to {second} ms within {elapsed_ms} ms"
     );
 
-    // With a heartbeat every 20 ms, it stays below the time for which the program has run.
+    // With a heartbeat every 20 ms, the age stays small.
     wait_until("a recent heartbeat", || heartbeat_age_ms(&beating) < 400);
 }
 

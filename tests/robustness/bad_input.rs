@@ -5,7 +5,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use super::parallel::map_in_parallel;
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::{Outcome, Program};
+use crate::common::{Outcome, Program, error_codes::CS_OK};
 
 /// Runs a program whose first instance overwrites all memory that it shares with the supervisor
 /// with `pattern`, executes `calls`, and is then silent for six intervals.
@@ -53,8 +53,8 @@ fn hang_after_garbage_on_page_is_killed_in_time() {
     });
 
     // The garbage may say that the supervisor has exited, in which case sam_start fails.
-    let start_succeeded = "sam_start: 1";
-    outcomes.retain(|outcome| outcome.stdout_lines().contains(&start_succeeded));
+    let start_succeeded = format!("sam_start: {CS_OK}");
+    outcomes.retain(|outcome| outcome.stdout_lines().contains(&start_succeeded.as_str()));
     assert!(!outcomes.is_empty(), "sam_start failed in every instance");
     for outcome in outcomes {
         assert!(was_killed_in_time(&outcome), "{outcome}");

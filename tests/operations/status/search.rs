@@ -16,10 +16,10 @@ use super::query::{
     HEALTHY, NOT_FOUND, UNHEALTHY, assert_not_listed, includes, list, sam_status, sam_status_path,
     start_idle, wait_for_members, wait_for_state,
 };
-use crate::common::machine::{Ability, PID_NAMESPACE, as_nobody, require, unshare};
+use crate::common::machine::{Ability, NOBODY, PID_NAMESPACE, as_nobody, require, unshare};
 use crate::common::tools::{Scratch, command_of, copy_program};
 use crate::common::{Process, Program, Running, lock, signal, unique_name, wait_until};
-use crate::operations::programs::{NOBODY, supervised};
+use crate::operations::programs::supervised;
 
 const STATUS_PAGE_SIZE: usize = 4096;
 
@@ -33,7 +33,7 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     wait_for_state(&running, "running");
 
     // These 60 processes have higher pids than the program. With 10 ms for each openat(2), each
-    // takes 50 ms, so the search continues for 3 s, or six intervals, after it has seen the program.
+    // takes 50 ms, so the search continues for 3 s after it has seen the program.
     let others = Program::named("many_files 60 3").start();
     others.wait_for("ready");
     let mut slow_search = command_of(&["strace", "-f", "-qq", "-o", "/dev/null"]);

@@ -68,7 +68,7 @@ fn count_instructions(heartbeats: u64) -> u64 {
     let outcome = program.run();
     assert_eq!(outcome.ended, Exit(0), "{outcome}");
 
-    // There is one profile for each process, and the instance's has the highest count.
+    // There is one profile for each process. Use the one with the highest count.
     read_all_files(&profiles)
         .iter()
         .map(|profile| instructions_in_library(profile))

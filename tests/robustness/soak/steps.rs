@@ -185,7 +185,7 @@ impl Supervised {
     fn fail_health_check(&mut self) {
         // The braces suppress the command's report, which the warning could overtake.
         self.send("{ unhealthy }");
-        let warned_ms = self.expect_report("warned", SIGUSR2 as i64).at_ms;
+        let warned_ms = self.expect_report("warned", SIGUSR2 as i32).at_ms;
 
         // The interval counts from the failed check, which precedes the delivery of the warning.
         self.expect_kill(warned_ms, self.interval_ms / 2);
@@ -197,7 +197,7 @@ impl Supervised {
         let command = reaction.command();
         self.execute(&format!("on USR2 {{ say warned; {command} }}"));
         let silent_ms = self.execute("silence").at_ms;
-        let warned_ms = self.expect_report("warned", SIGUSR2 as i64).at_ms;
+        let warned_ms = self.expect_report("warned", SIGUSR2 as i32).at_ms;
 
         let earliest_ms = self.shortest_silence_ms(1);
         assert_in_time(
@@ -260,7 +260,7 @@ impl Supervised {
         self.signal_supervisor(SIGKILL);
         self.will_restart = false;
 
-        self.expect_report("got", SIGTERM as i64);
+        self.expect_report("got", SIGTERM as i32);
         self.execute_expecting("heartbeat", CS_ERR_LIBRARY);
 
         self.send("exit 0");
@@ -305,7 +305,7 @@ impl Supervised {
     /// Sends a signal to the supervisor, and checks that the instance receives it.
     fn expect_forwarding(&mut self, signal: Signal) {
         self.signal_supervisor(signal);
-        self.expect_report("got", signal as i64);
+        self.expect_report("got", signal as i32);
     }
 
     /// Returns the shortest time from the command `silence` until this many intervals have passed

@@ -29,7 +29,7 @@ pub struct Supervised {
 /// The state of the current instance.
 #[derive(Default)]
 pub struct Instance {
-    pub id: i64,
+    pub id: i32,
     pub pid: i32,
     pub is_started: bool,
     pub has_callback: bool,
@@ -94,13 +94,13 @@ impl Supervised {
     }
 
     /// Executes a command that must return `code`.
-    pub fn execute_expecting(&mut self, command: &str, code: i64) -> Report {
+    pub fn execute_expecting(&mut self, command: &str, code: i32) -> Report {
         self.send(command);
         self.expect_report(Report::name_of(command), code)
     }
 
     /// Fails unless the next line of the instance is a report with this name and value.
-    pub fn expect_report(&mut self, name: &str, value: i64) -> Report {
+    pub fn expect_report(&mut self, name: &str, value: i32) -> Report {
         let line = self.next_line();
         match line.as_deref().and_then(Report::parse) {
             Some(report) if report.name == name && report.value == value => report,
@@ -142,7 +142,7 @@ impl Supervised {
         };
 
         self.expect_report("instance", self.instance.id);
-        self.expect_report("supervisor", self.supervisor().into());
+        self.expect_report("supervisor", self.supervisor());
         self.execute("whole");
         tally::record("instances");
         register.at_ms
