@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::common::machine::{Ability, require};
 use crate::common::prefix;
-use crate::common::shell::{assert_contains, cmd, exits, output, source_dir};
+use crate::common::shell::{assert_contains, cmd, output, output_with_code, source_dir};
 use crate::common::tools::{Scratch, command, example, static_flags};
 
 /// Compiles and links a program, and asserts that neither the compiler nor the linker warns.
@@ -49,7 +49,7 @@ fn static_program_is_supervised_but_cannot_use_the_quorum() {
     );
 
     let quorum = build_static_example(&scratch, "quorum.c");
-    let log = exits(1, cmd!("env", "SAM_LOG=stderr", quorum));
+    let log = output_with_code(1, cmd!("env", "SAM_LOG=stderr", quorum));
     assert_contains(&log, &["link with libsam.so in place of libsam.a"]);
 }
 

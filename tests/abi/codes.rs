@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::iter::zip;
 
-use crate::common::error_codes::{
+use crate::common::constants::{
     CS_ERR_BAD_HANDLE, CS_ERR_INVALID_PARAM, CS_ERR_NO_MEMORY, CS_ERR_TOO_BIG, CS_OK,
 };
 use crate::common::runner::{Module, Test};
@@ -224,7 +224,7 @@ fn observed_codes(script: &str, library: Library) -> Vec<Option<i32>> {
     let program = Program::steps(&[script]);
     let outcome = program.start_with(library).finish(TEST_TIMEOUT);
 
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
     assert!(outcome.left_behind.is_empty(), "{outcome}");
     if library != Library::Corosync {
         // `wait` prints this if a child has failed.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::machine::{Ability, require, require_programs};
-use crate::common::shell::{assert_contains, cmd, exits, files, output, read, source_dir};
+use crate::common::shell::{
+    assert_contains, cmd, files, output, output_with_code, read, source_dir,
+};
 use crate::common::tools::{Scratch, write_script};
 
 /// The exit code of make(1) when a recipe fails.
@@ -61,7 +63,7 @@ fn goals_say_which_variable_to_set_where_they_cannot_write() {
     for goal in goals.split(' ') {
         // Not even root can write to /proc.
         let arguments = format!("{goal} CARGO_TARGET_DIR=/proc/nothing");
-        let text = exits(MAKE_FAILED, make(&scratch, &arguments));
+        let text = output_with_code(MAKE_FAILED, make(&scratch, &arguments));
         assert!(text.contains("set CARGO_TARGET_DIR"), "make {goal}: {text}");
     }
 }
@@ -378,7 +380,7 @@ fn assert_package_is_protected(package: &Package) {
     fs::write(&changed_file, "theirs").unwrap();
 
     for goal in ["install", "uninstall"] {
-        let text = exits(
+        let text = output_with_code(
             MAKE_FAILED,
             make(&scratch, &format!("{goal} prefix=/opt/libsam")),
         );
@@ -417,7 +419,7 @@ fn dpkg_names_the_owner_of_an_installed_file() {
     let owned = "/usr/include/corosync/sam.h";
 
     // Run only the guard. If it were broken, `make uninstall` would delete the system's header.
-    let text = exits(1, cmd!(guard, "refuse_owned", unowned, owned));
+    let text = output_with_code(1, cmd!(guard, "refuse_owned", unowned, owned));
 
     assert_contains(&text, &[&format!(": {owned}\n")]);
 }

@@ -64,7 +64,7 @@ fn corosyncs_libsam_is_not_mapped() {
 
     for library in ALL_LIBRARIES {
         let running = program.start_with(library);
-        let instance = running.instance(1);
+        let instance = running.wait_for_instance(1);
         let supervisor = running.pid().to_string();
 
         for pid in [instance, supervisor] {

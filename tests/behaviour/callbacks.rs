@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::common::Status::Exit;
-use crate::common::error_codes::{CS_ERR_BAD_HANDLE, CS_ERR_INVALID_PARAM, CS_OK};
+use crate::common::constants::{CS_ERR_BAD_HANDLE, CS_ERR_INVALID_PARAM, CS_OK};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

@@ -6,7 +6,7 @@
 use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::error_codes::CS_ERR_LIBRARY;
+use crate::common::constants::CS_ERR_LIBRARY;
 use crate::common::rows::{Row, row};
 
 /// Calls `sam_start` after two intervals without any call of the library.

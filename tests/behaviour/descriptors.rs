@@ -1,7 +1,7 @@
 //! Programs that close, reuse or pass on file descriptors.
 
 use crate::common::Status::Exit;
-use crate::common::error_codes::{CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_OK};
+use crate::common::constants::{CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_OK};
 use crate::common::rows::{Row, row};
 
 /// Closes every descriptor except standard input, output and error.

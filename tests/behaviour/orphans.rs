@@ -4,7 +4,7 @@
 use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::KilledBy;
-use crate::common::error_codes::CS_ERR_LIBRARY;
+use crate::common::constants::CS_ERR_LIBRARY;
 use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 

@@ -3,7 +3,7 @@
 //! `refused CALL` prints nothing if the call returns `CS_ERR_BAD_HANDLE`.
 
 use crate::common::Status::Exit;
-use crate::common::error_codes::CS_ERR_BAD_HANDLE;
+use crate::common::constants::CS_ERR_BAD_HANDLE;
 use crate::common::machine::Ability;
 use crate::common::rows::{Row, row};
 

@@ -2,7 +2,7 @@
 //! instance.
 
 use crate::common::Status::Exit;
-use crate::common::error_codes::CS_ERR_BAD_HANDLE;
+use crate::common::constants::CS_ERR_BAD_HANDLE;
 use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 

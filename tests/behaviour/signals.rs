@@ -5,7 +5,7 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::error_codes::CS_OK;
+use crate::common::constants::CS_OK;
 use crate::common::machine::NOBODY;
 use crate::common::rows::{Row, row};
 

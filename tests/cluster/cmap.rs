@@ -2,11 +2,11 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGTERM};
 
-use super::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use super::corosync::Node;
 use super::program::{Program, REPORT_WARNINGS};
 use super::timing::{PUBLISH_TIMEOUT_MS, now_ms};
 use crate::common::Status::{Exit, KilledBy};
+use crate::common::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::{Built, build, wait_until};
 
 /// Returns the key `last_updated`, converted from nanoseconds.

@@ -1,11 +1,11 @@
 //! How `sam_initialize` and `sam_register` connect to corosync, and how they fail if they cannot.
 
 use super::cmap::assert_state_after;
-use super::constants::{
+use super::{corosync::Node, namespace::Namespace, program::Program};
+use crate::common::constants::{
     CMAP, CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_ERR_NOT_SUPPORTED, CS_ERR_TIMEOUT, CS_OK, QUIT,
     QUORUM, RESTART,
 };
-use super::{corosync::Node, namespace::Namespace, program::Program};
 use crate::common::machine::require_programs;
 
 #[track_caller]

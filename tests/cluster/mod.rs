@@ -3,7 +3,6 @@
 //! Creating the namespaces requires root. Without it, the tests are skipped.
 
 // Support code
-pub mod constants;
 mod corosync;
 mod namespace;
 pub mod program;

@@ -41,7 +41,7 @@ impl Namespace {
             .args(["bash", "-c", INIT_SCRIPT])
             .stdin(Stdio::piped());
         let unshare = Running::start_with_one_pipe(command);
-        unshare.wait_for("ready");
+        unshare.wait_for_stdout("ready");
 
         Namespace {
             init_pid: Process::of(unshare.pid()).first_child(),

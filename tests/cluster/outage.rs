@@ -3,10 +3,10 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV};
 
-use super::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use super::corosync::{Node, PROGRAM_KEYS};
 use super::program::{Program, REPORT_WARNINGS};
 use super::timing::{PUBLISH_TIMEOUT_MS, TOLERANCE_MS, measures_time, now_ms};
+use crate::common::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::{Status::KilledBy, eventually, wait_until};
 
 const INTERVAL_MS: u64 = 2000;

@@ -2,10 +2,10 @@
 
 use nix::sys::signal::Signal::SIGUSR1;
 
-use super::constants::{CS_OK, QUORUM, RESTART};
 use super::corosync::{Cluster, TOKEN_MS};
 use super::program::{Program, REPORT_WARNINGS};
 use super::timing::{TOLERANCE_MS, measures_time, now_ms, observe_for};
+use crate::common::constants::{CS_OK, QUORUM, RESTART};
 use crate::common::{Built, build};
 
 /// Longer than corosync needs, after the token timeout, to agree on the remaining nodes.

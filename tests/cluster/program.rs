@@ -3,9 +3,9 @@
 
 use std::{ffi::OsStr, process::Stdio};
 
-use super::constants::{CMAP, CS_OK, RESTART};
 use super::timing::{TOLERANCE_MS, measures_time, observe_for};
 use super::{corosync::Node, namespace::Namespace};
+use crate::common::constants::{CMAP, CS_OK, RESTART};
 use crate::common::{Built, Running, Status, build, wait_until};
 
 /// The command that makes an instance survive its warning signal and report it as `warned`.

@@ -2,10 +2,10 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM, SIGUSR1};
 
-use super::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use super::program::{Program, REPORT_WARNINGS};
 use super::{corosync::Node, timing::observe_for};
 use crate::common::Status::{Exit, KilledBy};
+use crate::common::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::tools::{Scratch, build_example};
 use crate::common::{Process, daemon::Daemon};
 

@@ -1,9 +1,9 @@
 //! corosync's watchdog service, which resets the machine when a resource fails. It must notice a
 //! lost program, but must not mistake a waiting program for a failed one.
 
-use super::constants::{CMAP, QUIT, QUORUM, RESTART};
 use super::timing::{measures_time, observe_for};
 use super::{corosync::Node, program::REPORT_WARNINGS};
+use crate::common::constants::{CMAP, QUIT, QUORUM, RESTART};
 
 pub fn programs_that_need_not_send_heartbeats_are_not_reported() {
     let quorate = Node::alone();

@@ -85,7 +85,7 @@ pub fn start() {
 }
 
 /// Returns the pid of the helper process.
-pub fn process() -> Option<i32> {
+pub fn helper_pid() -> Option<i32> {
     lock(&HELPER).as_ref().map(|helper| helper.id() as i32)
 }
 

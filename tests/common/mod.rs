@@ -6,8 +6,8 @@
 
 pub mod canary;
 mod compile;
+pub mod constants;
 pub mod daemon;
-pub mod error_codes;
 mod inherited_state;
 mod library;
 pub mod log;

@@ -41,11 +41,11 @@ impl From<ExitStatus> for Status {
 pub struct Outcome {
     pub(super) command_line: String,
     /// How the process that the test started terminated.
-    pub ended: Status,
+    pub status: Status,
     /// The wait status of that process, or `None` after a timeout.
-    pub status: Option<ExitStatus>,
+    pub wait_status: Option<ExitStatus>,
     /// How long that process ran.
-    pub lived: Duration,
+    pub lifetime: Duration,
     pub(super) lines: Vec<Line>,
     /// The descendants that were still running well after that process had exited.
     pub left_behind: Vec<String>,
@@ -92,7 +92,7 @@ impl Outcome {
     }
 
     /// Returns the number that the program printed in a note of the form `# NAME NUMBER`.
-    pub fn note(&self, name: &str) -> i64 {
+    pub fn noted_number(&self, name: &str) -> i64 {
         let start = format!("# {name} ");
         self.lines_from(Source::Stdout)
             .find_map(|line| line.strip_prefix(&start)?.parse().ok())
@@ -102,7 +102,7 @@ impl Outcome {
     /// Returns `true` if the program terminated with `status`, printed exactly `stdout`, and left
     /// no process behind.
     pub fn is(&self, status: Status, stdout: &[&str]) -> bool {
-        self.ended == status && self.stdout_lines() == stdout && self.left_behind.is_empty()
+        self.status == status && self.stdout_lines() == stdout && self.left_behind.is_empty()
     }
 
     /// Skips the test if the program reported that it cannot run on this host.
@@ -134,7 +134,7 @@ impl Display for Outcome {
         writeln!(
             f,
             "{} finished with {:?} after {:?}",
-            self.command_line, self.ended, self.lived
+            self.command_line, self.status, self.lifetime
         )?;
         f.write_str(&format_lines(&self.lines))?;
 

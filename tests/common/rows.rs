@@ -37,7 +37,7 @@ struct Expected {
 
 impl Expected {
     fn matches(&self, outcome: &Outcome) -> bool {
-        outcome.ended == self.status
+        outcome.status == self.status
             && outcome.stdout_lines().join(", ") == self.output
             && outcome.left_behind.is_empty()
     }
@@ -253,7 +253,7 @@ impl Row {
             Corosync::Finishes(expected) => expected.matches(outcome),
             Corosync::Hangs(output) => {
                 let printed = outcome.stdout_lines().join(", ");
-                outcome.ended == Status::TimedOut && output.starts_with(&printed)
+                outcome.status == Status::TimedOut && output.starts_with(&printed)
             }
             Corosync::Misbehaves => !self.is_correct(outcome),
             Corosync::Unchecked => true,
@@ -272,7 +272,7 @@ impl Row {
         }
 
         let last_line = lines.last().unwrap_or(&"no line");
-        format!("{last_line}, {:?}", outcome.ended)
+        format!("{last_line}, {:?}", outcome.status)
     }
 
     /// Returns the result that libsam-rs must produce.

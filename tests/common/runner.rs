@@ -235,7 +235,7 @@ fn run_test(name: &str, body: &dyn Fn()) -> Result<Completion, Failed> {
         }
 
         let repeat = match ALLOWED_LATENESS.get() {
-            Some(allowed) => is_repeated(name, begin, allowed, attempt),
+            Some(allowed) => should_repeat(name, begin, allowed, attempt),
             None => false,
         };
         if !repeat {
@@ -261,7 +261,7 @@ fn result_of_skip(reason: &str) -> Result<Completion, Failed> {
 ///
 /// A test is repeated if it has attempts left, and the host has stalled for longer than `allowed`
 /// since `begin`.
-pub fn is_repeated(name: &str, begin: Instant, allowed: Duration, attempt: u32) -> bool {
+pub fn should_repeat(name: &str, begin: Instant, allowed: Duration, attempt: u32) -> bool {
     let lateness = canary::lateness_since(begin);
     if attempt >= MAX_ATTEMPTS || lateness <= allowed {
         return false;

@@ -90,7 +90,7 @@ impl Running {
     }
 
     /// Waits for a line on standard output that starts with `start`, and returns the rest of it.
-    pub fn wait_for(&self, start: &str) -> String {
+    pub fn wait_for_stdout(&self, start: &str) -> String {
         let line = self.wait_for_line(start, |line| {
             line.source == Source::Stdout && line.text.starts_with(start)
         });
@@ -98,8 +98,8 @@ impl Running {
     }
 
     /// Waits until instance `id` of `c-tests/steps` has executed `pid`, and returns its pid.
-    pub fn instance(&self, id: usize) -> String {
-        self.wait_for(&format!("# pid of {id} "))
+    pub fn wait_for_instance(&self, id: usize) -> String {
+        self.wait_for_stdout(&format!("# pid of {id} "))
     }
 
     /// Waits for a line on standard error that contains `part`, and returns it.
@@ -192,28 +192,28 @@ impl Running {
     }
 
     fn into_outcome(mut self, timeout: Duration, when_stuck: WhenStuck) -> Outcome {
-        let status = self.processes.wait_for_root(timeout, when_stuck);
-        let lived = self.started.elapsed();
+        let wait_status = self.processes.wait_for_root(timeout, when_stuck);
+        let lifetime = self.started.elapsed();
         let lines_before_kill = self.transcript.contents().lines.len();
 
         // After a timeout the whole program is still running, so nothing counts as left behind.
-        let left_behind = match status {
+        let left_behind = match wait_status {
             Some(_) => self.left_behind(timeout),
             None => Vec::new(),
         };
         self.kill_all();
 
         let mut lines = self.take_all_lines();
-        if status.is_none() {
+        if wait_status.is_none() {
             // Discard whatever the program printed in reaction to being killed.
             lines.truncate(lines_before_kill);
         }
 
         Outcome {
             command_line: self.command_line.clone(),
-            ended: status.map_or(Status::TimedOut, Status::from),
-            status,
-            lived,
+            status: wait_status.map_or(Status::TimedOut, Status::from),
+            wait_status,
+            lifetime,
             lines,
             left_behind,
         }

@@ -15,12 +15,12 @@ pub(crate) use cmd;
 
 /// Runs a command, asserts that it succeeds, and returns its standard output and standard error.
 pub fn output(command: Command) -> String {
-    exits(0, command)
+    output_with_code(0, command)
 }
 
 /// Runs a command, asserts that it exits with `code`, and returns its standard output and standard
 /// error.
-pub fn exits(code: i32, command: Command) -> String {
+pub fn output_with_code(code: i32, command: Command) -> String {
     let command_line = format!("{command:?}");
     let (status, text) = super::tools::run(command);
 

@@ -57,7 +57,7 @@ pub fn run(mut command: Command) -> (ExitStatus, String) {
     command.stdin(Stdio::null());
     let outcome = Running::start_with_one_pipe(command).finish(COMMAND_TIMEOUT);
 
-    let Some(status) = outcome.status else {
+    let Some(status) = outcome.wait_status else {
         panic!("the command was still running after {COMMAND_TIMEOUT:?}: {outcome}");
     };
     (status, outcome.text())

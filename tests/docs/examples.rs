@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::Signal::SIGTERM;
 
 use crate::common::machine::{Ability, require};
-use crate::common::shell::{assert_contains, cmd, exits, files, output, read};
+use crate::common::shell::{assert_contains, cmd, files, output, output_with_code, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
 use crate::common::{Running, Status::Exit, TEST_TIMEOUT, signal};
 
@@ -46,7 +46,7 @@ fn assert_example_prints(file: &str, arguments: &[&str], exit_code: i32, lines: 
     let scratch = Scratch::new(file);
     let binary = GCC.compile(&scratch, file);
 
-    let printed = exits(exit_code, cmd!(binary; arguments));
+    let printed = output_with_code(exit_code, cmd!(binary; arguments));
 
     assert_eq!(printed, lines.join("\n") + "\n");
 }
@@ -194,9 +194,9 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     require(&[Ability::Loopback]);
     let scratch = Scratch::new("server");
     let server = start_server(&scratch);
-    let port: u16 = server.wait_for("port ").trim().parse().unwrap();
+    let port: u16 = server.wait_for_stdout("port ").trim().parse().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    server.wait_for("instance 1 serves, sum 0");
+    server.wait_for_stdout("instance 1 serves, sum 0");
     assert_eq!(request(address, "add 5\n"), "5\n");
 
     // After a crash, the kernel accepts connections although there is no instance.

@@ -152,7 +152,7 @@ fn sam_status(supervisor: u32, options: &[&str]) -> String {
 
 fn sam_status_page_explains_all_columns_and_members() {
     let running = Program::steps(&["initialize 0; register; start; pid; hang"]).start();
-    running.instance(1);
+    running.wait_for_instance(1);
 
     // The supervisor may write its status page a little after the instance has started.
     let json = eventually("a running program", || {

@@ -6,6 +6,7 @@ use nix::sys::signal::Signal::SIGTERM;
 
 use super::chroot::chrooted;
 use super::programs::{CALL_FAILED, ONE_HANG_EVENTS, supervised};
+use crate::common::constants::{CS_ERR_NOT_SUPPORTED, QUORUM, RESTART};
 use crate::common::machine::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
 use crate::common::{
     Process, Program, Status::Exit, TEST_TIMEOUT, signal, tools::Scratch, wait_until,
@@ -37,7 +38,7 @@ pub fn process_1_exits_with_the_status_of_its_last_instance() {
 
 pub fn sigterm_to_process_1_stops_the_container() {
     let container = as_process_1(supervised(0, &["await R; exit 4"])).start();
-    container.instance(1);
+    container.wait_for_instance(1);
 
     // Send the signal from outside, as container engines do. Process 1 is unshare's only child.
     signal(Process::of(container.pid()).first_child(), SIGTERM);
@@ -122,14 +123,10 @@ pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
 }
 
 pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
-    const RESTART: u32 = 0x02;
-    const QUORUM_RESTART: u32 = 0x0a;
-    const CS_ERR_NOT_SUPPORTED: u32 = 19;
-
     // The first call that forks is refused. With a quorum policy, that is sam_initialize.
     let cases = [
         ("time", RESTART, "sam_register"),
-        ("pid", QUORUM_RESTART, "sam_initialize"),
+        ("pid", QUORUM | RESTART, "sam_initialize"),
     ];
     for (namespace, policy, refused_call) in cases {
         let script = format!("unshare {namespace}; initialize 1000 {policy}; register");
@@ -167,7 +164,7 @@ pub fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen(
             .start();
 
         for id in 1..=2 {
-            let instance = running.instance(id);
+            let instance = running.wait_for_instance(id);
             // The supervisor lowers its score only after the fork.
             wait_until("the supervisor's score", || {
                 oom_score_adj(running.pid()) == supervisor_score

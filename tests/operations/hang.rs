@@ -165,7 +165,7 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
 fn start_hanging_on_sigusr1(variables: &[(&str, &str)]) -> Running {
     let script = "on USR1 { say hangs; silence }; say # ready; beat; sleep";
     let running = supervised(1500, &[script, "stop"]).envs(variables).start();
-    running.wait_for("# ready");
+    running.wait_for_stdout("# ready");
     running
 }
 
@@ -182,11 +182,11 @@ fn attach_tracer(pid: &str) -> Running {
 pub fn debug_hold_suspends_health_checks_of_traced_instance() {
     require(&[Ability::Tracing]);
     let running = start_hanging_on_sigusr1(&[("SAM_DEBUG_HOLD", "1")]);
-    let tracer = attach_tracer(&running.instance(1));
+    let tracer = attach_tracer(&running.wait_for_instance(1));
     running.wait_for_log_event("held");
 
-    signal(running.instance(1), SIGUSR1);
-    running.wait_for("hangs");
+    signal(running.wait_for_instance(1), SIGUSR1);
+    running.wait_for_stdout("hangs");
     // Without the hold, the supervisor would kill the instance after two intervals, or 3 s.
     thread::sleep(Duration::from_secs(6));
     drop(tracer);
@@ -200,9 +200,9 @@ pub fn debug_hold_suspends_health_checks_of_traced_instance() {
 pub fn traced_hung_instance_is_killed_without_debug_hold() {
     require(&[Ability::Tracing]);
     let running = start_hanging_on_sigusr1(&[]);
-    let _tracer = attach_tracer(&running.instance(1));
+    let _tracer = attach_tracer(&running.wait_for_instance(1));
 
-    signal(running.instance(1), SIGUSR1);
+    signal(running.wait_for_instance(1), SIGUSR1);
 
     let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);

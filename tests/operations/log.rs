@@ -139,7 +139,7 @@ pub fn lines_in_the_journal_have_fields() {
     let entries = journal.unread();
     assert_eq!(entries.len(), expected.len(), "{entries:#?}");
     for (entry, (instance, level, event, details)) in entries.iter().zip(expected) {
-        let pid = outcome.note(&format!("pid of {instance}"));
+        let pid = outcome.noted_number(&format!("pid of {instance}"));
         let (message, fields) = entry.split_once('\n').expect("several lines");
         assert!(message.starts_with("MESSAGE=sam: "), "{entry}");
         assert_eq!(fields, journal_fields(instance, pid, level, event, details));
@@ -203,7 +203,7 @@ pub fn instance_has_no_descriptor_of_the_log() {
     let running = chrooted(&root, supervised(0, &["exit 3", "hang"])).start();
 
     let mut others = Vec::new();
-    for (_, file) in Process::of(running.instance(2)).descriptors() {
+    for (_, file) in Process::of(running.wait_for_instance(2)).descriptors() {
         if !(file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null") {
             others.push(file);
         }
@@ -248,7 +248,7 @@ pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
     // close(2) is not enough while a child of another test has a copy of the descriptor.
     connection.shutdown(Shutdown::Both).unwrap();
     drop(connection);
-    signal(running.instance(2), SIGKILL);
+    signal(running.wait_for_instance(2), SIGKILL);
     running.expect_instances(3);
 
     let after: Vec<_> = records(&accept(&syslog)).map(parse).collect();
@@ -273,7 +273,7 @@ fn run_with_journal_stream(root: &Scratch, restart_limit: &str, exit_code: i32) 
 
     let outcome = program.start_with_stderr(&writer).finish(TEST_TIMEOUT);
     drop(writer);
-    assert_eq!(outcome.ended, Exit(exit_code), "{outcome}");
+    assert_eq!(outcome.status, Exit(exit_code), "{outcome}");
 
     let lines = BufReader::new(File::from(reader)).lines();
     lines.map(Result::unwrap).collect()
@@ -345,7 +345,7 @@ pub fn supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed() {
 
     // Until the supervisor sleeps, it may have a file open briefly, or still be opening its own.
     let running = program.start();
-    running.wait_for("settled");
+    running.wait_for_stdout("settled");
 
     let target = fs::read_link(format!("/proc/{}/fd/2", running.pid()));
     assert!(target.is_err(), "descriptor 2 is {target:?}");

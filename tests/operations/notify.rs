@@ -78,18 +78,18 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_exit
     let supervisor = service.pid();
 
     // Before sam_start, there is only a status.
-    let first = service.instance(1);
+    let first = service.wait_for_instance(1);
     assert_eq!(manager.receive_until(supervisor, "STATUS").len(), 1);
     assert_eq!(manager.receive(QUIET_PERIOD), None);
 
     // The first sam_start makes the service ready.
     signal(&first, SIGUSR1);
     assert_eq!(manager.receive_until(supervisor, "=1"), ["READY=1\n"]);
-    service.wait_for("started");
+    service.wait_for_stdout("started");
 
     // Crash the first instance.
     signal(&first, SIGUSR2);
-    let second = service.instance(2);
+    let second = service.wait_for_instance(2);
     manager.receive_until(supervisor, &format!("(pid {second}), 1 restart"));
 
     // The second sam_start does not send READY=1 again.
@@ -98,7 +98,7 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_exit
     let messages = manager.receive_until(supervisor, "STOPPING=1");
     let (_stopping, earlier) = messages.split_last().unwrap();
     assert_only_status(earlier);
-    assert_eq!(service.finish(TEST_TIMEOUT).ended, Exit(0));
+    assert_eq!(service.finish(TEST_TIMEOUT).status, Exit(0));
 }
 
 pub fn ready_is_sent_for_an_instance_that_exits_right_after_its_start() {
@@ -107,7 +107,7 @@ pub fn ready_is_sent_for_an_instance_that_exits_right_after_its_start() {
     let (manager, service) = start_service(program.envs(&[("SAM_NOTIFY", "ready")]));
 
     manager.receive_until(service.pid(), "READY=1");
-    assert_eq!(service.finish(TEST_TIMEOUT).ended, Exit(0));
+    assert_eq!(service.finish(TEST_TIMEOUT).status, Exit(0));
 }
 
 pub fn reload_that_upgrades_the_program_ends_with_ready() {
@@ -123,19 +123,19 @@ pub fn reload_that_upgrades_the_program_ends_with_ready() {
     manager.receive_until(service.pid(), "READY=1");
 
     signal(service.pid(), SIGTERM);
-    assert_eq!(service.finish(TEST_TIMEOUT).ended, Exit(0));
+    assert_eq!(service.finish(TEST_TIMEOUT).status, Exit(0));
 }
 
 pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
     let (manager, service) = start_service(signal_driven("hang"));
-    let instance = service.instance(1);
+    let instance = service.wait_for_instance(1);
     signal(&instance, SIGUSR1);
     manager.receive_until(service.pid(), "READY=1");
-    service.wait_for("started");
+    service.wait_for_stdout("started");
 
     signal(service.pid(), SIGTERM);
     manager.receive_until(service.pid(), "SIGTERM");
-    service.wait_for("SIGTERM");
+    service.wait_for_stdout("SIGTERM");
     assert_eq!(manager.receive(QUIET_PERIOD), None);
 
     signal(&instance, SIGKILL);
@@ -147,7 +147,7 @@ pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
 pub fn program_that_crashes_before_sam_start_is_never_ready() {
     let (manager, service) = start_service(signal_driven("stop"));
 
-    signal(service.instance(1), SIGUSR2);
+    signal(service.wait_for_instance(1), SIGUSR2);
 
     let outcome = service.finish(TEST_TIMEOUT);
     outcome.expect(KilledBy(SIGSEGV), &["instance 1"]);
@@ -157,8 +157,8 @@ pub fn program_that_crashes_before_sam_start_is_never_ready() {
 pub fn sigabrt_of_the_watchdog_terminates_the_program_without_a_core_or_a_restart() {
     for after_sigterm in ["stop", "hang"] {
         let (_manager, service) = start_service(signal_driven(after_sigterm).envs(&[WATCHDOG]));
-        signal(service.instance(1), SIGUSR1);
-        service.wait_for("started");
+        signal(service.wait_for_instance(1), SIGUSR1);
+        service.wait_for_stdout("started");
 
         // Like systemd, this process is the supervisor's parent.
         signal(service.pid(), SIGABRT);
@@ -166,18 +166,18 @@ pub fn sigabrt_of_the_watchdog_terminates_the_program_without_a_core_or_a_restar
         service.wait_for_log_event("aborted");
         let outcome = service.finish(TEST_TIMEOUT);
         outcome.expect(KilledBy(SIGABRT), &["instance 1", "started", "SIGTERM"]);
-        assert!(outcome.lived < Duration::from_secs(30), "{outcome}");
+        assert!(outcome.lifetime < Duration::from_secs(30), "{outcome}");
     }
 }
 
 /// Fails unless the instance receives the SIGABRT that `send_sigabrt` sends to the supervisor.
 fn assert_sigabrt_is_forwarded(program: Program, send_sigabrt: impl FnOnce(u32)) {
     let (_manager, service) = start_service(program);
-    signal(service.instance(1), SIGUSR1);
-    service.wait_for("started");
+    signal(service.wait_for_instance(1), SIGUSR1);
+    service.wait_for_stdout("started");
 
     send_sigabrt(service.pid());
-    service.wait_for("SIGABRT");
+    service.wait_for_stdout("SIGABRT");
 
     signal(service.pid(), SIGTERM);
     let outcome = service.finish(TEST_TIMEOUT);

@@ -23,7 +23,7 @@ pub fn supervisor_exits_like_its_last_instance_at_the_restart_limit() {
 
         let instances = outcome.stdout_lines().len();
         let events = outcome.log_events();
-        assert_eq!(outcome.ended, status, "{outcome}");
+        assert_eq!(outcome.status, status, "{outcome}");
         assert_eq!(instances, 21, "{outcome}");
         assert!(events.ends_with(&["lost", "gave-up"]), "{outcome}");
         assert!(outcome.left_behind.is_empty(), "{outcome}");
@@ -56,9 +56,9 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
     let outcome = program.envs(&[("SAM_RESTART_DELAY", "50..200")]).run();
 
     assert_delays(&outcome, &[50, 100, 200, 200]);
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
     let sleeps_and_delays = Duration::from_millis(4 * 100 + 50 + 100 + 200 + 200);
-    assert!(outcome.lived >= sleeps_and_delays, "{outcome}");
+    assert!(outcome.lifetime >= sleeps_and_delays, "{outcome}");
 }
 
 /// Runs a program whose first twelve instances execute `script`.
@@ -154,5 +154,5 @@ pub fn supervisor_that_dies_of_sigsegv_leaves_no_core_file() {
     let outcome = program.wrapped_by(&with_core_files).run();
 
     outcome.expect(KilledBy(SIGSEGV), &["instance 1"]);
-    assert!(!outcome.status.unwrap().core_dumped(), "{outcome}");
+    assert!(!outcome.wait_status.unwrap().core_dumped(), "{outcome}");
 }

@@ -32,7 +32,7 @@ pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
     lines[2..].sort();
     let expected = ["instance 1", "instance 2", "USR1", "value 10", "value 20"];
     assert_eq!(lines, expected, "{outcome}");
-    assert_eq!(outcome.ended, Exit(3), "{outcome}");
+    assert_eq!(outcome.status, Exit(3), "{outcome}");
 }
 
 /// Starts a program in the background, and waits until its first restart is being delayed.
@@ -60,7 +60,7 @@ pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
 pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
     let program = supervised(0, &["hang", "stop"]).wrapped_by(&IN_BACKGROUND);
     let running = program.start();
-    running.instance(1);
+    running.wait_for_instance(1);
 
     // The supervisor handles SIGINT first, so it would log that before SIGUSR1 kills the instance.
     signal(running.pid(), SIGINT);
@@ -72,7 +72,7 @@ pub fn interrupt_that_the_program_ignores_does_not_end_supervision() {
 
 pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_status() {
     let running = supervised(0, &["hang"]).start();
-    let instance = running.instance(1);
+    let instance = running.wait_for_instance(1);
     wait_for_state(&running, "running");
 
     signal(running.pid(), SIGTERM);
@@ -101,14 +101,14 @@ pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
 
     // A signal to the supervisor is forwarded.
     let running = forwarding.start();
-    running.instance(1);
+    running.wait_for_instance(1);
     signal(running.pid(), SIGTERM);
     let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(Exit(3), &["instance 1", "SIGTERM"]);
 
     // Without forwarding, a signal to the process group arrives only once.
     let running = not_forwarding.start();
-    running.instance(1);
+    running.wait_for_instance(1);
     let process_group = -(running.pid() as i32);
     signal(process_group, SIGTERM);
     let outcome = running.finish(TEST_TIMEOUT);
@@ -116,7 +116,7 @@ pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
 
     // Without forwarding, a signal to the supervisor still prevents the next restart.
     let running = not_forwarding.start();
-    let instance = running.instance(1);
+    let instance = running.wait_for_instance(1);
     signal(running.pid(), SIGTERM);
     running.wait_for_log_event("stopping");
     signal(instance, SIGKILL);
@@ -153,7 +153,7 @@ fn count_survivors(settings: &[(&str, &str)], children: usize) -> usize {
 
     let outcome = program.envs(settings).envs(&[("SAM_LOG", "off")]).run();
 
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
     outcome.left_behind.len()
 }
 

@@ -35,7 +35,7 @@ fn assert_entry_is_complete(entry: &Value, program: &Running) {
     assert!((DAY_MS - 1..=DAY_MS).contains(&interval_ms), "{entry}");
     assert!(uptime_ms >= age_ms, "{entry}");
 
-    let instance_pid: u32 = program.instance(1).parse().unwrap();
+    let instance_pid: u32 = program.wait_for_instance(1).parse().unwrap();
     let expected = json!({
         "program": "steps",
         "supervisor": program.pid(),
@@ -305,7 +305,7 @@ pub fn adopted_process_is_shown_with_its_control_page() {
     let script = "on TERM set A; initialize 0; register; start; go_on; orphan; heartbeat; pid; \
                   await A; exit 6";
     let running = Program::steps(&[script]).start();
-    let adopted_pid: u32 = running.instance(1).parse().unwrap();
+    let adopted_pid: u32 = running.wait_for_instance(1).parse().unwrap();
 
     let adopted = json!({"pid": adopted_pid, "state": "running", "instance": 1});
     let entry = wait_for_members(running.pid(), adopted).entry;

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use super::parallel::map_in_parallel;
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::{Outcome, Program, error_codes::CS_OK};
+use crate::common::{Outcome, Program, constants::CS_OK};
 
 /// Runs a program whose first instance overwrites all memory that it shares with the supervisor
 /// with `pattern`, executes `calls`, and is then silent for six intervals.
@@ -28,11 +28,11 @@ fn run_with_garbage(pattern: &str, calls: &str) -> Outcome {
     assert!(!lines.contains(&"the supervisor is busy"), "{outcome}");
     if lines.contains(&"instance 2") {
         // The data store works again.
-        assert_eq!(outcome.ended, Exit(0), "{outcome}");
+        assert_eq!(outcome.status, Exit(0), "{outcome}");
         assert_eq!(lines.last(), Some(&"new-----"), "{outcome}");
     } else {
         // The garbage told the supervisor not to restart the program.
-        let killed = matches!(outcome.ended, KilledBy(SIGTERM | SIGKILL));
+        let killed = matches!(outcome.status, KilledBy(SIGTERM | SIGKILL));
         assert!(killed, "{outcome}");
     }
     outcome
@@ -98,7 +98,7 @@ fn run_out_of_memory(arguments: &str) -> String {
 
     let outcome = program.run();
 
-    assert_eq!(outcome.ended, Exit(0), "{arguments}: {outcome}");
+    assert_eq!(outcome.status, Exit(0), "{arguments}: {outcome}");
     for line in outcome.stderr_lines() {
         assert!(line.starts_with("sam["), "{arguments}: {outcome}");
     }

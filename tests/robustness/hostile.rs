@@ -32,7 +32,7 @@ fn reached_hang(outcome: &Outcome) -> bool {
 fn assert_recovered_from_hang(outcome: &Outcome) {
     let expected = ["hangs", "instance after the hang", "new data"];
     assert_eq!(outcome.stdout_lines(), expected, "{outcome}");
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
 }
 
 /// Fails unless the program terminated in a way that garbage can legitimately cause.
@@ -40,15 +40,15 @@ fn assert_recovered_from_hang(outcome: &Outcome) {
 /// The garbage may say that health checking is stopped. The program is then not restarted when the
 /// instance exits, is killed, or is warned with a fatal signal that the garbage has named.
 fn assert_terminated_by_garbage(outcome: &Outcome) {
-    let is_plausible = matches!(outcome.ended, Exit(0) | KilledBy(_) | KilledByRealTime(_));
+    let is_plausible = matches!(outcome.status, Exit(0) | KilledBy(_) | KilledByRealTime(_));
     assert!(is_plausible, "{outcome}");
     assert!(outcome.stdout_lines().is_empty(), "{outcome}");
 }
 
 /// Fails unless the supervisor used less than 5% of a CPU.
 fn assert_supervisor_was_mostly_idle(outcome: &Outcome) {
-    let cpu_ms = outcome.note("processor");
-    let lifetime_ms = outcome.lived.as_millis() as i64;
+    let cpu_ms = outcome.noted_number("processor");
+    let lifetime_ms = outcome.lifetime.as_millis() as i64;
     assert!(
         cpu_ms * 20 < lifetime_ms,
         "the supervisor used {cpu_ms} ms of CPU time in {lifetime_ms} ms: {outcome}"

@@ -47,7 +47,7 @@ fn assert_checker_finds_nothing(plain: &Program, checked: &Program) {
     findings.retain(|line| !line.starts_with("sam[") && !line.starts_with("--"));
     assert!(findings.is_empty(), "{findings:#?}: {checked}");
 
-    plain.expect(checked.ended, &checked.stdout_lines());
+    plain.expect(checked.status, &checked.stdout_lines());
     assert!(checked.left_behind.is_empty(), "{checked}");
 }
 

@@ -60,7 +60,7 @@ impl Soak {
                 continue;
             }
 
-            let is_excused = runner::is_repeated(&name, started_at, ALLOWED_STALL, attempt);
+            let is_excused = runner::should_repeat(&name, started_at, ALLOWED_STALL, attempt);
             if !is_excused {
                 self.first_failed_slot.get_or_init(|| slot);
             }
@@ -98,7 +98,7 @@ fn set_resource_limits(slots: u64) {
 fn assert_no_process_is_left() {
     // This process is a subreaper, so every orphan is its child.
     let mut children = Process::of(process::id()).children();
-    children.retain(|&pid| Process::of(pid).is_alive() && Some(pid) != canary::process());
+    children.retain(|&pid| Process::of(pid).is_alive() && Some(pid) != canary::helper_pid());
     assert!(children.is_empty(), "processes left behind: {children:?}");
 }
 

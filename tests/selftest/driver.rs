@@ -25,7 +25,7 @@ fn detached_process_is_reported_and_killed() {
 
     let pid = outcome.stdout_lines()[0];
     let description = format!("{pid} (sleep) S");
-    assert_eq!(outcome.ended, Status::Exit(3), "{outcome}");
+    assert_eq!(outcome.status, Status::Exit(3), "{outcome}");
     assert_eq!(outcome.left_behind, [description], "{outcome}");
     assert!(!Process::of(pid).is_alive(), "{outcome}");
 }
@@ -45,7 +45,7 @@ fn program_that_only_sleeps_is_stuck_and_one_that_runs_is_not() {
     let outcome = start("echo asleep; exec sleep 600").finish_when_stuck();
     assert!(outcome.is(Status::TimedOut, &["asleep"]), "{outcome}");
     // The wait was cut short, well before TEST_TIMEOUT.
-    assert!(outcome.lived < Duration::from_secs(50), "{outcome}");
+    assert!(outcome.lifetime < Duration::from_secs(50), "{outcome}");
 
     let outcome = start("for i in $(seq 30); do sleep 0.2; done; echo done").finish_when_stuck();
     assert!(outcome.is(Status::Exit(0), &["done"]), "{outcome}");

@@ -31,7 +31,7 @@ fn inner_healthy() {
 
     let script = "on TERM set T; initialize 6000; register; start; pid; beat; await T; exit 0";
     let program = Program::steps(&[script]).start();
-    program.instance(1);
+    program.wait_for_instance(1);
     println!("supervisor {}", program.pid());
 
     program.expect_instances(1);
@@ -85,7 +85,7 @@ fn assert_result(inner: Running, status: Status, repetitions: usize) {
 
     let lines = outcome.stdout_lines();
     let repeated = lines.iter().filter(|line| line.starts_with("repeated "));
-    assert_eq!(outcome.ended, status, "{outcome}");
+    assert_eq!(outcome.status, status, "{outcome}");
     assert_eq!(repeated.count(), repetitions, "{outcome}");
 }
 

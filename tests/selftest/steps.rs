@@ -39,7 +39,7 @@ fn mistake_is_rejected_before_any_script_runs() {
 
         let lines = outcome.stdout_lines();
         let message = format!("bad script: {problem} at ");
-        assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{script}: {outcome}");
+        assert_eq!(outcome.status, Exit(BAD_SCRIPT), "{script}: {outcome}");
         assert_eq!(lines.len(), 1, "{script}: {outcome}");
         assert!(lines[0].starts_with(&message), "{script}: {outcome}");
     }
@@ -55,7 +55,7 @@ fn mistake_on_standard_input_is_rejected() {
         program.send_line(line);
 
         let outcome = program.finish(TEST_TIMEOUT);
-        assert_eq!(outcome.ended, Exit(BAD_SCRIPT), "{line}: {outcome}");
+        assert_eq!(outcome.status, Exit(BAD_SCRIPT), "{line}: {outcome}");
     }
 }
 

@@ -38,7 +38,7 @@ fn assert_all_lines_accounted_for(
     remaining: impl Iterator<Item = String>,
 ) {
     let restarts = RESTARTS + 1;
-    signal(running.instance(restarts), SIGKILL);
+    signal(running.wait_for_instance(restarts), SIGKILL);
     let last_line = format!("restarted as instance {} ", restarts + 1);
     let lines = lines_until(already_read.into_iter().chain(remaining), &last_line);
 
@@ -63,7 +63,7 @@ pub fn full_syslog_socket_does_not_delay_supervisor() {
     let syslog = syslog_in(&root);
 
     let running = chrooted(&root, crash_loop(RESTARTS, "hang")).start();
-    running.instance(RESTARTS + 1);
+    running.wait_for_instance(RESTARTS + 1);
 
     let already_read = syslog.unread();
     let remaining = iter::from_fn(|| syslog.receive(TEST_TIMEOUT)).map(|(line, _sender)| line);
@@ -119,7 +119,7 @@ pub fn full_stderr_does_not_delay_supervisor() {
         let filler_bytes = fill(&mut stderr);
 
         let running = crash_loop(RESTARTS, "hang").start_with_stderr(&stderr);
-        running.instance(RESTARTS + 1);
+        running.wait_for_instance(RESTARTS + 1);
 
         // The supervisor can log again only after its log writer has passed on some lines.
         reader.read_exact(&mut vec![0; filler_bytes]).unwrap();

@@ -28,7 +28,7 @@ fn assert_prints_pid(arguments: &[&str], pid: impl Display) {
 pub fn pid_is_printed_only_if_exactly_one_program_matches() {
     let name = unique_name("alone");
     let running = start_idle(&[("SAM_NAME", &name)]);
-    let instance = running.instance(1);
+    let instance = running.wait_for_instance(1);
     let supervisor = running.pid().to_string();
 
     // One program has the name.
@@ -79,7 +79,7 @@ pub fn name_given_by_root_does_not_match_the_program_of_another_user() {
     let directory = Scratch::new("stranger");
     let name = unique_name("httpd");
     let foreign = start_as_nobody(&directory, &name);
-    let foreign_instance = foreign.instance(1);
+    let foreign_instance = foreign.wait_for_instance(1);
     let expected = json!({"state": "running", "program": name, "user": "nobody"});
     wait_for_members(foreign.pid(), expected);
 

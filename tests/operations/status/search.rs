@@ -35,7 +35,7 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     // These 60 processes have higher pids than the program. With 10 ms for each openat(2), each
     // takes 50 ms, so the search continues for 3 s after it has seen the program.
     let others = Program::named("many_files 60 3").start();
-    others.wait_for("ready");
+    others.wait_for_stdout("ready");
     let mut slow_search = command_of(&["strace", "-f", "-qq", "-o", "/dev/null"]);
     slow_search
         .args(["-e", "inject=openat:delay_enter=10000"])
@@ -173,7 +173,7 @@ pub fn program_without_memfds_is_supervised_but_not_listed() {
     let running = supervised(1500, &["exit 3", "hang", "sleep 500; stop"])
         .wrapped_by(&["prlimit", "--fsize=0"])
         .start();
-    running.instance(2);
+    running.wait_for_instance(2);
 
     assert_not_listed(running.pid());
     running.expect_instances(3);

@@ -66,7 +66,7 @@ fn count_instructions(heartbeats: u64) -> u64 {
     let program = Program::named(&format!("counts sam 0 {heartbeats}")).wrapped_by(&valgrind);
 
     let outcome = program.run();
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
 
     // There is one profile for each process. Use the one with the highest count.
     read_all_files(&profiles)

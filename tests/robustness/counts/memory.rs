@@ -55,7 +55,7 @@ fn median(values: impl Iterator<Item = i64>) -> i64 {
 fn measure_once(supervisor: &str) -> Usage {
     let program = Program::named(&format!("counts {supervisor} 9 0"));
     let outcome = program.envs(&[("SAM_LOG", "off")]).run();
-    assert_eq!(outcome.ended, Exit(0), "{outcome}");
+    assert_eq!(outcome.status, Exit(0), "{outcome}");
 
     // Each restart prints "restart: N faults in the instance, N in the supervisor", and the last
     // line is "memory: N KiB".

@@ -75,7 +75,7 @@ pub fn restart_heartbeat_and_store_make_few_system_calls() {
             .wrapped_by(&[&["strace"], options].concat())
             .envs(&[("SAM_LOG", "off")]);
         let outcome = program.run();
-        assert_eq!(outcome.ended, Exit(0), "{outcome}");
+        assert_eq!(outcome.status, Exit(0), "{outcome}");
     });
 
     // Only the last instance sends heartbeats and stores data.
@@ -131,7 +131,7 @@ pub fn sam_status_makes_few_system_calls_for_a_program() {
     // Once the program is shown as running, the supervisor no longer changes its status page.
     let running = Program::steps(&[IDLE]).start();
     let supervisor = running.pid().to_string();
-    let instance = running.instance(1);
+    let instance = running.wait_for_instance(1);
     wait_until("the program to be shown as running", || {
         let output = Command::new(sam_status()).arg(&supervisor).output();
         String::from_utf8_lossy(&output.expect("run sam-status").stdout).contains(" running ")
@@ -163,13 +163,13 @@ pub fn supervisor_is_found_among_processes_with_too_many_descriptors() {
 
     // Examining all 19,000 descriptors of 100 processes would take 1.9 million calls.
     let many_files = Program::named("many_files 100 19000").start();
-    many_files.wait_for("ready");
+    many_files.wait_for_stdout("ready");
     let many_fake_pages = Program::named("many_files 100 9000 pages").start();
-    many_fake_pages.wait_for("ready");
+    many_fake_pages.wait_for_stdout("ready");
     let with_150_descriptors = ["c-tests/many_files", "1", "150"];
     let program = Program::steps(&[IDLE]).wrapped_by(&with_150_descriptors);
     let running = program.start();
-    running.instance(1);
+    running.wait_for_instance(1);
 
     let directory = Scratch::new("looks-of-sam-status");
     let summary_path = directory.path("summary");

@@ -8,8 +8,8 @@ use nix::sys::signal::Signal::{
 };
 
 use super::{random::Random, supervised::Supervised, tally};
-use crate::cluster::constants::{CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_OK};
 use crate::common::Status::{self, Exit, KilledBy};
+use crate::common::constants::{CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_OK};
 
 /// How late a warning or a restart may be observed while many other programs run.
 const TOLERANCE_MS: u64 = 15_000;

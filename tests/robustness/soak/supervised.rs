@@ -6,8 +6,8 @@ use nix::sys::signal::Signal;
 
 use super::resources::{self, Baseline};
 use super::{config, random::Random, tally};
-use crate::cluster::constants::{CS_OK, QUIT, RESTART};
 use crate::cluster::program::Report;
+use crate::common::constants::{CS_OK, QUIT, RESTART};
 use crate::common::{self, Library, Process, Running, Status, TEST_TIMEOUT, wait_for};
 
 /// The steps program in its interactive mode.
