@@ -68,9 +68,10 @@ fn count_instructions(heartbeats: u64) -> u64 {
     let outcome = program.run();
     assert_eq!(outcome.status, Exit(0), "{outcome}");
 
-    // There is one profile for each process. Use the one with the highest count.
+    // There is one profile for each process. The supervisor's count can exceed the instance's.
     read_all_files(&profiles)
         .iter()
+        .filter(|profile| profile.contains("sam_hc_send"))
         .map(|profile| instructions_in_library(profile))
         .max()
         .unwrap_or(0)
