@@ -90,10 +90,13 @@ fn threads() -> Vec<Row> {
 fn cancellation() -> Vec<Row> {
     vec![
         survives_cancellation("pthread_cancel of threads inside calls", cancel_deferred),
+        // sam_hc_send leaves cancellation enabled, and can be unwound from any instruction only
+        // because the optimiser removes its landing pads. An unoptimised library aborts.
         survives_cancellation(
             "asynchronous cancellation of threads inside calls",
             cancel_asynchronously,
-        ),
+        )
+        .needs(Ability::Optimised),
     ]
 }
 
