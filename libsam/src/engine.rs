@@ -29,7 +29,7 @@ pub mod fd {
 /// Buffers and functions that C callers lend to the engine.
 pub mod ffi {
     pub use crate::sys::ffi_buf::{HealthCheck, InBuf, OutBuf};
-    pub use crate::sys::thread::Uncancelled;
+    pub use crate::sys::thread::CancellationDisabled;
 }
 
 /// The allocator of programs that become a supervisor.

@@ -17,8 +17,8 @@ use crate::shared::data_store::{DataStore, PREMAPPED_SIZE, Slots};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::tests::world::{Act, World};
 use crate::supervisor::machine::{DaemonizedChild, Event};
+use crate::sys::data_memory::DataMemory;
 use crate::sys::large_file;
-use crate::sys::memory_file::MemoryFile;
 
 /// Maps a byte to one of the signals from 1 to 64.
 fn any_signal(byte: u8) -> Signal {
@@ -143,7 +143,7 @@ fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
     match input.byte() % 16 {
         0..=3 => {
             let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now_ns));
-            Act::Store(View::of(|index| words[index]))
+            Act::Store(View::decode(|index| words[index]))
         }
         4 => input.choose(&[
             Act::Enter(Phase::Started, Duration::ZERO),
@@ -224,7 +224,7 @@ pub fn store(bytes: &[u8]) {
     }
 }
 
-fn duplicate_descriptor(file: &MemoryFile) -> OwnedFd {
+fn duplicate_descriptor(file: &DataMemory) -> OwnedFd {
     let memfd = file.memfd().expect("an open descriptor").expect("a memfd");
     memfd.fd.try_clone_to_owned().expect("a free descriptor")
 }

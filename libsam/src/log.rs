@@ -95,7 +95,8 @@ impl Log {
             _ => datagram_socket().ok(),
         };
         let stderr_is_journal = matches!(target, LogTarget::Auto | LogTarget::Journal)
-            && program::variable("JOURNAL_STREAM").is_some_and(|stream| stderr::is(&stream));
+            && program::variable("JOURNAL_STREAM")
+                .is_some_and(|stream| stderr::matches_journal_stream(&stream));
 
         Log {
             target,
@@ -123,7 +124,7 @@ impl Log {
     ///
     /// If standard error is connected to the journal, the line goes there. journald cannot find the
     /// systemd unit of a sender that has exited, but it does know the unit of that stream.
-    pub fn say(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
+    pub fn write_message(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         let entry = Entry {
             priority,
             id,
@@ -140,13 +141,13 @@ impl Log {
         self.write(&entry);
     }
 
-    /// Like [`Log::say`], but falls back to standard error if the log is off or has dropped the
-    /// line.
-    pub fn insist(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
-        self.say(priority, id, text);
+    /// Like [`Log::write_message`], but falls back to standard error if the log is off or has
+    /// dropped the line.
+    pub fn write_message_or_stderr(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
+        self.write_message(priority, id, text);
 
         let is_unread = self.target == LogTarget::Off || self.lost > 0;
-        if is_unread && stderr::is_as_at_start() {
+        if is_unread && stderr::is_unchanged_since_load() {
             let _ = self.write_to_stderr(&text.to_string());
         }
     }
@@ -210,7 +211,7 @@ impl Log {
     /// Standard error belongs to the program, and others may parse it. So it gets only problems and
     /// their resolution, and nothing if the program has redirected it to a file of its own.
     fn fall_back_to_stderr(&mut self, entry: &Entry) -> io::Result<()> {
-        if !stderr::is_as_at_start() {
+        if !stderr::is_unchanged_since_load() {
             return Err(io::ErrorKind::NotFound.into());
         }
 
@@ -395,14 +396,19 @@ mod tests {
     #[test]
     fn journal_stream_is_a_device_and_an_inode_number() {
         let (device, inode) = stderr::identity().unwrap();
-        assert!(stderr::is(format!("{device}:{inode}").as_bytes()));
+        assert!(stderr::matches_journal_stream(
+            format!("{device}:{inode}").as_bytes()
+        ));
 
         for other in [
             String::new(),
             format!("{device}:"),
             format!("{device}:{inode}:2"),
         ] {
-            assert!(!stderr::is(other.as_bytes()), "{other:?}");
+            assert!(
+                !stderr::matches_journal_stream(other.as_bytes()),
+                "{other:?}"
+            );
         }
     }
 }

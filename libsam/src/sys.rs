@@ -8,6 +8,8 @@ pub mod application;
 pub mod atomic;
 pub mod clock;
 pub mod corosync;
+#[cfg(not(loom))]
+pub mod data_memory;
 pub mod ffi_buf;
 pub mod fork;
 #[cfg(not(loom))]
@@ -16,8 +18,6 @@ pub mod heap;
 pub mod large_file;
 pub mod listeners;
 pub mod lock;
-#[cfg(not(loom))]
-pub mod memory_file;
 pub mod priority;
 pub mod proc;
 pub mod process;
@@ -36,7 +36,7 @@ pub mod wake;
 #[cfg(loom)]
 mod tests;
 #[cfg(loom)]
-pub use tests::doubles::{futex, memory_file, shared_page};
+pub use tests::doubles::{data_memory, futex, shared_page};
 
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 

@@ -4,7 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libsam::engine::error::{Errno, Error, Result};
-use libsam::engine::ffi::Uncancelled;
+use libsam::engine::ffi::CancellationDisabled;
 
 use super::corotypes::cs_error_t;
 
@@ -23,9 +23,9 @@ pub(super) fn guarded(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
         guarded_cancellable(body)
     }
 
-    let uncancelled = Uncancelled::begin();
+    let disabled = CancellationDisabled::begin();
     let code = in_own_frame(body);
-    uncancelled.end();
+    disabled.end();
     code
 }
 

@@ -9,7 +9,11 @@ use libsam::engine::settings::Settings;
 pub(super) fn read_settings() -> Result<Settings> {
     Settings::read(variable).map_err(|malformed| {
         let line = format!("sam_initialize failed (CS_ERR_INVALID_PARAM): {malformed}");
-        Log::of_program(malformed.log).insist(Priority::Error, LogId::Setting, &line);
+        Log::of_program(malformed.log).write_message_or_stderr(
+            Priority::Error,
+            LogId::Setting,
+            &line,
+        );
         Error::InvalidArgument
     })
 }
@@ -23,7 +27,7 @@ pub(super) fn explain(mut log: Log, function: &str, error: Error) {
         _ => return,
     };
 
-    log.say(
+    log.write_message(
         Priority::Error,
         id,
         &format_args!("{function} failed: {error}"),

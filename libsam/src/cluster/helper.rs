@@ -15,7 +15,7 @@ use super::keys::CmapKeys;
 use crate::cluster::mailbox::{Mailbox, QuorumState};
 use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
-use crate::sys::corosync::{Cmap, Quorum, Refusal, TRY_AGAIN};
+use crate::sys::corosync::{Cmap, CorosyncError, Quorum, TRY_AGAIN};
 use crate::sys::{priority, process};
 
 /// The longest time that the helper sleeps before it records that it is still responsive. The
@@ -28,7 +28,7 @@ const RETRY_PAUSE_MS: u16 = 100;
 /// Connects to corosync's quorum service once, and stores the result in the mailbox. Runs in a
 /// process of its own, because corosync may block the call.
 pub fn probe(mailbox: &Mailbox) {
-    process::signal_on_death_of_parent(Some(Signal::KILL));
+    process::set_parent_death_signal(Some(Signal::KILL));
     mailbox.set_connection_result(Quorum::connect().map(drop));
 }
 
@@ -70,7 +70,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     let mut keys = CmapKeys::new(rules, supervisor, mailbox);
 
     loop {
-        mailbox.record_sign_of_life();
+        mailbox.mark_responsive();
         let mut must_retry = false;
         if rules.policy.quorum {
             let is_up_to_date = update_quorum(&mut quorum, mailbox);
@@ -117,8 +117,8 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 /// Returns the existing connection, or opens one with `connect` and keeps it in `connection`.
 fn get_or_connect<C>(
     connection: &mut Option<C>,
-    connect: fn() -> Result<C, Refusal>,
-) -> Result<&C, Refusal> {
+    connect: fn() -> Result<C, CorosyncError>,
+) -> Result<&C, CorosyncError> {
     match connection {
         Some(connection) => Ok(connection),
         None => Ok(connection.insert(connect()?)),

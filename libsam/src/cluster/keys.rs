@@ -11,7 +11,7 @@ use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::settings::Rules;
 use crate::signal::Pid;
-use crate::sys::corosync::{Cmap, Refusal};
+use crate::sys::corosync::{Cmap, CorosyncError};
 
 /// One supervisor's keys in cmap, and the values last written to them.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl CmapKeys {
     ///
     /// # Errors
     /// The error from corosync's client library. Only some of the keys may have been written.
-    pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), Refusal> {
+    pub fn publish(&mut self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), CorosyncError> {
         let Some(requested) = mailbox.requested() else {
             return Ok(());
         };
@@ -66,7 +66,7 @@ impl CmapKeys {
     }
 
     /// Brings cmap in line with `requested`. For [`CmapState::Gone`], that means deleting all keys.
-    fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), Refusal> {
+    fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), CorosyncError> {
         if self.written == Some(requested) {
             return Ok(());
         }
@@ -91,7 +91,7 @@ impl CmapKeys {
         cmap: &Cmap,
         previous: Option<CmapRecord>,
         requested: CmapRecord,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CorosyncError> {
         let Some(state) = requested.state.name() else {
             return Ok(());
         };
@@ -114,7 +114,7 @@ impl CmapKeys {
     }
 
     /// Writes the keys that never change: the recovery policy and the interval.
-    fn write_rules(&self, cmap: &Cmap) -> Result<(), Refusal> {
+    fn write_rules(&self, cmap: &Cmap) -> Result<(), CorosyncError> {
         let recovery = if self.rules.policy.recovery == Recovery::Quit {
             c"quit"
         } else {

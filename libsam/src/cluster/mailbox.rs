@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Doorbell;
 use super::record::{CmapRecord, CmapState};
-use crate::sys::corosync::{self, Refusal};
+use crate::sys::corosync::{self, CorosyncError};
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::{EventCount, EventFdWaker};
 use crate::sys::{clock, futex};
@@ -116,7 +116,7 @@ impl Mailbox {
 
     /// Records that the helper is still responsive. The supervisor calls this when it starts a
     /// helper, so that a new helper is not mistaken for a blocked one.
-    pub fn record_sign_of_life(&self) {
+    pub fn mark_responsive(&self) {
         self.word(Word::SignOfLife)
             .store(clock::now().as_ns(), SeqCst);
     }
@@ -128,7 +128,7 @@ impl Mailbox {
     }
 
     /// Returns when the helper was last known to be responsive.
-    pub fn last_sign_of_life(&self) -> MonotonicTime {
+    pub fn last_responsive_at(&self) -> MonotonicTime {
         MonotonicTime::from_ns(self.word(Word::SignOfLife).load(SeqCst))
     }
 
@@ -136,7 +136,7 @@ impl Mailbox {
     ///
     /// # Errors
     /// The error of that attempt, or [`corosync::TIMEOUT`] if `timeout` expires first.
-    pub fn wait_for_connection(&self, timeout: Duration) -> Result<(), Refusal> {
+    pub fn wait_for_connection(&self, timeout: Duration) -> Result<(), CorosyncError> {
         let result = self.connection_result();
         let has_result = EventCount(result).wait(PENDING, Some(clock::now() + timeout));
         if !has_result {
@@ -173,10 +173,10 @@ impl Mailbox {
 
     /// Stores the result of the first attempt to connect to corosync, and wakes the process that is
     /// waiting for it. Later results are ignored.
-    pub fn set_connection_result(&self, result: Result<(), Refusal>) {
+    pub fn set_connection_result(&self, result: Result<(), CorosyncError>) {
         let code = match result {
             Ok(()) => corosync::OK,
-            Err(Refusal(code)) => code,
+            Err(CorosyncError(code)) => code,
         };
 
         let word = self.connection_result();

@@ -38,6 +38,6 @@ fn log_first_panic(info: &PanicHookInfo<'_>) {
         format!("internal error{location}: {text} (a bug of this library, please report it)");
 
     let mut log = session::open_log();
-    log.say(Priority::Error, LogId::Internal, &line);
+    log.write_message(Priority::Error, LogId::Internal, &line);
     log.finish();
 }

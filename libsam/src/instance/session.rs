@@ -128,7 +128,7 @@ fn log_unknown_variables(target: LogTarget) {
             Some(_) => Priority::Warning,
             None => Priority::Notice,
         };
-        Log::of_program(target).say(priority, LogId::Setting, &unknown.to_string());
+        Log::of_program(target).write_message(priority, LogId::Setting, &unknown.to_string());
     }
 }
 
@@ -389,7 +389,7 @@ impl Session {
 
         if let Some(warning) = priorities.outrank(program, supervisor) {
             let mut log = Log::of_program(self.rules.settings.log);
-            log.say(Priority::Warning, LogId::Priority, &warning);
+            log.write_message(Priority::Warning, LogId::Priority, &warning);
         } else if instance.doorbell.is_some() {
             // The supervisor passes its new priority on to the cluster helper.
             signal_supervisor(instance);
@@ -424,7 +424,7 @@ impl Session {
     /// there is a callback thread, that thread takes care of it instead.
     fn arm_parent_death_signal(&self) {
         if !self.has_callback_thread() {
-            process::signal_on_death_of_parent(Some(Signal::TERM));
+            process::set_parent_death_signal(Some(Signal::TERM));
         }
     }
 
@@ -529,7 +529,7 @@ impl Session {
         let needs_answer = if self.is_instance() {
             // The callback thread is about to exit, or to be killed by execve(2), and its
             // parent-death signal with it.
-            process::signal_on_death_of_parent(Some(Signal::TERM));
+            process::set_parent_death_signal(Some(Signal::TERM));
             control_page.enter(Phase::Finalized, now);
             let has_woken = wake_supervisor(instance);
             has_woken || self.rules.policy.cmap
@@ -584,14 +584,14 @@ impl Session {
 
         // The new thread takes over the parent-death signal. If this thread kept its own, the
         // application would receive SIGTERM twice.
-        let is_handed_over = process::signal_on_death_of_parent_now() == Some(Signal::TERM);
+        let is_handed_over = process::parent_death_signal() == Some(Signal::TERM);
         if is_handed_over {
-            process::signal_on_death_of_parent(None);
+            process::set_parent_death_signal(None);
         }
 
         if let Err(errno) = thread::spawn_detached(callback_thread::run) {
             if is_handed_over {
-                process::signal_on_death_of_parent(Some(Signal::TERM));
+                process::set_parent_death_signal(Some(Signal::TERM));
             }
             return Err(Error::System(errno));
         }

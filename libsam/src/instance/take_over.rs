@@ -13,14 +13,14 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         None => wait_as_spare(forked),
     };
 
-    process::signal_on_death_of_parent(Some(Signal::TERM));
+    process::set_parent_death_signal(Some(Signal::TERM));
     // If the supervisor exited before that call, the kernel has sent no signal.
     if supervisor_has_exited(forked) {
         signals::send_to_self(Signal::TERM);
     }
 
     // Only a fork handler can have started a thread by now.
-    if id == 1 && !thread::is_alone() {
+    if id == 1 && !thread::is_single_threaded() {
         forked.control_page.report_fork_started_threads();
     }
 
@@ -33,7 +33,7 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
 /// Blocks until the supervisor releases this spare, and returns its instance id.
 fn wait_as_spare(forked: &InstanceStartupData) -> u32 {
     // A spare must not outlive the supervisor, which may already have exited.
-    process::signal_on_death_of_parent(Some(Signal::KILL));
+    process::set_parent_death_signal(Some(Signal::KILL));
     if process::parent().is_some_and(|parent| parent != forked.supervisor) {
         process::exit_now(0);
     }

@@ -92,7 +92,7 @@ impl InstanceSide {
     /// Records that the instance enters `phase` at `now`. The supervisor's answers identify the
     /// phase by this timestamp.
     pub fn enter(&self, phase: Phase, now: MonotonicTime) {
-        store(&self.0, Word::Phase, phase.since(now));
+        store(&self.0, Word::Phase, phase.to_word(now));
     }
 
     /// Atomically changes [`Phase::Started`] to [`Phase::Stopped`]. Returns `false`, and changes
@@ -100,7 +100,7 @@ impl InstanceSide {
     pub fn stop_if_started(&self, now: MonotonicTime) -> bool {
         let phase = &self.0.words()[Word::Phase as usize];
         let result = phase.fetch_update(Ordering::AcqRel, Ordering::Acquire, |word| {
-            (Phase::from_word(word) == Phase::Started).then(|| Phase::Stopped.since(now))
+            (Phase::from_word(word) == Phase::Started).then(|| Phase::Stopped.to_word(now))
         });
         result.is_ok()
     }
@@ -153,7 +153,7 @@ impl InstanceSide {
         }
     }
 
-    /// Returns and clears the signal that was stored by [`SupervisorSide::note_delivered`].
+    /// Returns and clears the signal that was stored by `SupervisorSide::note_delivered`.
     pub fn take_delivered(&self) -> Option<Signal> {
         let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
         Signal::from_number(i32::try_from(number).ok()?)
@@ -260,7 +260,7 @@ impl InstanceSide {
 impl SupervisorSide {
     /// Turns an empty `page` into a control page. Must be called on the supervisor's thread,
     /// because that is the thread whose exit the instance detects.
-    pub fn on(page: SharedPage) -> SupervisorSide {
+    pub fn new(page: SharedPage) -> SupervisorSide {
         page.robust_futex().take();
         SupervisorSide(page)
     }
@@ -277,7 +277,7 @@ impl SupervisorSide {
     /// Read the clock after this call, not before. A timestamp that lies in the future is then
     /// known to be forged.
     pub fn view(&self) -> View {
-        View::of(|index| self.0.words()[index].load(Ordering::Acquire))
+        View::decode(|index| self.0.words()[index].load(Ordering::Acquire))
     }
 
     /// Returns the name of the worker that has been silent for longest, or `main` if that is the
@@ -324,7 +324,7 @@ impl SupervisorSide {
     /// Returns `true` if the instance is PID 1 of a PID namespace. When it exits, the kernel kills
     /// all other processes of the namespace, and fork(2) fails from then on with `ENOMEM`
     /// (pid_namespaces(7)).
-    pub fn is_of_process_1(&self) -> bool {
+    pub fn instance_is_pid_1(&self) -> bool {
         self.0.futexes()[TAKEN_OVER].load(Ordering::Acquire) == 1
     }
 
@@ -403,7 +403,7 @@ mod tests {
 
     fn both_sides() -> (InstanceSide, SupervisorSide) {
         let (instance, supervisor) = SharedPage::mapped_twice();
-        (InstanceSide(instance), SupervisorSide::on(supervisor))
+        (InstanceSide(instance), SupervisorSide::new(supervisor))
     }
 
     fn at(ns: u64) -> MonotonicTime {
@@ -471,7 +471,7 @@ mod tests {
     #[test]
     fn page_is_marked_when_the_supervisor_thread_exits() {
         let supervisor_thread = std::thread::spawn(|| {
-            let page = SupervisorSide::on(SharedPage::new().unwrap());
+            let page = SupervisorSide::new(SharedPage::new().unwrap());
             page.prepare(15);
             let list = RobustList::current();
             page.mark_at_exit(&list);
@@ -515,10 +515,10 @@ mod tests {
 
         instance.confirm_takeover(4711);
         assert!(supervisor.wait_for_takeover(Duration::ZERO));
-        assert!(!supervisor.is_of_process_1());
+        assert!(!supervisor.instance_is_pid_1());
 
         instance.confirm_takeover(1);
-        assert!(supervisor.is_of_process_1());
+        assert!(supervisor.instance_is_pid_1());
     }
 
     #[test]

@@ -18,9 +18,9 @@ use std::mem;
 
 use crate::error::{Error, Result};
 use crate::sys::atomic::{AtomicU64, Ordering};
+use crate::sys::data_memory::DataMemory;
 use crate::sys::ffi_buf::{InBuf, OutBuf};
 use crate::sys::lock::{Lock, Locked};
-use crate::sys::memory_file::MemoryFile;
 use crate::sys::shared_page::SharedPage;
 
 /// The number of bytes that a store copies before it unblocks signals. This takes less than 0.1 ms.
@@ -47,7 +47,7 @@ impl DataStore {
     /// Returns the number of stored bytes, or 0 if a hostile instance has written an invalid size.
     ///
     /// # Errors
-    /// `WrongState` in a supervisor, and the errors of [`MemoryFile::ensure_mapped`] except
+    /// `WrongState` in a supervisor, and the errors of [`DataMemory::ensure_mapped`] except
     /// `Internal`.
     pub fn size(&self) -> Result<usize> {
         let (_, size) = self.lock()?.map_current()?;
@@ -58,7 +58,7 @@ impl DataStore {
     ///
     /// # Errors
     /// `TooBig` for `isize::MAX` bytes or more, `WrongState` in a supervisor, and the errors of
-    /// [`MemoryFile::reserve`]. The previous data is left intact.
+    /// [`DataMemory::reserve`]. The previous data is left intact.
     pub fn store(&self, data: InBuf<'_>) -> Result<()> {
         if data.len() >= isize::MAX as usize {
             return Err(Error::TooBig);
@@ -153,7 +153,7 @@ pub struct Slots {
     pub header: Option<SharedPage>,
     /// The header word until `sam_register`. A forked process gets its own copy.
     private_header: AtomicU64,
-    pub files: [MemoryFile; 2],
+    pub files: [DataMemory; 2],
     /// `true` if another instance may have resized the files since this process was forked. The
     /// next store then asks the kernel for their sizes.
     may_have_changed: bool,
@@ -181,8 +181,8 @@ impl Slots {
     /// Creates empty slots in shared memory.
     pub fn shared() -> Result<Slots> {
         let files = [
-            MemoryFile::create(c"sam-data-0")?,
-            MemoryFile::create(c"sam-data-1")?,
+            DataMemory::create(c"sam-data-0")?,
+            DataMemory::create(c"sam-data-1")?,
         ];
 
         for file in &files {
@@ -248,7 +248,7 @@ impl Slots {
 
     /// Maps the current data, and returns its file and its size. The size is 0 if a hostile
     /// instance has written one that exceeds the file's memory.
-    fn map_current(&self) -> Result<(&MemoryFile, usize)> {
+    fn map_current(&self) -> Result<(&DataMemory, usize)> {
         let Header { slot, size } = self.load_header();
         let file = &self.files[slot];
 
@@ -263,7 +263,7 @@ impl Slots {
     fn begin(&mut self, size: usize) -> Result<PendingStore> {
         if self.may_have_changed {
             self.may_have_changed = false;
-            self.files.iter().for_each(MemoryFile::refresh_reserved);
+            self.files.iter().for_each(DataMemory::refresh_reserved);
         }
 
         let slot = 1 - self.load_header().slot;

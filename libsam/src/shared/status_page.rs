@@ -221,13 +221,13 @@ pub struct RecentRestarts {
 
 impl RecentRestarts {
     /// Records a restart at `now`.
-    pub fn count(&mut self, now: MonotonicTime) {
+    pub fn record(&mut self, now: MonotonicTime) {
         *self = self.at(now);
         self.restarts[0] = self.restarts[0].saturating_add(1);
     }
 
     /// Returns the number of restarts that are still recent at `now`.
-    pub fn number_at(&self, now: MonotonicTime) -> u64 {
+    pub fn count_at(&self, now: MonotonicTime) -> u64 {
         self.at(now).restarts.into_iter().map(u64::from).sum()
     }
 
@@ -367,15 +367,15 @@ program daemon
 
         // One restart per second for five minutes.
         for second in 30_000..30_300 {
-            recent.count(at(second));
+            recent.record(at(second));
         }
 
-        assert_eq!(recent.number_at(at(20_000)), 300);
-        assert_eq!(recent.number_at(at(30_299)), 300);
-        assert_eq!(recent.number_at(at(30_300)), 270);
-        assert_eq!(recent.number_at(at(30_569)), 30);
-        assert_eq!(recent.number_at(at(30_570)), 0);
-        assert_eq!(recent.number_at(at(90_000)), 0);
+        assert_eq!(recent.count_at(at(20_000)), 300);
+        assert_eq!(recent.count_at(at(30_299)), 300);
+        assert_eq!(recent.count_at(at(30_300)), 270);
+        assert_eq!(recent.count_at(at(30_569)), 30);
+        assert_eq!(recent.count_at(at(30_570)), 0);
+        assert_eq!(recent.count_at(at(90_000)), 0);
     }
 
     /// Generates pages with valid keys and arbitrary values.

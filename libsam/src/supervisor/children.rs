@@ -122,7 +122,7 @@ impl Children {
         let had_children = wait::has_children();
         Ok(Children {
             _child_signal: ChildSignal::reset_to_default()?,
-            _subreaper: Subreaper::become_one()?,
+            _subreaper: Subreaper::enable()?,
             instance: None,
             spare: None,
             killed_spare: None,
@@ -134,8 +134,8 @@ impl Children {
             },
             next_control_page: None,
             fork_time: None,
-            cpu_time: clock::processor_time(),
-            in_other_pid_namespace: process::children_are_apart(),
+            cpu_time: clock::thread_cpu_time(),
+            in_other_pid_namespace: process::children_have_another_pid_namespace(),
             namespace_init_has_exited: false,
             oom_score: OomScore::current(),
             robust_list: RobustList::current(),
@@ -168,15 +168,15 @@ impl Children {
             return Ok(page);
         }
 
-        let page = SharedPage::in_file(control_page::FILE).or_else(|_| SharedPage::new())?;
-        Ok(SupervisorSide::on(page))
+        let page = SharedPage::in_memfd(control_page::FILE).or_else(|_| SharedPage::new())?;
+        Ok(SupervisorSide::new(page))
     }
 
     /// Starts the instance `id`: releases the spare if there is one, and forks otherwise.
     pub fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         let warn_number = warn_signal.map_or(0, Signal::number);
         if let Some(last) = &self.instance {
-            self.namespace_init_has_exited |= last.control_page.is_of_process_1();
+            self.namespace_init_has_exited |= last.control_page.instance_is_pid_1();
         }
         if let Some(pid) = self.release_spare(id, warn_number) {
             return Ok(ForkResult::Parent(pid));
@@ -248,7 +248,7 @@ impl Children {
 
         // Keep later instances from writing to this page. If the kernel refuses, they inherit a
         // page that they never use.
-        let _ = control_page.0.keep_to_this_process();
+        let _ = control_page.0.exclude_from_forks();
         let child = Child::new(pid, control_page, born);
         match role {
             Role::Instance => self.instance = Some(child),
@@ -265,7 +265,7 @@ impl Children {
     /// Records the duration of a fork, but no more than the CPU time used since the previous one.
     /// On a busy host, the supervisor may have spent most of `elapsed` waiting for a CPU.
     fn record_fork_time(&mut self, elapsed: Duration) {
-        let cpu_time = clock::processor_time();
+        let cpu_time = clock::thread_cpu_time();
         let used = cpu_time.saturating_sub(self.cpu_time);
         self.cpu_time = cpu_time;
         self.fork_time = Some(elapsed.min(used));
@@ -319,7 +319,7 @@ impl Children {
                 let is_instance = self.instance.as_ref()?.process.pid == pid;
                 is_instance.then_some(Event::Stopped(signal))
             }
-            ChildChange::Ended(status) => self.note_exit(pid, user, status),
+            ChildChange::Exited(status) => self.note_exit(pid, user, status),
         }
     }
 
@@ -374,7 +374,7 @@ impl Children {
         if let Some(status) = instance.heir_failure {
             return DaemonizedChild::Failed(status);
         }
-        if self.in_other_pid_namespace && !page.is_of_process_1() {
+        if self.in_other_pid_namespace && !page.instance_is_pid_1() {
             return DaemonizedChild::OutOfReach;
         }
         if !wait::has_children() {

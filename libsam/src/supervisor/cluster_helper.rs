@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
 use crate::sys::clock;
-use crate::sys::corosync::{LIBCMAP, LIBQUORUM, MISSING, Refusal};
+use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING};
 use crate::sys::process::{self, ChildSignal};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
@@ -71,7 +71,7 @@ pub fn probe() -> Result<()> {
     kill_and_reap(child);
     result.map_err(|refusal| match refusal {
         MISSING => Error::NotInstalled(LIBQUORUM),
-        Refusal(code) => Error::Corosync(code),
+        CorosyncError(code) => Error::Corosync(code),
     })
 }
 
@@ -81,7 +81,7 @@ pub fn probe() -> Result<()> {
 /// A helper there would not notice the exit of its supervisor. As PID 1 of the namespace, it would
 /// also take every instance with it when it exits.
 fn new_mailbox() -> Result<Mailbox> {
-    if process::children_are_apart() {
+    if process::children_have_another_pid_namespace() {
         Err(Error::NewNamespace("PID"))
     } else {
         Ok(Mailbox::new()?)
@@ -90,7 +90,7 @@ fn new_mailbox() -> Result<Mailbox> {
 
 /// Runs `body` in a new process that holds none of the application's descriptors.
 fn fork(mailbox: &Mailbox, body: impl FnOnce()) -> nix::Result<Pid> {
-    mailbox.record_sign_of_life();
+    mailbox.mark_responsive();
     let kept_fds =
         [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
     process::fork_cluster_helper(kept_fds, body)
@@ -210,18 +210,18 @@ impl ClusterHelper {
             return self.connection_change();
         }
 
-        let last_sign_of_life = self.mailbox.last_sign_of_life();
+        let last_responsive_at = self.mailbox.last_responsive_at();
         match self.pid {
-            Some(pid) if now >= last_sign_of_life + STALL_TIMEOUT => {
+            Some(pid) if now >= last_responsive_at + STALL_TIMEOUT => {
                 let _ = signals::kill(pid, Signal::KILL);
                 self.wake_at = None;
-                let silent = now.saturating_since(last_sign_of_life);
+                let silent = now.saturating_since(last_responsive_at);
                 return Some(LogKind::CorosyncStalled { silent });
             }
             Some(_) => {
                 // The helper is responsive.
                 self.backoff = Backoff::default();
-                self.wake_at = Some(last_sign_of_life.min(now) + STALL_TIMEOUT);
+                self.wake_at = Some(last_responsive_at.min(now) + STALL_TIMEOUT);
             }
             None => self.restart(now),
         }

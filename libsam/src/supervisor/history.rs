@@ -43,9 +43,9 @@ impl EventHistory {
             | LogKind::LimitReached { .. } => self.waiting_for = Some(event),
             LogKind::Restarted { .. } => {
                 self.waiting_for = None;
-                self.recent_restarts.count(now);
+                self.recent_restarts.record(now);
                 if !self.last_instance_completed_job() {
-                    self.recent_failures.count(now);
+                    self.recent_failures.record(now);
                 }
                 self.born = since_boot;
             }
@@ -132,8 +132,8 @@ mod tests {
                 history.note(LogEvent::of(id + 1, None, RESTARTED), NOW, uptime);
             }
 
-            assert_eq!(history.recent_restarts.number_at(NOW), 3);
-            let failures = history.recent_failures.number_at(NOW);
+            assert_eq!(history.recent_restarts.count_at(NOW), 3);
+            let failures = history.recent_failures.count_at(NOW);
             assert_eq!(failures, expected_failures, "{code} after {ran_ms} ms");
         }
     }

@@ -43,8 +43,8 @@ fn inspect(pid: Pid, page: &SupervisorSide, born: Duration) -> Option<ChildInfo>
 
     // In a container, the supervisor may not see the mappings of a process that has dropped its
     // privileges.
-    info.is_as_forked =
-        info.is_as_forked && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
+    info.has_not_execed =
+        info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
     Some(info)
 }
 

@@ -31,9 +31,9 @@ pub enum Obstacle {
 
 impl Obstacle {
     fn find() -> Option<Obstacle> {
-        if priority::is_filtered() {
+        if priority::has_seccomp_filter() {
             Some(Obstacle::Seccomp)
-        } else if priority::has_time_budget() {
+        } else if priority::has_rttime_limit() {
             Some(Obstacle::TimeBudget)
         } else if priority::has_deadline_policy() {
             Some(Obstacle::Deadline)
@@ -195,7 +195,7 @@ impl PriorityKeeper {
 fn apply_chosen(chosen: i32) -> Option<Warning> {
     match priority::set_real_time(THIS_THREAD, chosen) {
         Err(errno) => Some(Warning::Refused { chosen, errno }),
-        Ok(()) if priority::has_time_budget() => Some(Warning::TimeBudget { chosen }),
+        Ok(()) if priority::has_rttime_limit() => Some(Warning::TimeBudget { chosen }),
         Ok(()) => None,
     }
 }

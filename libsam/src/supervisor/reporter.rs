@@ -77,7 +77,7 @@ pub struct Reporter {
 impl Reporter {
     pub fn open(rules: &Rules) -> Result<Reporter> {
         let settings = &rules.settings;
-        let page = SharedPage::in_file(status_page::FILE);
+        let page = SharedPage::in_memfd(status_page::FILE);
 
         Ok(Reporter {
             log: Log::open(settings.log),
@@ -323,7 +323,7 @@ impl Reporter {
 
 /// Keeps forked processes from inheriting `page`, so that no instance can write to it.
 fn hide_from_instances(mut page: SharedPage) -> nix::Result<SharedPage> {
-    page.keep_to_this_process()?;
+    page.exclude_from_forks()?;
     Ok(page)
 }
 

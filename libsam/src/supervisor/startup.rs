@@ -117,7 +117,7 @@ fn handle_panic(supervisor: &mut Supervisor, panic: &(dyn Any + Send)) -> Result
         log::text_of_panic(panic)
     );
     let log = &mut supervisor.reporter.log;
-    log.say(Priority::Error, LogId::Internal, &text);
+    log.write_message(Priority::Error, LogId::Internal, &text);
     log.finish();
 
     Ok(supervisor.exit_outcome(ExitStatus::Killed {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use crate::shared::control_page::{self, Phase, View};
 use crate::shared::status_page::{self, Status};
 use crate::signal::{Pid, Signal};
-use crate::sys::proc::{self, is_memory_file};
+use crate::sys::proc::{self, is_memfd};
 use crate::sys::{clock, process, signals};
 
 /// The longest wait for the outer supervisor to adopt this process.
@@ -41,12 +41,12 @@ pub fn remove_middle_supervisor() {
     };
 
     // The death of our parent must not terminate us this time.
-    process::signal_on_death_of_parent(None);
+    process::set_parent_death_signal(None);
     if signals::kill(middle, Signal::KILL).is_ok() {
         let is_adopted = || status_if_finalized(outer, process::own_pid()).is_some();
         clock::poll_until(ADOPTION_TIMEOUT, is_adopted);
     }
-    process::signal_on_death_of_parent(Some(Signal::TERM));
+    process::set_parent_death_signal(Some(Signal::TERM));
 
     // The outer supervisor may have died while the parent-death signal was off.
     let parent = process::parent();
@@ -118,7 +118,7 @@ pub fn is_supervised_by(mut process: Pid, supervisor: Pid) -> bool {
 }
 
 fn is_supervisor(process: Pid) -> bool {
-    proc::has_mapped_memory_file(process, status_page::FILE)
+    proc::has_mapped_memfd(process, status_page::FILE)
 }
 
 /// Returns the status page of `supervisor`, provided that `instance` is its instance and has called
@@ -131,7 +131,7 @@ fn status_if_finalized(supervisor: Pid, instance: Pid) -> Option<Status<String>>
     }
 
     let link = descriptors.join(status.control_page_fd?.to_string());
-    if !is_memory_file(&link, control_page::FILE) {
+    if !is_memfd(&link, control_page::FILE) {
         return None;
     }
     let file = File::open(&link).ok()?;
@@ -146,7 +146,7 @@ fn read_status_page(descriptors: &Path) -> Option<Status<String>> {
         .ok()?
         .flatten()
         .map(|entry| entry.path())
-        .find(|link| is_memory_file(link, status_page::FILE))?;
+        .find(|link| is_memfd(link, status_page::FILE))?;
     let contents = fs::read(link).ok()?;
     Some(Status::read(&contents))
 }

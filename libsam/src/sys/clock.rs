@@ -30,7 +30,7 @@ pub fn poll_until(timeout: Duration, mut condition: impl FnMut() -> bool) {
 }
 
 /// Returns the CPU time that the calling thread has used.
-pub fn processor_time() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     Duration::from_nanos(read(libc::CLOCK_THREAD_CPUTIME_ID))
 }
 

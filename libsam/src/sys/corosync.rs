@@ -19,28 +19,28 @@ pub const LIBCMAP: &str = "libcmap.so.4";
 
 /// The `cs_error_t` of a failed call to corosync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Refusal(pub c_int);
+pub struct CorosyncError(pub c_int);
 
 pub const OK: c_int = 1;
 /// The client library is not installed, or lacks a function. corosync has no error code for this.
-pub const MISSING: Refusal = Refusal(-1);
-pub const TIMEOUT: Refusal = Refusal(5);
+pub const MISSING: CorosyncError = CorosyncError(-1);
+pub const TIMEOUT: CorosyncError = CorosyncError(5);
 /// `CS_ERR_TRY_AGAIN`: corosync is busy, or there is no notification to dispatch.
-pub const TRY_AGAIN: Refusal = Refusal(6);
-const INVALID_PARAM: Refusal = Refusal(7);
+pub const TRY_AGAIN: CorosyncError = CorosyncError(6);
+const INVALID_PARAM: CorosyncError = CorosyncError(7);
 /// `CS_ERR_NOT_EXIST`: the cmap key is not set.
-const NOT_EXIST: Refusal = Refusal(12);
+const NOT_EXIST: CorosyncError = CorosyncError(12);
 
 /// Converts a `cs_error_t` into a `Result`.
-pub fn result_of(code: c_int) -> Result<(), Refusal> {
+pub fn result_of(code: c_int) -> Result<(), CorosyncError> {
     if code == OK {
         Ok(())
     } else {
-        Err(Refusal(code))
+        Err(CorosyncError(code))
     }
 }
 
-fn open(name: &str) -> Result<Library, Refusal> {
+fn open(name: &str) -> Result<Library, CorosyncError> {
     if cfg!(target_feature = "crt-static") {
         // In a static program, dlopen(3) would load a second copy of the C library.
         return Err(MISSING);
@@ -109,7 +109,7 @@ pub struct Quorum(pub Connection);
 
 impl Quorum {
     /// Connects, and subscribes to the current state and all later changes.
-    pub fn connect() -> Result<Quorum, Refusal> {
+    pub fn connect() -> Result<Quorum, CorosyncError> {
         const CS_TRACK_CURRENT_AND_CHANGES: c_uint = 1 | 2;
         let library = open(LIBQUORUM)?;
 
@@ -145,7 +145,7 @@ impl Quorum {
     ///
     /// # Errors
     /// The connection has been lost.
-    pub fn is_quorate(&self) -> Result<Option<bool>, Refusal> {
+    pub fn is_quorate(&self) -> Result<Option<bool>, CorosyncError> {
         const CS_DISPATCH_ONE_NONBLOCKING: c_int = 4;
 
         loop {
@@ -167,7 +167,7 @@ impl Quorum {
 pub struct Cmap(pub Connection);
 
 impl Cmap {
-    pub fn connect() -> Result<Cmap, Refusal> {
+    pub fn connect() -> Result<Cmap, CorosyncError> {
         let library = open(LIBCMAP)?;
         let mut handle = 0;
         // SAFETY: the pointer is valid during the call, which writes the handle there.
@@ -185,7 +185,7 @@ impl Cmap {
         Ok(Cmap(cmap))
     }
 
-    pub fn set_string(&self, key: &CStr, value: &CStr) -> Result<(), Refusal> {
+    pub fn set_string(&self, key: &CStr, value: &CStr) -> Result<(), CorosyncError> {
         // SAFETY: the handle is open, and both pointers are C strings that are valid during the
         // call.
         unsafe {
@@ -195,13 +195,13 @@ impl Cmap {
         }
     }
 
-    pub fn set_uint64(&self, key: &CStr, value: u64) -> Result<(), Refusal> {
+    pub fn set_uint64(&self, key: &CStr, value: u64) -> Result<(), CorosyncError> {
         // SAFETY: the handle is open, and the key is a C string that is valid during the call.
         unsafe { call!(on self.0, c"cmap_set_uint64", key.as_ptr() => *const c_char, value => u64) }
     }
 
     /// Returns `true` if `key` is set to `expected`, which must be shorter than 64 bytes.
-    pub fn has_string(&self, key: &CStr, expected: &CStr) -> Result<bool, Refusal> {
+    pub fn has_string(&self, key: &CStr, expected: &CStr) -> Result<bool, CorosyncError> {
         let mut value = [0_u8; 64];
         let mut size = value.len();
 
@@ -225,7 +225,7 @@ impl Cmap {
     }
 
     /// Deletes a key. It is not an error if the key does not exist.
-    pub fn delete(&self, key: &CStr) -> Result<(), Refusal> {
+    pub fn delete(&self, key: &CStr) -> Result<(), CorosyncError> {
         // SAFETY: the handle is open, and the key is a C string that is valid during the call.
         match unsafe { call!(on self.0, c"cmap_delete", key.as_ptr() => *const c_char) } {
             Err(NOT_EXIST) => Ok(()),

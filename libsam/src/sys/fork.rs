@@ -132,7 +132,7 @@ pub unsafe fn fork_for_helper(needs: HelperNeeds) -> nix::Result<Option<Pid>> {
 
     // Only fork(3) releases the locks that other threads hold in the C library.
     let needs_handlers =
-        needs == HelperNeeds::Everything && (address.is_null() || !thread::is_alone());
+        needs == HelperNeeds::Everything && (address.is_null() || !thread::is_single_threaded());
     if needs_handlers {
         // SAFETY: the caller upholds the requirements of `fork`.
         return unsafe { fork() };

@@ -82,14 +82,14 @@ pub fn has_deadline_policy() -> bool {
 }
 
 /// Returns `true` if the calling thread has a seccomp filter.
-pub fn is_filtered() -> bool {
+pub fn has_seccomp_filter() -> bool {
     // SAFETY: the call takes no pointers.
     unsafe { libc::prctl(libc::PR_GET_SECCOMP, 0, 0, 0, 0) > 0 }
 }
 
 /// Returns `true` if `RLIMIT_RTTIME` is set, so that the kernel kills this process when a real-time
 /// thread runs for too long without blocking.
-pub fn has_time_budget() -> bool {
+pub fn has_rttime_limit() -> bool {
     let mut limit = libc::rlimit {
         rlim_cur: libc::RLIM_INFINITY,
         rlim_max: libc::RLIM_INFINITY,

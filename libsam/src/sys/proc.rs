@@ -89,13 +89,13 @@ fn memfd_path(name: &CStr) -> String {
 }
 
 /// Returns `true` if `process` is known to have a memfd with this name mapped.
-pub fn has_mapped_memory_file(process: Pid, name: &CStr) -> bool {
+pub fn has_mapped_memfd(process: Pid, name: &CStr) -> bool {
     let path = memfd_path(name);
     mappings(process).any(|line| line.ends_with(path.as_bytes()))
 }
 
 /// Returns `true` if `link`, an entry in /proc/PID/fd, refers to a memfd with this name.
-pub fn is_memory_file(link: &Path, name: &CStr) -> bool {
+pub fn is_memfd(link: &Path, name: &CStr) -> bool {
     fs::read_link(link).is_ok_and(|target| target.as_os_str() == memfd_path(name).as_str())
 }
 
@@ -188,7 +188,7 @@ pub struct ChildInfo {
     pub pid: Pid,
     /// `true` if the child has not called execve(2) since it was forked, so it can still call this
     /// library. The supervisor clears this for a child that does not descend from the instance.
-    pub is_as_forked: bool,
+    pub has_not_execed: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,
     /// When the child was forked, as the time since boot, rounded down to a [`tick`].
@@ -214,7 +214,7 @@ impl ChildInfo {
         Some(ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
-            is_as_forked: stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC != 0,
+            has_not_execed: stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC != 0,
             started: duration_of_ticks(stat_field(stat, STAT_START_TIME)?),
             users: [uid(0)?, uid(2)?],
         })
@@ -461,10 +461,10 @@ mod tests {
     fn child_is_described_until_it_is_reaped() {
         // spawn() returns shortly before /proc shows the execve(2).
         let (mut child, pid) = spawn_sleep();
-        clock::poll_until(TIMEOUT, || !ChildInfo::of(pid).unwrap().is_as_forked);
+        clock::poll_until(TIMEOUT, || !ChildInfo::of(pid).unwrap().has_not_execed);
 
         let info = ChildInfo::of(pid).unwrap();
-        assert!(!info.is_as_forked, "{info:?}");
+        assert!(!info.has_not_execed, "{info:?}");
         assert!(!info.leads_session, "{info:?}");
         assert_eq!(info.users[0], info.users[1]);
         assert!(children().contains(&pid));
@@ -482,7 +482,7 @@ mod tests {
 
         let info = ChildInfo::parse(Pid::from_raw(7), stat, status).unwrap();
 
-        assert!(info.is_as_forked);
+        assert!(info.has_not_execed);
         assert!(info.leads_session);
         assert_eq!(info.users, [1, 3]);
         assert_eq!(info.started, tick() * 500);

@@ -181,7 +181,7 @@ pub struct Subreaper {
 }
 
 impl Subreaper {
-    pub fn become_one() -> nix::Result<Subreaper> {
+    pub fn enable() -> nix::Result<Subreaper> {
         let before = prctl::get_child_subreaper()?;
         prctl::set_child_subreaper(true)?;
         Ok(Subreaper { before })
@@ -235,21 +235,21 @@ impl OomScore {
 ///
 /// The setting is per thread, and the kernel sends the signal of every thread that has one. It is
 /// cleared when a thread's credentials change. See `PR_SET_PDEATHSIG` in prctl(2).
-pub fn signal_on_death_of_parent(signal: Option<Signal>) {
+pub fn set_parent_death_signal(signal: Option<Signal>) {
     let signal = signal.and_then(|signal| signal.number().try_into().ok());
     let _ = prctl::set_pdeathsig(signal);
 }
 
 /// Returns the calling thread's parent-death signal, or `None` if it was never set or the kernel
 /// has cleared it.
-pub fn signal_on_death_of_parent_now() -> Option<Signal> {
+pub fn parent_death_signal() -> Option<Signal> {
     let signal = prctl::get_pdeathsig().ok().flatten()?;
     Signal::from_number(signal as i32)
 }
 
 /// Returns `true` if new children would be in a different PID namespace from this process, see
 /// unshare(2) and setns(2).
-pub fn children_are_apart() -> bool {
+pub fn children_have_another_pid_namespace() -> bool {
     namespaces_differ(
         Path::new("/proc/self/ns/pid"),
         Path::new("/proc/self/ns/pid_for_children"),

@@ -60,7 +60,7 @@ impl SharedPage {
 
     /// Maps a page that is backed by a memfd, which sam-status can find in /proc under `name`. The
     /// file's length is sealed, because an access beyond its end would raise SIGBUS.
-    pub fn in_file(name: &CStr) -> nix::Result<SharedPage> {
+    pub fn in_memfd(name: &CStr) -> nix::Result<SharedPage> {
         let fd = large_file::create_memfd(name, Self::FILE_BYTES, SealFlag::F_SEAL_GROW)?;
         let inode = large_file::stat(&fd)?.st_ino;
         SharedPage::map(Some((fd, inode)))
@@ -99,7 +99,7 @@ impl SharedPage {
 
     /// Prevents processes that are forked later from inheriting the page. The only thing they may
     /// do with their copy of this value is to drop it.
-    pub fn keep_to_this_process(&mut self) -> nix::Result<()> {
+    pub fn exclude_from_forks(&mut self) -> nix::Result<()> {
         let address = self.layout.cast();
         // SAFETY: MADV_DONTFORK changes nothing in this process. A forked child lacks the mapping,
         // but the callers never access the page there, and `drop` does not unmap it there.
@@ -134,7 +134,7 @@ impl SharedPage {
 
 impl Drop for SharedPage {
     fn drop(&mut self) {
-        // After `keep_to_this_process`, a forked child may have something else at this address.
+        // After `exclude_from_forks`, a forked child may have something else at this address.
         let is_mapped = self
             .sole_owner
             .is_none_or(|owner| owner == fork::generation());
@@ -162,7 +162,7 @@ mod tests {
     impl SharedPage {
         /// Maps one page twice, so that a test can play the part of two processes.
         pub fn mapped_twice() -> (SharedPage, SharedPage) {
-            let page = SharedPage::in_file(c"sam-test").unwrap();
+            let page = SharedPage::in_memfd(c"sam-test").unwrap();
             let file = page
                 .file
                 .as_ref()
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn page_in_file_is_readable_through_its_descriptor() {
-        let page = SharedPage::in_file(c"sam-test").unwrap();
+        let page = SharedPage::in_memfd(c"sam-test").unwrap();
         let (descriptor, inode) = page.file().unwrap();
         let file = std::fs::File::open(format!("/proc/self/fd/{descriptor}")).unwrap();
         assert_eq!(file.metadata().unwrap().ino(), inode);
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn memfd_of_a_page_cannot_be_resized_or_sealed_further() {
-        let page = SharedPage::in_file(c"sam-test").unwrap();
+        let page = SharedPage::in_memfd(c"sam-test").unwrap();
         let (descriptor, _) = page.file().unwrap();
         let path = format!("/proc/self/fd/{descriptor}");
         let file = std::fs::OpenOptions::new()
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn page_stays_mapped_when_its_file_is_closed() {
-        let mut page = SharedPage::in_file(c"sam-test").unwrap();
+        let mut page = SharedPage::in_memfd(c"sam-test").unwrap();
         page.words()[0].store(7, Ordering::Relaxed);
 
         page.close_file();

@@ -28,13 +28,13 @@ pub fn identity() -> Option<(u64, u64)> {
 
 /// Returns `true` if `file` identifies standard error. It has the form `device:inode`, like
 /// `JOURNAL_STREAM` in systemd.exec(5).
-pub fn is(file: &[u8]) -> bool {
+pub fn matches_journal_stream(file: &[u8]) -> bool {
     identity().is_some_and(|(device, inode)| format!("{device}:{inode}").as_bytes() == file)
 }
 
 /// Returns `true` if standard error is still the file that it was when the library was loaded, and
 /// `false` if the program has closed or replaced it.
-pub fn is_as_at_start() -> bool {
+pub fn is_unchanged_since_load() -> bool {
     identity().is_some_and(|file| IDENTITY_AT_LOAD.get() == Some(&Some(file)))
 }
 
@@ -53,7 +53,7 @@ pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
 
     process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, || {
         priority::restore();
-        process::signal_on_death_of_parent(Some(Signal::KILL));
+        process::set_parent_death_signal(Some(Signal::KILL));
 
         // If the supervisor has already exited, the parent-death signal will never be sent.
         if process::parent().is_none_or(|parent| parent == supervisor) {

@@ -54,24 +54,24 @@ pub fn was_always_single_threaded() -> bool {
 }
 
 /// Returns `true` if the calling thread is known to be the only one of its process.
-pub fn is_alone() -> bool {
+pub fn is_single_threaded() -> bool {
     was_always_single_threaded() || proc::threads().len() == 1
 }
 
-/// Disables cancellation of the calling thread (pthread_cancel(3)) until [`end`](Uncancelled::end)
-/// is called.
+/// Disables cancellation of the calling thread (pthread_cancel(3)) until
+/// [`end`](CancellationDisabled::end) is called.
 #[derive(Debug)]
 #[must_use = "the thread cannot be cancelled until end() is called"]
-pub struct Uncancelled {
+pub struct CancellationDisabled {
     state: c_int,
     kind: c_int,
     /// The cancellation state is per thread, so this type is neither `Send` nor `Sync`.
     _thread: PhantomData<*const ()>,
 }
 
-impl Uncancelled {
+impl CancellationDisabled {
     #[inline(never)] // `sam_hc_send` would save registers for it on its fast path
-    pub fn begin() -> Uncancelled {
+    pub fn begin() -> CancellationDisabled {
         // Change the type before the state. Asynchronous cancellation is delivered by a signal that
         // may arrive just after this call, and its handler checks only the type (glibc 2.36).
         let mut kind = CANCEL_DEFERRED;
@@ -79,7 +79,7 @@ impl Uncancelled {
         pthread_setcanceltype(CANCEL_DEFERRED, &mut kind);
         pthread_setcancelstate(CANCEL_DISABLE, &mut state);
 
-        Uncancelled {
+        CancellationDisabled {
             state,
             kind,
             _thread: PhantomData,

@@ -8,7 +8,7 @@ use crate::signal::{ExitStatus, Pid, Signal};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildChange {
     /// The child has exited, and was reaped.
-    Ended(ExitStatus),
+    Exited(ExitStatus),
     Stopped(Signal),
 }
 
@@ -24,14 +24,14 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     }
 
     let change = match (code, Signal::from_number(status)) {
-        (libc::CLD_EXITED, _) => ChildChange::Ended(ExitStatus::Exited(status)),
+        (libc::CLD_EXITED, _) => ChildChange::Exited(ExitStatus::Exited(status)),
         (libc::CLD_KILLED | libc::CLD_DUMPED, Some(signal)) => {
-            ChildChange::Ended(ExitStatus::Killed {
+            ChildChange::Exited(ExitStatus::Killed {
                 signal,
                 core: code == libc::CLD_DUMPED,
             })
         }
-        (libc::CLD_KILLED | libc::CLD_DUMPED, None) => ChildChange::Ended(ExitStatus::Unknown),
+        (libc::CLD_KILLED | libc::CLD_DUMPED, None) => ChildChange::Exited(ExitStatus::Unknown),
         (_, signal) => ChildChange::Stopped(signal.unwrap_or(Signal::STOP)),
     };
     Some((Pid::from_raw(pid), user, change))

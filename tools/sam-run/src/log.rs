@@ -30,6 +30,7 @@ impl Log {
                 line.push(character);
             }
         }
-        self.0.say(Priority::Warning, LogId::Program, &line);
+        self.0
+            .write_message(Priority::Warning, LogId::Program, &line);
     }
 }

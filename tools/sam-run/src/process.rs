@@ -135,7 +135,7 @@ fn reap_all() {
 pub fn reap(child: Pid) -> Option<ExitStatus> {
     while let Some((pid, _, change)) = next_change() {
         match change {
-            ChildChange::Ended(status) if pid == child => return Some(status),
+            ChildChange::Exited(status) if pid == child => return Some(status),
             _ => {}
         }
     }

@@ -173,11 +173,11 @@ impl Report {
         let now = MonotonicTime::from_ns(now.monotonic);
         self.recent_restarts = status
             .recent_restarts
-            .map(|restarts| restarts.number_at(now));
+            .map(|restarts| restarts.count_at(now));
 
         // Older libraries do not distinguish failures from other restarts.
         let failures = status.recent_failures.or(status.recent_restarts);
-        let failures = failures.map_or(0, |failures| failures.number_at(now));
+        let failures = failures.map_or(0, |failures| failures.count_at(now));
         self.failing = failures >= FAILING_THRESHOLD && self.state != State::Finalized;
     }
 

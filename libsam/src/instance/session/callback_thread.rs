@@ -112,7 +112,7 @@ impl Session {
     /// it again before each callback. If the supervisor has exited while none was set, this thread
     /// sends the signal itself.
     fn rearm_parent_death_signal(&self, has_sent_sigterm: &mut bool) {
-        if *has_sent_sigterm || process::signal_on_death_of_parent_now() == Some(Signal::TERM) {
+        if *has_sent_sigterm || process::parent_death_signal() == Some(Signal::TERM) {
             return;
         }
         // The signal would report the death of a parent other than the supervisor.
@@ -125,7 +125,7 @@ impl Session {
         let missed_signal = if supervisor_is_gone() {
             true
         } else {
-            process::signal_on_death_of_parent(Some(Signal::TERM));
+            process::set_parent_death_signal(Some(Signal::TERM));
             // The kernel first marks the control page, and only later reparents this process and
             // sends the signal. If the parent has changed by now, that most likely happened before
             // the signal was armed. A parent in another PID namespace is `None` either way.

@@ -23,7 +23,7 @@ impl Phase {
 
     /// Packs this phase and its start time into one word, so that the supervisor reads both
     /// atomically.
-    pub fn since(self, now: MonotonicTime) -> u64 {
+    pub fn to_word(self, now: MonotonicTime) -> u64 {
         (now.as_ns() << Phase::BITS) | self as u64
     }
 
@@ -142,11 +142,11 @@ impl View {
     pub fn read(file: &File) -> Option<View> {
         let mut words = [[0; 8]; View::WORDS];
         file.read_exact_at(words.as_flattened_mut(), 0).ok()?;
-        Some(View::of(|index| u64::from_ne_bytes(words[index])))
+        Some(View::decode(|index| u64::from_ne_bytes(words[index])))
     }
 
     /// Decodes a control page. `load` returns the word at the given index.
-    pub fn of(load: impl Fn(usize) -> u64) -> View {
+    pub fn decode(load: impl Fn(usize) -> u64) -> View {
         let word = |name: Word| load(name as usize);
         let time = |name: Word| MonotonicTime::from_word(word(name));
 

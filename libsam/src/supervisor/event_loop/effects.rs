@@ -171,7 +171,7 @@ impl Supervisor {
         self.children.kill_spare();
 
         // A thread of the application may still be accepting clients. sam-run has no threads.
-        if self.machine.rules.settings.wrapper.is_some() || thread::is_alone() {
+        if self.machine.rules.settings.wrapper.is_some() || thread::is_single_threaded() {
             listeners::release();
         }
     }

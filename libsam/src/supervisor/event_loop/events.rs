@@ -171,7 +171,7 @@ impl Supervisor {
             return Some(event);
         }
 
-        if let (Some(helper), ChildChange::Ended(_)) = (&mut self.helper, change) {
+        if let (Some(helper), ChildChange::Exited(_)) = (&mut self.helper, change) {
             helper.note_exit(pid);
         }
         None
@@ -180,7 +180,7 @@ impl Supervisor {
     /// Returns the supervisor that has killed the instance `pid` to take its place, see
     /// [`upgrade`].
     fn successor(&self, pid: Pid, change: ChildChange) -> Option<Pid> {
-        let ChildChange::Ended(status) = change else {
+        let ChildChange::Exited(status) = change else {
             return None;
         };
         let instance = self.children.living()?;

@@ -87,7 +87,7 @@ impl ExitedInstance {
     /// signal.
     fn may_be_replaced_by(&self, orphan: &ChildInfo) -> bool {
         let could_signal = self.user == 0 || orphan.users.contains(&self.user);
-        orphan.is_as_forked && could_signal
+        orphan.has_not_execed && could_signal
     }
 
     fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
@@ -255,7 +255,7 @@ mod tests {
     /// A process that was forked just before the instance exited.
     const DAEMON: ChildInfo = ChildInfo {
         pid: PID,
-        is_as_forked: true,
+        has_not_execed: true,
         leads_session: false,
         started: Duration::from_secs(199),
         users: [1, 7],
@@ -265,7 +265,7 @@ mod tests {
         ..DAEMON
     };
     const OTHER_PROGRAM: ChildInfo = ChildInfo {
-        is_as_forked: false,
+        has_not_execed: false,
         ..DAEMON
     };
     const WORKER: ChildInfo = ChildInfo {

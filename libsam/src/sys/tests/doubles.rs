@@ -57,7 +57,7 @@ pub mod shared_page {
     }
 }
 
-pub mod memory_file {
+pub mod data_memory {
     use std::ffi::CStr;
     use std::sync::Arc;
 
@@ -70,11 +70,11 @@ pub mod memory_file {
 
     /// A memfd of [`LENGTH`] bytes. A clone shares them, like a forked process.
     #[derive(Debug, Clone, Default)]
-    pub struct MemoryFile(Arc<[AtomicU8; LENGTH]>);
+    pub struct DataMemory(Arc<[AtomicU8; LENGTH]>);
 
-    impl MemoryFile {
-        pub fn create(_name: &CStr) -> nix::Result<MemoryFile> {
-            Ok(MemoryFile::default())
+    impl DataMemory {
+        pub fn create(_name: &CStr) -> nix::Result<DataMemory> {
+            Ok(DataMemory::default())
         }
 
         pub fn write(&self, start: usize, data: InBuf<'_>) -> Result<()> {
@@ -119,7 +119,7 @@ pub mod memory_file {
             self.ensure_mapped(length)
         }
 
-        pub fn copy_to(&self, target: &MemoryFile, length: usize) -> Result<()> {
+        pub fn copy_to(&self, target: &DataMemory, length: usize) -> Result<()> {
             let mut bytes = [0; LENGTH];
             self.read(0, bytes[..length].as_mut().into())?;
             target.write(0, bytes[..length].into())

@@ -23,8 +23,8 @@ fn inherited(shared: &Slots) -> DataStore {
 
 fn both_sides() -> (InstanceSide, SupervisorSide) {
     let page = SharedPage::new().expect("a page");
-    let instance = SupervisorSide::on(page.clone()).into_instance_side();
-    (instance, SupervisorSide::on(page))
+    let instance = SupervisorSide::new(page.clone()).into_instance_side();
+    (instance, SupervisorSide::new(page))
 }
 
 /// Returns the data that the next instance finds.

@@ -76,8 +76,8 @@ impl Agent {
         while let Some((pid, _, change)) = next_change() {
             let is_main = pid == self.main.pid() && self.main.status.is_none();
             match change {
-                ChildChange::Ended(status) if is_main => main_status = Some(status),
-                ChildChange::Ended(status) => self.other_child_exited(pid, status),
+                ChildChange::Exited(status) if is_main => main_status = Some(status),
+                ChildChange::Exited(status) => self.other_child_exited(pid, status),
                 ChildChange::Stopped(signal) if is_main => self.main_stopped(signal),
                 ChildChange::Stopped(_) => {}
             }

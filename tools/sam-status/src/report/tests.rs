@@ -90,7 +90,7 @@ fn restarted(restarts: u64) -> Found {
     let mut found = running();
     let recent = found.status.recent_restarts.as_mut().unwrap();
     for _ in 0..restarts {
-        recent.count(MonotonicTime::from_ns(NOW.monotonic));
+        recent.record(MonotonicTime::from_ns(NOW.monotonic));
     }
     found
 }
@@ -269,7 +269,7 @@ fn restarts_that_are_not_failures_do_not_make_a_program_failing() {
         assert_eq!(report.failing, failure_count == 3);
         assert_eq!(report.is_healthy, failure_count < 3);
 
-        failures.count(MonotonicTime::from_ns(NOW.monotonic));
+        failures.record(MonotonicTime::from_ns(NOW.monotonic));
     }
 }
 

@@ -24,14 +24,14 @@ use crate::error::{Error, Result};
 /// Only one thread at a time uses the memory, with all signals blocked. Another thread can fork at
 /// any moment, however, so the fields must always describe memory that exists.
 #[derive(Debug, Default)]
-pub struct MemoryFile {
+pub struct DataMemory {
     /// `None` for private memory.
     descriptor: Option<Descriptor>,
     mapping: AtomicPtr<u8>,
     /// The number of bytes that this process has mapped.
     mapped: AtomicUsize,
     /// The number of bytes that are allocated, as far as this process knows. Another instance may
-    /// have changed that, see [`refresh_reserved`](MemoryFile::refresh_reserved).
+    /// have changed that, see [`refresh_reserved`](DataMemory::refresh_reserved).
     reserved: AtomicUsize,
 }
 
@@ -56,19 +56,19 @@ const SHRINK_THRESHOLD: usize = 256 * 1024;
 /// Memory is freed in multiples of this many bytes, which is a multiple of the usual page sizes.
 const SHRINK_STEP: usize = 64 * 1024;
 
-/// The number of bytes of address space that [`MemoryFile::map_sparse`] must leave free.
+/// The number of bytes of address space that [`DataMemory::map_sparse`] must leave free.
 const ADDRESS_SPACE_HEADROOM: usize = 256 * 1024;
 
-impl MemoryFile {
+impl DataMemory {
     /// Creates an empty memfd that /proc shows as `name`.
     ///
     /// # Errors
     /// The error of memfd_create(2), fcntl(2) or fstat(2).
-    pub fn create(name: &CStr) -> nix::Result<MemoryFile> {
+    pub fn create(name: &CStr) -> nix::Result<DataMemory> {
         let fd = large_file::create_memfd(name, 0, SealFlag::empty())?;
         let stat = large_file::stat(&fd)?;
 
-        let mut memory = MemoryFile::default();
+        let mut memory = DataMemory::default();
         memory.descriptor = Some(Descriptor {
             fd: fd.into_raw_fd(),
             device: stat.st_dev,
@@ -105,7 +105,7 @@ impl MemoryFile {
     /// Writes `data` at the offset `start`.
     ///
     /// # Errors
-    /// `Internal` if that range is not mapped. Call [`reserve`](MemoryFile::reserve) first.
+    /// `Internal` if that range is not mapped. Call [`reserve`](DataMemory::reserve) first.
     pub fn write(&self, start: usize, data: InBuf<'_>) -> Result<()> {
         let target = self.pointer_to(start, data.len())?;
         // SAFETY: the range is mapped, and its pages are reserved. `data` cannot overlap it,
@@ -117,7 +117,7 @@ impl MemoryFile {
     /// Fills `buffer` with the bytes at the offset `start`.
     ///
     /// # Errors
-    /// `Internal` if that range is not mapped. Call [`ensure_mapped`](MemoryFile::ensure_mapped)
+    /// `Internal` if that range is not mapped. Call [`ensure_mapped`](DataMemory::ensure_mapped)
     /// first.
     pub fn read(&self, start: usize, mut buffer: OutBuf<'_>) -> Result<()> {
         let source = self.pointer_to(start, buffer.len())?;
@@ -129,9 +129,9 @@ impl MemoryFile {
     /// Copies the first `length` bytes to `target`.
     ///
     /// # Errors
-    /// The errors of [`ensure_mapped`](MemoryFile::ensure_mapped), and for `target` those of
-    /// [`reserve`](MemoryFile::reserve).
-    pub fn copy_to(&self, target: &MemoryFile, length: usize) -> Result<()> {
+    /// The errors of [`ensure_mapped`](DataMemory::ensure_mapped), and for `target` those of
+    /// [`reserve`](DataMemory::reserve).
+    pub fn copy_to(&self, target: &DataMemory, length: usize) -> Result<()> {
         self.ensure_mapped(length)?;
         target.reserve(length)?;
 
@@ -279,7 +279,7 @@ impl MemoryFile {
     }
 }
 
-impl Drop for MemoryFile {
+impl Drop for DataMemory {
     fn drop(&mut self) {
         self.unmap_from(0);
         // If the application has closed the descriptor, its number is no longer ours.
@@ -381,28 +381,28 @@ mod tests {
         }
     }
 
-    fn new_memfd() -> MemoryFile {
-        MemoryFile::create(c"sam-test").unwrap()
+    fn new_memfd() -> DataMemory {
+        DataMemory::create(c"sam-test").unwrap()
     }
 
-    fn allocated_bytes(file: &MemoryFile) -> usize {
+    fn allocated_bytes(file: &DataMemory) -> usize {
         file.memfd().unwrap().unwrap().reserved
     }
 
-    fn read(file: &MemoryFile, start: usize, length: usize) -> Result<Vec<u8>> {
+    fn read(file: &DataMemory, start: usize, length: usize) -> Result<Vec<u8>> {
         let mut buffer = vec![0; length];
         file.read(start, buffer.as_mut_slice().into())?;
         Ok(buffer)
     }
 
-    fn write(file: &MemoryFile, data: &[u8]) -> Result<()> {
+    fn write(file: &DataMemory, data: &[u8]) -> Result<()> {
         file.reserve(data.len())?;
         file.write(0, data.into())
     }
 
     #[test]
     fn written_data_is_read_back_at_any_size() {
-        for file in [new_memfd(), MemoryFile::default()] {
+        for file in [new_memfd(), DataMemory::default()] {
             for data in [&b"small"[..], &[7; 300_000], b"", b"again small"] {
                 write(&file, data).unwrap();
                 assert_eq!(read(&file, 0, data.len()).unwrap(), data);
@@ -430,7 +430,7 @@ mod tests {
     fn shrinking_frees_the_tail_and_keeps_the_start() {
         const LARGE: usize = 10 * SHRINK_THRESHOLD;
 
-        for file in [new_memfd(), MemoryFile::default()] {
+        for file in [new_memfd(), DataMemory::default()] {
             for kept in [0, 5, SHRINK_STEP, 3 * SHRINK_THRESHOLD] {
                 write(&file, &vec![7; LARGE]).unwrap();
                 assert!(file.is_oversized_for(0));
@@ -490,7 +490,7 @@ mod tests {
 
     #[test]
     fn private_memory_can_be_copied_to_a_memfd() {
-        let private = MemoryFile::default();
+        let private = DataMemory::default();
         assert_eq!(private.ensure_mapped(1), Err(Error::Internal));
         write(&private, b"data").unwrap();
         let copy = new_memfd();
