@@ -190,7 +190,7 @@ check: try-test-packages
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
-	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/drop_in))
+	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/sam_status tests/drop_in))
 
 # Runs the Rust tests. TESTS holds arguments for cargo test.
 test: stage
@@ -208,7 +208,7 @@ explore:
 # Runs the modules that make no system calls under Miri. Needs a nightly toolchain (rustup component add miri).
 miri:
 	PROPTEST_CASES=256 MIRIFLAGS=-Zmiri-disable-isolation $(CARGO) miri test --package libsam --lib --target-dir $(target)/miri -- \
-	    policy error settings supervisor::machine supervisor::restarts supervisor::log_event
+	    policy error settings supervisor::machine supervisor::crash_loop supervisor::restart_limit supervisor::log_event
 
 # Installs the missing Debian packages that the tests use.
 test-packages:

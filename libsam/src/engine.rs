@@ -136,7 +136,7 @@ pub mod session {
 
 /// The `SAM_` variables, and the parsers of their values.
 pub mod settings {
-    pub use crate::settings::{HEARTBEATS_PER_INTERVAL, Rules, Settings, values, variables};
+    pub use crate::settings::{HEARTBEATS_PER_INTERVAL, Rules, Settings, values, variable_names};
 }
 
 /// Signals.

@@ -11,7 +11,7 @@ use nix::fcntl::FallocateFlags;
 
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::{Policy, Recovery};
-use crate::settings::{RestartDelay, Rules, Settings, variables};
+use crate::settings::{RestartDelay, Rules, Settings, variable_names};
 use crate::shared::control_page::{Phase, View};
 use crate::shared::data_store::{DataStore, PREMAPPED_SIZE, Slots};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
@@ -293,10 +293,10 @@ fn check_restore(store: &DataStore, max_size: usize) {
 pub fn settings(bytes: &[u8]) {
     const UNSET: &[u8] = &[0xff];
 
-    // The input holds the values in the order of `variables()`, separated by NUL bytes.
+    // The input holds the values in the order of `variable_names()`, separated by NUL bytes.
     let values: Vec<&[u8]> = bytes.split(|&byte| byte == 0).collect();
     let result = Settings::read(|name| {
-        let index = variables().position(|known| known == name);
+        let index = variable_names().position(|known| known == name);
         let value = *values.get(index.expect("a known variable"))?;
         (value != UNSET).then(|| value.to_vec())
     });

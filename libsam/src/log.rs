@@ -20,7 +20,7 @@ use nix::poll::PollTimeout;
 
 pub use self::id::LogId;
 use self::stderr_writer::{FLUSH_TIMEOUT, StderrWriter};
-use crate::settings::{LogTarget, environment};
+use crate::settings::{LogTarget, on_demand};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
 
@@ -101,8 +101,8 @@ impl Log {
         Log {
             target,
             stderr_is_journal,
-            shows_time: environment::log_time(),
-            program: environment::program_name(),
+            shows_time: on_demand::log_time(),
+            program: on_demand::program_name(),
             pid: process::own_pid().as_raw(),
             socket,
             ..Log::default()

@@ -3,12 +3,12 @@
 //! [`event_loop`] turns what the kernel reports into events, [`machine`] answers each event with
 //! effects, and `event_loop` carries them out. `machine` makes all decisions, and no system calls.
 
-pub mod backoff;
 pub mod children;
 pub mod cluster_helper;
+pub mod crash_loop;
 pub mod diagnosis;
 pub mod event_loop;
-pub mod forwarding;
+pub mod group_signals;
 pub mod hang_observer;
 pub mod history;
 pub mod log_event;
@@ -17,8 +17,8 @@ pub mod orphans;
 pub mod outcome;
 pub mod priority;
 pub mod reporter;
-pub mod restarts;
+pub mod restart_limit;
 pub mod service_manager;
-pub mod start_line;
+pub mod start_log_line;
 pub mod startup;
 pub mod upgrade;

@@ -1,6 +1,6 @@
-//! Timestamps on the monotonic clock.
+//! Timestamps on the monotonic clock, and growing pauses between attempts.
 
-use std::ops::Add;
+use std::ops::{Add, RangeInclusive};
 use std::time::Duration;
 
 /// A timestamp on `CLOCK_MONOTONIC`, in nanoseconds. This clock stops while the host is suspended,
@@ -42,6 +42,22 @@ impl Add<Duration> for MonotonicTime {
 /// Converts a duration to nanoseconds, saturating at `u64::MAX` (about 584 years).
 pub fn ns(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Exponential backoff between repeated attempts, for example to fork.
+#[derive(Debug, Clone, Copy, Default, Hash)]
+pub struct Backoff {
+    /// The pause that was returned last, or zero before the first.
+    last_pause: Duration,
+}
+
+impl Backoff {
+    /// Returns the next pause, which is twice the previous one but within `limits`.
+    pub fn advance(&mut self, limits: RangeInclusive<Duration>) -> Duration {
+        let (shortest, longest) = limits.into_inner();
+        self.last_pause = (self.last_pause * 2).max(shortest).min(longest);
+        self.last_pause
+    }
 }
 
 #[cfg(test)]

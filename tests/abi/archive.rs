@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, output, output_with_code, source_dir};
 use crate::common::tools::{Scratch, command, example, static_flags};

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{cmd, output, source_dir};
 

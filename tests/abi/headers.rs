@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::machine::{Ability, require, require_programs};
+use crate::common::host::{Ability, require, require_programs};
 use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, output};
 use crate::common::tools::{Scratch, command};

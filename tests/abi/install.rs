@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::machine::{Ability, require, require_programs};
+use crate::common::host::{Ability, require, require_programs};
 use crate::common::shell::{
     assert_contains, cmd, files, output, output_with_code, read, source_dir,
 };

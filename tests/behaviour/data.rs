@@ -7,7 +7,7 @@ use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::constants::{CS_ERR_INVALID_PARAM, CS_ERR_LIBRARY, CS_ERR_NO_MEMORY, CS_OK};
-use crate::common::machine::NOBODY;
+use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
 const KIB: usize = 1024;

@@ -11,13 +11,13 @@ mod descriptors;
 mod exits;
 mod heartbeats;
 mod listeners;
-mod log;
 mod orphans;
 mod real_time;
 mod reentrancy;
 mod register;
 mod restarts;
-mod signals;
+mod signal_forwarding;
+mod signal_state;
 mod stalls;
 mod table;
 mod warnings;
@@ -63,13 +63,13 @@ fn rows_by_subject() -> Vec<(&'static str, Vec<Row>)> {
         ("exits", exits::rows()),
         ("heartbeats", heartbeats::rows()),
         ("listeners", listeners::rows()),
-        ("log", log::rows()),
         ("orphans", orphans::rows()),
         ("real_time", real_time::rows()),
         ("reentrancy", reentrancy::rows()),
         ("register", register::rows()),
         ("restarts", restarts::rows()),
-        ("signals", signals::rows()),
+        ("signal_forwarding", signal_forwarding::rows()),
+        ("signal_state", signal_state::rows()),
         ("stalls", stalls::rows()),
         ("warnings", warnings::rows()),
     ]

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::KilledBy;
 use crate::common::constants::CS_ERR_LIBRARY;
-use crate::common::machine::NOBODY;
+use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

@@ -2,7 +2,7 @@
 //! an instance that spins on the same CPU would starve it.
 
 use crate::common::Status::Exit;
-use crate::common::machine::NOBODY;
+use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

@@ -4,7 +4,7 @@
 
 use crate::common::Status::Exit;
 use crate::common::constants::CS_ERR_BAD_HANDLE;
-use crate::common::machine::Ability;
+use crate::common::host::Ability;
 use crate::common::rows::{Row, row};
 
 /// A repeat count that is never reached.

@@ -3,7 +3,7 @@
 
 use crate::common::Status::Exit;
 use crate::common::constants::CS_ERR_BAD_HANDLE;
-use crate::common::machine::NOBODY;
+use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {

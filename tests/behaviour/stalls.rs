@@ -4,7 +4,7 @@
 //! `hold` stops a process without a signal, as if it got no CPU time.
 
 use crate::common::Status::Exit;
-use crate::common::machine::Ability;
+use crate::common::host::Ability;
 use crate::common::rows::{Row, row};
 
 /// The output of an instance that is neither warned nor killed.

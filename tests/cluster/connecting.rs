@@ -6,7 +6,7 @@ use crate::common::constants::{
     CMAP, CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_ERR_NOT_SUPPORTED, CS_ERR_TIMEOUT, CS_OK, QUIT,
     QUORUM, RESTART,
 };
-use crate::common::machine::require_programs;
+use crate::common::host::require_programs;
 
 #[track_caller]
 fn assert_no_children(namespace: &Namespace, pid: i32) {

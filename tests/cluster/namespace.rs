@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal;
 
-use crate::common::machine::{Ability, require, with_corosync};
+use crate::common::host::{Ability, require, with_corosync};
 use crate::common::tools::{command_of, output_of};
 use crate::common::{Process, Running};
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::{env, fs};
 
-use super::machine::{Ability, require};
+use super::host::{Ability, require};
 use super::shell::source_dir;
 use super::tools::output_of;
 use super::{lock, prefix, unique_name};

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
+use super::host::{Ability, probe};
 use super::lock;
-use super::machine::{Ability, probe};
 use super::shell::source_dir;
 use super::tools::output_of;
 

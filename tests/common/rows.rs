@@ -18,7 +18,7 @@
 use std::time::Duration;
 use std::{env, iter};
 
-use super::machine::{Ability, require};
+use super::host::{Ability, require};
 use super::runner::allow_lateness;
 use super::{Library, Outcome, Program, Status, TEST_TIMEOUT, has_corosync_libsam};
 

@@ -96,7 +96,7 @@ pub fn allow_lateness(limit: Duration) {
 }
 
 /// Returns `true` if a test is in the directory or file that a word of SAM_TESTS names, such as
-/// `abi`, `elf` or `behaviour::signals`.
+/// `abi`, `elf` or `behaviour::exits`.
 fn is_selected_by(word: &str, module: &str, test: &str) -> bool {
     // Scripts may still use the earlier names of these modules.
     let word = match word {

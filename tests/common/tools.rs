@@ -6,7 +6,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::{env, fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use super::compile::WARNINGS;
-use super::machine::require_programs;
+use super::host::require_programs;
 use super::shell::source_dir;
 use super::{Running, prefix, remove_sam_variables, unique_name};
 

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal::SIGTERM;
 
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::shell::{assert_contains, cmd, files, output, output_with_code, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
 use crate::common::{Running, Status::Exit, TEST_TIMEOUT, signal};

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::manual::{explained_names, man_directory, render, section, unwrap_lines, words};
+use super::man_reader::{explained_names, man_directory, render, section, unwrap_lines, words};
 use crate::abi::codes::returned_by;
-use crate::common::machine::require_programs;
+use crate::common::host::require_programs;
 use crate::common::shell::{assert_contains, cmd, files, output, read};
 use crate::common::tools::{Scratch, command, flags, run};
 use crate::common::{Program, eventually, prefix};
@@ -191,7 +191,7 @@ fn referenced_pages_exist() {
 }
 
 fn variables_that_the_library_reads_are_explained() {
-    let variables = libsam::engine::settings::variables().map(str::to_owned);
+    let variables = libsam::engine::settings::variable_names().map(str::to_owned);
 
     let explained = explained_names(&section(ENVIRONMENT, "DESCRIPTION"));
 

@@ -1,9 +1,9 @@
 //! The documentation is true: its commands work as printed, and its examples compile and run.
 
 mod examples;
-mod log;
+mod log_guide;
 mod man;
-mod manual;
+mod man_reader;
 mod readme;
 mod references;
 
@@ -12,7 +12,7 @@ use crate::common::runner::Module;
 pub fn modules() -> Vec<Module> {
     vec![
         examples::tests(),
-        log::tests(),
+        log_guide::tests(),
         man::tests(),
         readme::tests(),
         references::tests(),

@@ -3,7 +3,7 @@
 
 use std::{env, fs, net::TcpListener, path::PathBuf, process};
 
-use crate::common::machine::{Ability, require, require_programs};
+use crate::common::host::{Ability, require, require_programs};
 use crate::common::shell::{assert_contains, cmd, files, output, read, source_dir};
 use crate::common::tools::Scratch;
 

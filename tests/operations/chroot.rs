@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::common::machine::{Ability, chroot, require};
+use crate::common::host::{Ability, chroot, require};
 use crate::common::tools::{Scratch, copy_program};
 use crate::common::{Program, daemon::Daemon};
 

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal::SIGTERM;
 use super::chroot::chrooted;
 use super::programs::{CALL_FAILED, ONE_HANG_EVENTS, supervised};
 use crate::common::constants::{CS_ERR_NOT_SUPPORTED, QUORUM, RESTART};
-use crate::common::machine::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
+use crate::common::host::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
 use crate::common::{
     Process, Program, Status::Exit, TEST_TIMEOUT, signal, tools::Scratch, wait_until,
 };

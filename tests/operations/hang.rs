@@ -7,7 +7,7 @@ use std::{fs, thread};
 use nix::sys::signal::Signal::SIGUSR1;
 
 use super::programs::{ONE_HANG_EVENTS, supervised};
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::tools::{Scratch, command_of};
 use crate::common::{Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until};
 

@@ -6,12 +6,13 @@ mod chroot;
 mod programs;
 
 mod container;
+mod crash_loop;
 mod hang;
 mod log;
 mod notify;
-mod restarts;
+mod restart_limit;
 mod settings;
-mod signals;
+mod signal_settings;
 mod status;
 
 crate::common::runner::tests![
@@ -25,6 +26,9 @@ crate::common::runner::tests![
     container::program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason,
     container::program_in_a_time_namespace_is_supervised_as_usual,
     container::supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen,
+    crash_loop::restart_delay_doubles_up_to_its_maximum,
+    crash_loop::crash_loop_is_delayed_by_default_but_not_after_success_or_with_a_setting,
+    crash_loop::limit_that_the_delays_make_unreachable_is_reported_in_the_first_line,
     hang::instance_killed_by_its_warning_signal_is_restarted_and_the_log_says_why,
     hang::warn_signal_of_the_environment_overrides_that_of_the_program,
     hang::hang_signal_is_sent_to_hung_instance,
@@ -61,28 +65,25 @@ crate::common::runner::tests![
     notify::watchdog_notifications_stop_when_supervisor_is_stopped,
     notify::nothing_is_notified_unless_the_variables_are_for_the_supervisor,
     notify::busy_or_absent_service_manager_does_not_delay_supervisor,
-    restarts::supervisor_exits_like_its_last_instance_at_the_restart_limit,
-    restarts::restarts_below_the_limit_continue,
-    restarts::restart_delay_doubles_up_to_its_maximum,
-    restarts::crash_loop_is_delayed_by_default_but_not_after_success_or_with_a_setting,
-    restarts::limit_that_the_delays_make_unreachable_is_reported_in_the_first_line,
-    restarts::exit_before_sam_start_is_final_unless_restart_early_is_set,
-    restarts::supervisor_logs_that_it_gives_up_if_no_process_can_be_forked,
-    restarts::log_writer_gives_way_to_an_instance_at_the_process_limit,
-    restarts::supervisor_that_dies_of_sigsegv_leaves_no_core_file,
+    restart_limit::supervisor_exits_like_its_last_instance_at_the_restart_limit,
+    restart_limit::restarts_below_the_limit_continue,
+    restart_limit::exit_before_sam_start_is_final_unless_restart_early_is_set,
+    restart_limit::supervisor_logs_that_it_gives_up_if_no_process_can_be_forked,
+    restart_limit::log_writer_gives_way_to_an_instance_at_the_process_limit,
+    restart_limit::supervisor_that_dies_of_sigsegv_leaves_no_core_file,
     settings::malformed_variable_is_refused_and_named,
     settings::malformed_sam_log_is_reported_to_syslog,
     settings::malformed_variable_is_named_on_stderr_unless_a_log_daemon_receives_it,
     settings::values_are_accepted_in_the_forms_in_which_people_type_them,
     settings::misspelt_variable_is_named_in_the_log,
     settings::setuid_program_ignores_environment_settings,
-    signals::signals_during_restart_delay_wait_for_the_next_sam_start,
-    signals::termination_signal_ends_a_restart_delay_unless_the_program_ignores_it,
-    signals::interrupt_that_the_program_ignores_does_not_end_supervision,
-    signals::termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_status,
-    signals::sigterm_reaches_the_instance_once_unless_forwarding_is_off,
-    signals::kill_that_is_refused_is_logged_once,
-    signals::kill_group_kills_leftover_processes_before_next_instance,
+    signal_settings::signals_during_restart_delay_wait_for_the_next_sam_start,
+    signal_settings::termination_signal_ends_a_restart_delay_unless_the_program_ignores_it,
+    signal_settings::interrupt_that_the_program_ignores_does_not_end_supervision,
+    signal_settings::termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_status,
+    signal_settings::sigterm_reaches_the_instance_once_unless_forwarding_is_off,
+    signal_settings::kill_that_is_refused_is_logged_once,
+    signal_settings::kill_group_kills_leftover_processes_before_next_instance,
     status::hundred_programs_are_listed_with_all_fields,
     status::restarts_and_last_exit_are_shown,
     status::program_with_three_recent_restarts_is_shown_as_failing,

@@ -8,7 +8,7 @@ use std::process::Command;
 use super::chroot::{chrooted, syslog_in};
 use super::programs::{CALL_FAILED, supervised};
 use crate::common::constants::{CS_ERR_INVALID_PARAM, CS_OK};
-use crate::common::machine::{Ability, NOBODY, require};
+use crate::common::host::{Ability, NOBODY, require};
 use crate::common::tools::{Scratch, copy_program, flags, output_of};
 use crate::common::{Outcome, Status::Exit, prefix};
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use self::query::{HEALTHY, UNHEALTHY, list, wait_for_entry, wait_for_members, wait_for_state};
 use super::programs::supervised;
-use crate::common::machine::{Ability, require, unshare};
+use crate::common::host::{Ability, require, unshare};
 use crate::common::tools::{Scratch, command_of, copy_program, example};
 use crate::common::{Built, Process, Program, Running, Status::Exit, TEST_TIMEOUT, build};
 use crate::common::{eventually, prefix, signal, unique_name, wait_until};

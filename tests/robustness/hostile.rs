@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::parallel::map_in_parallel;
 use crate::common::Status::{Exit, KilledBy, KilledByRealTime};
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Outcome, Program};
 
 /// Runs `c-tests/hostile.c`, whose instances misbehave for `duration` and then hang. Fails if the

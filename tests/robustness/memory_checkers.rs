@@ -4,7 +4,7 @@
 //! sanitizers check the C programs, and how the library uses their buffers.
 
 use super::parallel::map_in_parallel;
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Built, Program};
 
 /// Returns programs without tight time limits that together call every function, including from

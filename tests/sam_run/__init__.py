@@ -1,1 +1,1 @@
-"""Tests of sam-run and sam-status that need only the base system. `make check` runs them."""
+"""Tests of sam-run that need only the base system. `make check` runs them."""

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Error, Instance, LogTarget, Notify, Recovery, Result, Signal, threads};
 use crate::instance::session;
 use crate::policy::Policy;
-use crate::settings::{Malformed, Rules, Settings, environment};
+use crate::settings::{Malformed, Rules, Settings, on_demand};
 use crate::sys::{application, program};
 
 /// A builder for a supervisor. [`register`](Self::register) turns the calling process into it.
@@ -288,7 +288,7 @@ impl Supervisor {
             settings: self.settings(program::variable)?,
             interval: self.interval.map(checked_interval).transpose()?,
         };
-        environment::set_defaults(self.defaults.into_iter().collect());
+        on_demand::set_defaults(self.defaults.into_iter().collect());
 
         // An unwritable standard output is no reason to run unsupervised.
         let _ = io::stdout().flush();
@@ -376,7 +376,7 @@ fn checked_interval(interval: Duration) -> Result<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::variables;
+    use crate::settings::variable_names;
 
     #[test]
     fn each_variable_has_a_method_with_the_same_effect() {
@@ -415,7 +415,7 @@ mod tests {
         ];
 
         let covered = rows.each_ref().map(|(_, variable, _)| *variable);
-        for variable in variables() {
+        for variable in variable_names() {
             assert!(covered.contains(&variable), "no row for {variable}");
         }
         for (supervisor, variable, value) in rows {

@@ -7,7 +7,6 @@ use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
 
-use super::backoff::Backoff;
 use super::log_event::LogKind;
 use super::priority;
 use crate::cluster::helper;
@@ -21,7 +20,7 @@ use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING};
 use crate::sys::process::{self, ChildSignal};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
-use crate::time::MonotonicTime;
+use crate::time::{Backoff, MonotonicTime};
 
 /// The longest time that `sam_initialize` and `sam_register` wait for corosync. corosync answers
 /// within two seconds even while its membership changes.

@@ -73,7 +73,7 @@ impl Supervisor {
 
         let mut machine = Machine::new(rules, warn_signal);
         machine
-            .restarts
+            .restart_limiter
             .reserve()
             .map_err(|_| system_error(Errno::ENOMEM))?;
         let reporter = Reporter::open(&rules)?;

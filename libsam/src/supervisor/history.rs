@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::crash_loop::SHORTEST_JOB;
 use super::log_event::{InstanceLabel, LogEvent, LogKind};
-use super::restarts::SHORTEST_JOB;
 use crate::shared::status_page::RecentRestarts;
 use crate::signal::ExitStatus;
 use crate::time::MonotonicTime;

@@ -12,7 +12,7 @@ mod cmap;
 mod daemonized;
 mod exit;
 mod health;
-mod signals;
+mod signal_forwarding;
 mod spare;
 mod warned_end;
 
@@ -23,9 +23,9 @@ use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance};
 use self::health::{Health, WatchedInstance};
 pub use self::health::{INSPECTION_LEAD, PendingWarning};
-use super::backoff::Backoff;
+use super::crash_loop::RestartPacer;
 use super::log_event::{LogEvent, LogKind};
-use super::restarts::RestartLimiter;
+use super::restart_limit::RestartLimiter;
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{ACK_TIMEOUT, CmapRecord, CmapState};
 use crate::policy::Recovery;
@@ -33,7 +33,7 @@ use crate::settings::Rules;
 use crate::shared::control_page::View;
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::time::MonotonicTime;
+use crate::time::{Backoff, MonotonicTime};
 
 /// The maximum number of effects of one event. The event loop reserves memory for that many.
 pub const MAX_EFFECTS: usize = 16;
@@ -193,7 +193,8 @@ pub struct Machine {
     skips_exit_handlers_until: Option<MonotonicTime>,
     /// When the last instance that was to be restarted exited. `None` during the first instance.
     lost_at: Option<MonotonicTime>,
-    pub restarts: RestartLimiter,
+    pub restart_limiter: RestartLimiter,
+    restart_pacer: RestartPacer,
     /// The pauses between attempts to launch an instance, or to find its daemonized child.
     retry: Backoff,
     last_status: ExitStatus,
@@ -210,14 +211,13 @@ pub struct Machine {
 impl Machine {
     /// Creates the state machine of a supervisor that is about to launch instance 1.
     pub fn new(rules: Rules, warn_signal: Option<Signal>) -> Machine {
-        let restarts =
-            RestartLimiter::new(rules.settings.restart_limit, rules.settings.restart_delay);
         let cmap = CmapRequests::new(rules.interval);
         Machine {
             rules,
             id: 1,
             warn_signal,
-            restarts,
+            restart_limiter: RestartLimiter::new(rules.settings.restart_limit),
+            restart_pacer: RestartPacer::new(rules.settings.restart_delay),
             cmap,
             ..Machine::default()
         }
@@ -368,7 +368,7 @@ impl Machine {
         if let Some(lost_at) = self.lost_at {
             // Only a restarted instance gets time to install its signal handlers. The first one
             // receives signals at once, as it would without a supervisor.
-            self.watch.ready_at = now + signals::NEW_INSTANCE_AGE;
+            self.watch.ready_at = now + signal_forwarding::NEW_INSTANCE_AGE;
             self.restarted += 1;
             let took = now.saturating_since(lost_at);
             self.log(LogKind::Restarted { took }, cx);

@@ -10,10 +10,10 @@ use super::history::EventHistory;
 use super::log_event::{self, InstanceLabel, LogEvent, LogKind};
 use super::machine::Machine;
 use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
-use super::start_line::StartLine;
+use super::start_log_line::StartLine;
 use crate::error::Result;
 use crate::log::Log;
-use crate::settings::{Rules, environment};
+use crate::settings::{Rules, on_demand};
 use crate::shared::control_page::Phase;
 use crate::shared::status_page::{self, Activity, Status};
 use crate::signal::{ExitStatus, Pid, Received};
@@ -86,7 +86,7 @@ impl Reporter {
             is_wrapped: settings.wrapper.is_some(),
             start_line: None,
             diagnosis: None,
-            program: environment::program_name(),
+            program: on_demand::program_name(),
             status_page: page.and_then(hide_from_instances).ok(),
             shown: None,
             service_manager: ServiceManager::open(

@@ -12,7 +12,7 @@ use super::query::{
     ERROR, HEALTHY, NOT_FOUND, sam_status, sam_status_path, start_idle, wait_for_entry,
     wait_for_members,
 };
-use crate::common::machine::{Ability, as_nobody, require};
+use crate::common::host::{Ability, as_nobody, require};
 use crate::common::tools::{Scratch, command, command_of, copy_program};
 use crate::common::{Built, Running, build, prefix, unique_name};
 

@@ -16,7 +16,7 @@ use super::query::{
     HEALTHY, NOT_FOUND, UNHEALTHY, assert_not_listed, includes, list, sam_status, sam_status_path,
     start_idle, wait_for_members, wait_for_state,
 };
-use crate::common::machine::{Ability, NOBODY, PID_NAMESPACE, as_nobody, require, unshare};
+use crate::common::host::{Ability, NOBODY, PID_NAMESPACE, as_nobody, require, unshare};
 use crate::common::tools::{Scratch, command_of, copy_program};
 use crate::common::{Process, Program, Running, lock, signal, unique_name, wait_until};
 use crate::operations::programs::supervised;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{assert_at_most, read_all_files};
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Program, Status::Exit, tools::Scratch};
 
 /// The library's instructions for each heartbeat, not counting those that read the clock. The limit

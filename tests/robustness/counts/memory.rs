@@ -6,7 +6,7 @@
 //! many pages a process touches.
 
 use super::assert_at_most;
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Program, Status::Exit};
 
 /// Additional page faults in a new instance until `sam_register` returns. Measured: 8.

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, process::Command};
 
 use super::assert_at_most;
 use super::strace::{self, Trace, is_one_of};
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Program, Status::Exit, prefix, tools::Scratch, wait_until};
 
 /// The library's calls in a new instance until `sam_register` returns. Measured: 16.

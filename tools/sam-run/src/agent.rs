@@ -18,7 +18,7 @@ use libsam::engine::signal::Signal;
 use nix::sys::prctl;
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
-use sam_run::evidence::{Evidence, FailedCheck};
+use sam_run::hang_evidence::{Evidence, FailedCheck};
 use sam_run::options::Restart;
 use sam_run::protocol::{Notice, Request};
 use sam_run::state::{Effect, Event, Hold, Rules, State, Time};

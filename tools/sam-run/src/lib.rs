@@ -3,12 +3,12 @@
 
 #![forbid(unsafe_code)]
 
-pub mod evidence;
+pub mod hang_evidence;
 pub mod http;
 pub mod message;
-pub mod mistakes;
 pub mod name;
 pub mod options;
 pub mod protocol;
 pub mod state;
+pub mod usage_hints;
 pub mod values;

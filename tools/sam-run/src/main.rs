@@ -40,8 +40,8 @@ use libsam::engine::heap::Heap;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
 use libsam::engine::{self, wrapper};
-use sam_run::mistakes::{StrayWord, find_stray_word, with_tip};
 use sam_run::options::{Options, Restart};
+use sam_run::usage_hints::{StrayWord, find_stray_word, with_tip};
 
 use crate::exit_code::FAILED;
 use crate::setup::Setup;

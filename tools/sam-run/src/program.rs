@@ -5,7 +5,7 @@ use std::io;
 use std::process::Command;
 
 use libsam::engine::priority;
-use libsam::engine::settings::variables;
+use libsam::engine::settings::variable_names;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
@@ -76,7 +76,7 @@ impl StartError {
 ///
 /// Also removes the variables that are meant for sam-run from the agent's environment.
 pub fn start(setup: &'static Setup, notify_socket: &'static OsStr) -> Result<Pid, StartError> {
-    for name in variables().chain(SERVICE_MANAGER_VARIABLES) {
+    for name in variable_names().chain(SERVICE_MANAGER_VARIABLES) {
         sys::remove_variable(name);
     }
     setup.first_start.restore();

@@ -14,7 +14,7 @@ use crate::supervisor::children::Child;
 use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::Event;
-use crate::supervisor::{forwarding, upgrade};
+use crate::supervisor::{group_signals, upgrade};
 use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
 use crate::time::MonotonicTime;
@@ -197,7 +197,7 @@ impl Supervisor {
         let shared = self
             .children
             .living()
-            .is_some_and(|instance| forwarding::is_duplicate(received, instance));
+            .is_some_and(|instance| group_signals::is_duplicate(received, instance));
         Event::Signal { received, shared }
     }
 }

@@ -6,7 +6,7 @@ use crate::log::{Entry, LogId, Priority};
 use crate::policy::Recovery;
 use crate::settings::{Rules, Settings};
 use crate::signal::Pid;
-use crate::supervisor::restarts::can_exceed;
+use crate::supervisor::crash_loop::can_exceed;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::health::{Health, QUORUM_GRACE, past};
-use super::signals::NEW_INSTANCE_AGE;
+use super::signal_forwarding::NEW_INSTANCE_AGE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};

@@ -10,10 +10,9 @@ use crate::policy::Recovery;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Signal};
-use crate::supervisor::backoff::Backoff;
+use crate::supervisor::crash_loop::Run;
 use crate::supervisor::log_event::{LogKind, WarnReason};
-use crate::supervisor::restarts::Run;
-use crate::time::MonotonicTime;
+use crate::time::{Backoff, MonotonicTime};
 use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, is_answer_to_quit};
 
 /// What follows the exit of an instance.
@@ -107,7 +106,7 @@ impl Machine {
         if !self.wants_restart(exit) {
             return Decision::Finish;
         }
-        match self.restarts.count(now) {
+        match self.restart_limiter.count(now) {
             Ok(()) => Decision::Restart,
             Err(limit) => Decision::LimitReached(limit),
         }
@@ -221,9 +220,9 @@ impl Machine {
         };
         match self.rules.settings.wrapper {
             Some(wrapper) => self
-                .restarts
+                .restart_pacer
                 .delay_under_wrapper(run, wrapper.has_default_delay),
-            None => self.restarts.delay_after(run),
+            None => self.restart_pacer.delay_after(run),
         }
     }
 

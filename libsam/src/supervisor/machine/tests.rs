@@ -7,6 +7,8 @@
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
+mod crash_loop;
+#[cfg(test)]
 mod daemonized;
 #[cfg(test)]
 mod exit;
@@ -19,7 +21,7 @@ mod restarts;
 #[cfg(test)]
 mod search;
 #[cfg(test)]
-mod signals;
+mod signal_forwarding;
 #[cfg(test)]
 mod spare;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Signals to the supervisor, and the processes that a dead instance leaves behind.
+//! How SAM_RESTART_DELAY, SAM_FORWARD_SIGNALS and SAM_KILL_GROUP affect signals, and what the log
+//! and sam-status say about them.
 
 use std::process;
 
@@ -7,7 +8,7 @@ use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGTERM, SIGUSR1};
 use super::programs::supervised;
 use super::status::query::{UNHEALTHY, wait_for_state};
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::machine::{Ability, require};
+use crate::common::host::{Ability, require};
 use crate::common::{Program, Running, TEST_TIMEOUT, signal};
 
 /// Starts a program with SIGINT and SIGQUIT ignored, as a shell script starts a background job.

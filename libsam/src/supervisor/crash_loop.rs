@@ -1,12 +1,9 @@
-//! The limit on the number of restarts (SAM_RESTART_LIMIT), and the delay before each
-//! (SAM_RESTART_DELAY).
+//! Detects a crash loop, and chooses the delay before each restart (SAM_RESTART_DELAY).
 
-use std::collections::{TryReserveError, VecDeque};
 use std::time::Duration;
 
-use super::backoff::Backoff;
 use crate::settings::{RestartDelay, RestartLimit};
-use crate::time::MonotonicTime;
+use crate::time::Backoff;
 
 /// An instance that fails within this time after its start counts towards a crash loop.
 const LOOP_TIME: Duration = Duration::from_secs(1);
@@ -25,11 +22,9 @@ pub struct Run {
     pub has_failed: bool,
 }
 
-/// The past restarts of the program, which decide whether another one is allowed and how long it is
-/// delayed.
+/// Chooses the delay before a restart from how the previous instances ran.
 #[derive(Debug, Clone, Hash, Default)]
-pub struct RestartLimiter {
-    limit: Option<RestartLimit>,
+pub struct RestartPacer {
     delay: RestartDelay,
     backoff: Backoff,
     /// The number of instances that have failed within [`LOOP_TIME`], up to [`LOOP_LENGTH`]. It is
@@ -37,48 +32,14 @@ pub struct RestartLimiter {
     quick_failures: u32,
     /// The total running time of the instances that have exited with 0 since the last failure.
     successful_time: Duration,
-    /// The times of the latest restarts, as many as the limit allows. Empty if there is no limit.
-    recent_restarts: VecDeque<MonotonicTime>,
 }
 
-impl RestartLimiter {
-    pub fn new(limit: Option<RestartLimit>, delay: RestartDelay) -> RestartLimiter {
-        RestartLimiter {
-            limit,
+impl RestartPacer {
+    pub fn new(delay: RestartDelay) -> RestartPacer {
+        RestartPacer {
             delay,
-            ..RestartLimiter::default()
+            ..RestartPacer::default()
         }
-    }
-
-    /// Reserves memory for as many restarts as the limit allows, because an allocation may fail
-    /// later.
-    ///
-    /// # Errors
-    /// There is not enough memory.
-    pub fn reserve(&mut self) -> Result<(), TryReserveError> {
-        self.recent_restarts
-            .try_reserve_exact(self.limit.map_or(0, |limit| limit.restarts))
-    }
-
-    /// Records a restart.
-    ///
-    /// # Errors
-    /// Returns the limit if this restart would exceed it.
-    pub fn count(&mut self, now: MonotonicTime) -> Result<(), RestartLimit> {
-        let Some(limit) = self.limit else {
-            return Ok(());
-        };
-
-        let has_expired = |&at: &MonotonicTime| now.saturating_since(at) >= limit.window;
-        while self.recent_restarts.front().is_some_and(has_expired) {
-            self.recent_restarts.pop_front();
-        }
-        if self.recent_restarts.len() >= limit.restarts {
-            return Err(limit);
-        }
-
-        self.recent_restarts.push_back(now);
-        Ok(())
     }
 
     /// Records `run`, and returns the delay before the next instance.
@@ -147,10 +108,6 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    fn at(seconds: u64) -> MonotonicTime {
-        MonotonicTime::from_ns(0) + Duration::from_secs(seconds)
-    }
-
     fn failure(healthy_ms: u64) -> Run {
         Run {
             healthy_for: ms(healthy_ms),
@@ -170,92 +127,70 @@ mod tests {
     }
 
     /// Returns the delay in milliseconds after each of the `runs`.
-    fn delays(limiter: &mut RestartLimiter, runs: &[Run]) -> Vec<u128> {
+    fn delays(pacer: &mut RestartPacer, runs: &[Run]) -> Vec<u128> {
         runs.iter()
-            .map(|&run| limiter.delay_after(run).as_millis())
+            .map(|&run| pacer.delay_after(run).as_millis())
             .collect()
     }
 
     #[test]
-    fn restarts_without_limit_and_delay_are_always_immediate() {
-        let mut limiter = RestartLimiter::new(None, RestartDelay::NONE);
+    fn restarts_without_a_delay_are_always_immediate() {
+        let mut pacer = RestartPacer::new(RestartDelay::NONE);
 
         for _ in 0..10_000 {
-            assert_eq!(limiter.delay_after(failure(0)), Duration::ZERO);
-            assert_eq!(limiter.count(at(0)), Ok(()));
+            assert_eq!(pacer.delay_after(failure(0)), Duration::ZERO);
         }
     }
 
     #[test]
     fn crash_loop_is_delayed_by_default_until_an_instance_was_healthy_for_ten_seconds() {
-        let mut limiter = RestartLimiter::new(None, RestartDelay::default());
-        assert_eq!(delays(&mut limiter, &[failure(999); 10]), [0; 10]);
+        let mut pacer = RestartPacer::new(RestartDelay::default());
+        assert_eq!(delays(&mut pacer, &[failure(999); 10]), [0; 10]);
 
         let growing = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
-        assert_eq!(delays(&mut limiter, &[failure(0); 9]), growing);
+        assert_eq!(delays(&mut pacer, &[failure(0); 9]), growing);
 
-        assert_eq!(limiter.delay_after(failure(9999)), ms(1000));
-        assert_eq!(limiter.delay_after(failure(10_000)), ms(0));
+        assert_eq!(pacer.delay_after(failure(9999)), ms(1000));
+        assert_eq!(pacer.delay_after(failure(10_000)), ms(0));
 
         // The count of quick failures starts at zero again.
-        assert_eq!(delays(&mut limiter, &[failure(0); 12])[9..], [0, 10, 20]);
+        assert_eq!(delays(&mut pacer, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
     #[test]
     fn success_and_a_run_of_a_second_neither_make_nor_hide_a_crash_loop() {
         for (run, last_delays) in [(success(0), [0, 10, 0]), (failure(1000), [10, 20, 40])] {
-            let mut limiter = RestartLimiter::new(None, RestartDelay::default());
-            assert_eq!(delays(&mut limiter, &[run; 1000]), [0; 1000], "{run:?}");
+            let mut pacer = RestartPacer::new(RestartDelay::default());
+            assert_eq!(delays(&mut pacer, &[run; 1000]), [0; 1000], "{run:?}");
 
             let alternating = [failure(0), run].repeat(11);
-            let delays = delays(&mut limiter, &alternating);
+            let delays = delays(&mut pacer, &alternating);
             assert_eq!(delays[19..], last_delays, "{run:?}");
         }
     }
 
     #[test]
     fn jobs_that_succeed_for_ten_seconds_end_a_crash_loop() {
-        let mut limiter = RestartLimiter::new(None, RestartDelay::default());
+        let mut pacer = RestartPacer::new(RestartDelay::default());
 
-        assert_eq!(delays(&mut limiter, &[failure(0); 12])[10..], [10, 20]);
-        assert_eq!(delays(&mut limiter, &[success(500); 20]), [0; 20]);
-        assert_eq!(delays(&mut limiter, &[failure(0); 12])[9..], [0, 10, 20]);
-    }
-
-    #[test]
-    fn restart_beyond_the_limit_within_the_window_is_refused() {
-        let limit = RestartLimit {
-            restarts: 3,
-            window: Duration::from_secs(10),
-        };
-        let mut limiter = RestartLimiter::new(Some(limit), RestartDelay::NONE);
-
-        // A supervisor would exit at the first refusal. Going on shows that the window slides.
-        let mut refused = vec![];
-        for second in [
-            100, 105, 109, 110, 114, 115, 118, 119, 120, 124, 1000, 1000, 1000, 1000,
-        ] {
-            if limiter.count(at(second)) == Err(limit) {
-                refused.push(second);
-            }
-        }
-
-        assert_eq!(refused, [114, 118, 124, 1000]);
+        assert_eq!(delays(&mut pacer, &[failure(0); 12])[10..], [10, 20]);
+        assert_eq!(delays(&mut pacer, &[success(500); 20]), [0; 20]);
+        assert_eq!(delays(&mut pacer, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
     #[test]
     fn delay_doubles_up_to_the_longest() {
-        let mut growing = RestartLimiter::new(None, delay(100, 500));
+        let mut growing = RestartPacer::new(delay(100, 500));
         let expected = [100, 200, 400, 500, 500, 500];
         assert_eq!(delays(&mut growing, &[failure(0); 6]), expected);
 
-        let mut constant = RestartLimiter::new(None, delay(70, 70));
+        let mut constant = RestartPacer::new(delay(70, 70));
         assert_eq!(delays(&mut constant, &[failure(0); 5]), [70; 5]);
     }
 
     #[test]
     fn chosen_delay_is_reset_by_a_long_run_but_not_by_success() {
-        let mut limiter = RestartLimiter::new(None, delay(100, 1600));
+        let mut pacer = RestartPacer::new(delay(100, 1600));
 
         for (run, expected_ms) in [
             (failure(0), 100),
@@ -265,18 +200,14 @@ mod tests {
             (failure(10_000), 100),
             (success(0), 200),
         ] {
-            assert_eq!(limiter.delay_after(run), ms(expected_ms), "{run:?}");
+            assert_eq!(pacer.delay_after(run), ms(expected_ms), "{run:?}");
         }
     }
 
     /// Returns the delays in milliseconds after twenty identical runs under sam-run.
     fn wrapper_delays(run: Run, is_default_delay: bool) -> [u128; 20] {
-        let mut limiter = RestartLimiter::new(None, delay(1, 10_000));
-        [run; 20].map(|run| {
-            limiter
-                .delay_under_wrapper(run, is_default_delay)
-                .as_millis()
-        })
+        let mut pacer = RestartPacer::new(delay(1, 10_000));
+        [run; 20].map(|run| pacer.delay_under_wrapper(run, is_default_delay).as_millis())
     }
 
     #[test]

@@ -1,0 +1,112 @@
+//! Signals that are sent to the supervisor or its terminal, and must reach the instance.
+//!
+//! The event `S` means that the instance has handled a signal.
+
+use nix::sys::signal::Signal::SIGTERM;
+
+use crate::common::Status::{Exit, KilledBy};
+use crate::common::rows::{Row, row};
+
+pub fn rows() -> Vec<Row> {
+    [termination_signals(), other_signals(), job_control()].concat()
+}
+
+/// The supervisor forwards a termination signal, and the exit that follows is final.
+fn termination_signals() -> Vec<Row> {
+    vec![
+        row("SIGTERM to the supervisor")
+            .script("initialize 0; register; start; kill supervisor TERM; orphan; say alive")
+            .corosync(KilledBy(SIGTERM), "instance 1, alive")
+            .libsam_rs(KilledBy(SIGTERM), "instance 1"),
+        handled_signal("TERM").libsam_rs(Exit(6), "instance 1, in the instance"),
+        handled_signal("INT").libsam_rs(Exit(6), "instance 1, in the instance"),
+        handled_signal("QUIT").libsam_rs(Exit(6), "instance 1, in the instance"),
+        // SIGQUIT counts only for the instance that received it, and only if that instance exits.
+        // Corosync's supervisor dies of the signal.
+        row("SIGQUIT that makes the program print its state, then a crash")
+            .script("on QUIT { say state; set S }; initialize 0; register")
+            .instance(
+                1,
+                "start; kill supervisor QUIT; await S; kill supervisor QUIT; await S; raise SEGV",
+            )
+            .instance(2, "start; exit 5")
+            .instance(3, "start; kill supervisor QUIT; await S; exit 6")
+            .libsam_rs(
+                Exit(6),
+                "instance 1, state, state, instance 2, instance 3, state",
+            ),
+    ]
+}
+
+/// The supervisor forwards other signals too, but the next exit leads to a restart as usual.
+fn other_signals() -> Vec<Row> {
+    vec![
+        handled_signal("HUP").libsam_rs(Exit(5), "instance 1, in the instance, instance 2"),
+        handled_signal("USR1").libsam_rs(Exit(5), "instance 1, in the instance, instance 2"),
+    ]
+}
+
+/// The supervisor receives `signal`, whose handler prints the process in which it runs. Instance 1
+/// then exits with 6, and instance 2 with 5. Corosync's supervisor runs the handler itself.
+fn handled_signal(signal: &str) -> Row {
+    row(format!("SIG{signal} to the supervisor, with a handler"))
+        .script(format!(
+            "on {signal} {{ who; set S }}; initialize 0; register"
+        ))
+        .instance(1, format!("start; send {signal}; await S; exit 6"))
+        .instance(2, "exit 5")
+        .corosync(Exit(5), "instance 1, in the supervisor, instance 2")
+}
+
+/// `c-tests/terminal` starts the program in a terminal, and performs the action in its argument
+/// when the program sends it SIGUSR1.
+fn job_control() -> Vec<Row> {
+    let request_action = "start; kill starter USR1; beat";
+    vec![
+        row("Ctrl-Z in a terminal, then fg")
+            .wrapped_by(&["c-tests/terminal", "suspend"])
+            .script("initialize 1500 quit; register")
+            .instance(
+                1,
+                format!(
+                    "on TERM say warned; on CONT set S; {request_action}; \
+                     await S; sleep 7500; exit 3"
+                ),
+            )
+            .libsam_rs(
+                Exit(0),
+                "instance 1, supervisor stopped, instance stopped, the job ended with 3",
+            ),
+        // The instance must receive SIGINT only once. Corosync's supervisor dies of it.
+        row("Ctrl-C in a terminal")
+            .wrapped_by(&["c-tests/terminal", "interrupt"])
+            .script("initialize 1500 quit; register")
+            .instance(
+                1,
+                format!(
+                    "on INT {{ say SIGINT; set S }}; {request_action}; \
+                     within 4000 await S; sleep 4000; exit 3"
+                ),
+            )
+            .corosync_misbehaves()
+            .libsam_rs(Exit(0), "instance 1, SIGINT, the job ended with 3"),
+        // The kernel sends SIGHUP and SIGCONT only to the session leader, which is the supervisor.
+        row("a session leader's terminal hangs up")
+            .wrapped_by(&["c-tests/terminal", "hangup"])
+            .script("initialize 1500 quit; register")
+            .instance(
+                1,
+                format!("on HUP set H; on CONT set C; {request_action}; await H; await C; exit 3"),
+            )
+            .libsam_rs(Exit(0), "instance 1, the job ended with 3"),
+        // The supervisor stops along with the instance only right after a stop signal.
+        row("a stop signal that the program ignores, and SIGSTOP much later")
+            .script("ignore TSTP; initialize 1500; register")
+            .instance(
+                1,
+                "start; kill supervisor TSTP; beat; sleep 1500; raise STOP; hang",
+            )
+            .instance(2, "exit 3")
+            .libsam_rs(Exit(3), "instance 1, instance 2"),
+    ]
+}
