@@ -39,6 +39,8 @@ fn static_program_is_supervised_but_cannot_use_the_quorum() {
     require(&[Ability::StaticLinking, Ability::Optimised]);
     let scratch = Scratch::new("archive");
 
+    // The program needs neither the dynamic loader nor a shared library. With the argument 3 it
+    // works three times, and its first instance crashes on the way.
     let daemon = build_static_example(&scratch, "daemon.c");
     let segments = output(cmd!("readelf", "-ldW", daemon));
     assert!(!segments.contains("INTERP"), "{segments}");
@@ -48,6 +50,7 @@ fn static_program_is_supervised_but_cannot_use_the_quorum() {
         "instance 1 works\ninstance 2 works\ninstance 2 is done\n"
     );
 
+    // A static program cannot load corosync's libraries, and the log says what to do instead.
     let quorum = build_static_example(&scratch, "quorum.c");
     let log = output_with_code(1, cmd!("env", "SAM_LOG=stderr", quorum));
     assert_contains(&log, &["link with libsam.so in place of libsam.a"]);
@@ -71,6 +74,7 @@ fn archive_exports_the_same_functions_as_the_shared_library() {
     let shared = global_functions("lib/libsam.so.4", "--dynamic");
 
     assert_eq!(archive, shared);
+    // sam.h declares 12 functions.
     assert_eq!(archive.len(), 12, "{archive:?}");
 }
 
@@ -122,6 +126,7 @@ fn archive_links_with_another_rust_library_that_catches_panics() {
     let other = build_archive_that_catches_panics(&scratch);
     let libsam = prefix().join("lib/libsam.a");
 
+    // The program exits with 0 only if both libraries work, in whichever order they are linked.
     for [first, second] in [[&libsam, &other], [&other, &libsam]] {
         let program = link_with(&scratch, &source, &[first, second]);
         output(command(program));

@@ -66,7 +66,8 @@ const fn with_callback(call: &'static str, cells: Cells) -> Row {
     }
 }
 
-/// Returns a row for `sam_initialize` with a policy that does not exist.
+/// Returns a row for `sam_initialize` with a policy that does not exist. In every state but the
+/// first, `new`, the call is also made at the wrong time, so either error is acceptable.
 const fn invalid_policy(call: &'static str) -> Row {
     let mut cells = [INVAL_OR_BAD; STATES.len()];
     cells[0] = INVAL;
@@ -194,17 +195,20 @@ impl Row {
         let stopped = format!("{started}; stop");
         let finalized = format!("{started}; finalize");
 
-        let call = self.statements();
-        [
+        // These are in the order of `STATES`. The state `new` needs no setup.
+        let setups = [
             "",
             &initialized,
             &registered,
             &started,
             &stopped,
             &finalized,
-        ]
-        .map(|setup| format!("fork {{ {setup}; {call}; any finalize }}; wait; say next"))
-        .join("; ")
+        ];
+
+        let call = self.statements();
+        setups
+            .map(|setup| format!("fork {{ {setup}; {call}; any finalize }}; wait; say next"))
+            .join("; ")
     }
 }
 

@@ -131,6 +131,7 @@ fn each_header_compiles_alone_in_every_standard() {
     let standards = all_standards();
 
     for header in ["sam", "corotypes"] {
+        // Including the header twice tests its include guard.
         let included_twice = format!("#include <corosync/{header}.h>\n").repeat(2);
         assert_compiles(&standards, &(included_twice + DUMMY_DECLARATION));
     }
@@ -246,6 +247,7 @@ fn values_and_sizes_equal_corosyncs() {
     let corosync = constants_defined_in(Path::new("/usr/include"));
 
     assert_eq!(libsam_rs, corosync);
+    // Check two known values, to make sure that the program printed the constants at all.
     assert_contains(&libsam_rs, &["CS_ERR_SECURITY 100\n", "CONFDB 16\n"]);
 }
 
@@ -325,6 +327,7 @@ fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
         .lines()
         .filter(|line| line.starts_with("#define CS_") || line.starts_with("#define SAM_"))
         .collect();
+    // Check one known macro, to make sure that the filter found the definitions.
     assert!(macros.contains(&"#define CS_TRUE !CS_FALSE"), "{macros:#?}");
 
     let source = format!("{INCLUDE_SAM_H}{}\n{DUMMY_DECLARATION}", macros.join("\n"));

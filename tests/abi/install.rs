@@ -176,6 +176,8 @@ fn find(directory: &Path, expression: &str) -> String {
 }
 
 fn installed_files_are_readable_by_every_user_under_umask_077() {
+    // These are find(1) expressions. Programs, the shared library and directories must have mode
+    // 755, and all other files 644.
     let is_program = "( -path */bin/* -o -name libsam.so.4.4.0 )";
     let is_correct_file = format!("-type f ( {is_program} -perm 755 -o ! {is_program} -perm 644 )");
     let is_correct = format!("( -type l -o -type d -perm 755 -o {is_correct_file} )");
@@ -204,6 +206,7 @@ fn addr2line(library: &Path, address: &str) -> String {
 fn addr2line_finds_source_of_stripped_library_in_debug_file() {
     let scratch = Scratch::new("strip");
     let library = install(&scratch, "prefix=/opt/libsam").join("opt/libsam/lib/libsam.so.4.4.0");
+    // The library is small, because its debug information is in a separate file.
     let size = fs::metadata(&library).unwrap().len();
     assert!(size < 1_000_000, "the installed library has {size} bytes");
 
@@ -261,18 +264,19 @@ fn make_install_says_how_programs_find_library_unless_loader_does() {
     let other = format!("{}/libsam.so.4", scratch.0);
     fs::write(&other, "").unwrap();
     let advice = format!("LD_LIBRARY_PATH={}/root/lib", scratch.0);
+    let no_destdir = "";
 
     // The loader finds no libsam. Only root may update its cache.
-    let result = install_with_loader_cache(&scratch, &[], "");
+    let result = install_with_loader_cache(&scratch, &[], no_destdir);
     assert_contains(&result.output, &["does not find libsam.so.4", &advice]);
     assert_eq!(result.updated_cache, nix::unistd::geteuid().is_root());
 
     // The loader finds another libsam first.
-    let result = install_with_loader_cache(&scratch, &[&other, &installed], "");
+    let result = install_with_loader_cache(&scratch, &[&other, &installed], no_destdir);
     assert_contains(&result.output, &[&format!("finds {other}"), &advice]);
 
     // The loader finds the new library first.
-    let result = install_with_loader_cache(&scratch, &[&installed, &other], "");
+    let result = install_with_loader_cache(&scratch, &[&installed, &other], no_destdir);
     assert!(
         !result.output.contains("dynamic loader"),
         "{}",
@@ -309,10 +313,12 @@ fn make_uninstall_removes_its_empty_directories_but_no_other_file() {
 
 fn default_prefix_has_completions_where_zsh_and_fish_look() {
     let scratch = Scratch::new("completions");
+    // A completion of the same name as ours is already installed.
     let fish = scratch.path("root/etc/fish/completions");
     fs::create_dir_all(&fish).unwrap();
     fs::write(fish.join("sam-status.fish"), "theirs").unwrap();
 
+    // zsh gets a file in its own directory, and fish a link to the installed file.
     let root = install(&scratch, "");
     let zsh = root.join("usr/local/share/zsh/site-functions");
     assert!(zsh.join("_sam-run").is_file());
@@ -389,6 +395,7 @@ fn assert_package_is_protected(package: &Package) {
         assert_eq!(read(&changed_file), "theirs", "{goal}");
     }
 
+    // With FORCE=1, both goals succeed.
     let text = output(make(&scratch, "install prefix=/opt/libsam FORCE=1"));
     assert_eq!(files(&root), installed, "{text}");
 

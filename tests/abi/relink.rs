@@ -17,6 +17,7 @@ fn unchanged_program_behaves_the_same() {
     let program = Program::steps(&[
         "on USR1 say warned; initialize 1500; warn_signal USR1; store before; register",
         "start; restore 8; fill 8388608; raise SEGV",
+        // Instance 2 checks the 8 MiB that instance 1 has stored.
         "whole; start; hang",
         "callback { unhealthy; say unhealthy }; start; hang",
         "exit 5",

@@ -21,8 +21,9 @@ pub fn rows() -> Vec<Row> {
 /// When the callback is called. `called MIN MAX` checks the number of calls since its last use.
 fn healthy_callbacks() -> Vec<Row> {
     vec![
-        // sam_stop falls halfway between two calls, because a call that has just begun may still be
-        // counted afterwards.
+        // The callback must be called 2 to 5 times in the four and a half intervals (11250 ms)
+        // between sam_start and sam_stop, and never before or after. sam_stop falls halfway between
+        // two calls, because a call that has just begun may still be counted afterwards.
         row("a healthy callback is called only while started, and keeps the instance alive")
             .script(
                 "on TERM say warned; initialize 2500; register; \
@@ -31,6 +32,8 @@ fn healthy_callbacks() -> Vec<Row> {
                  sleep 5000; called 0 0",
             )
             .both(Exit(0), "instance 1"),
+        // The instance lives on its callback for three intervals, and then on heartbeats. It is
+        // warned only once it is silent.
         row("heartbeats are required again after the callback is removed")
             .script("on TERM say warned; initialize 2500; register")
             .instance(
@@ -56,12 +59,16 @@ fn healthy_callbacks() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows in which the callback reports a failure or never returns.
 fn failing_callbacks() -> Vec<Row> {
     vec![
         restarted_when_callback("reports a failure", "unhealthy"),
         restarted_when_callback("hangs", "hang"),
         restarted_when_callback("exits its thread", "end_thread"),
         restarted_when_callback("cancels its thread", "cancel; testcancel"),
+        // The order of the output shows whether the warning arrives within 2000 ms of the failure.
+        // The instance calls sam_stop before a whole interval has passed, so corosync's libsam
+        // never warns it.
         row("a callback that reports a failure leads to a warning within half an interval")
             .script(
                 "on TERM say warned; initialize 4000 quit; register; \
@@ -89,8 +96,10 @@ fn restarted_when_callback(description: &str, statements: &str) -> Row {
 
 /// The stack and the signal mask of the thread that calls the callback.
 fn callback_thread() -> Vec<Row> {
+    // Bit N - 1 of the mask stands for signal N. SIGHUP is 1, and SIGUSR1 is 10.
     let hup_and_usr1_blocked = "SigBlk:\t0000000000000201";
     vec![
+        // `stack` uses 1 MiB. Instance 2 runs only if that crashes instance 1.
         row("a callback can use more than 32 KiB of stack")
             .script("initialize 2000; register")
             .instance(
@@ -117,6 +126,8 @@ fn callback_thread() -> Vec<Row> {
     ]
 }
 
+/// The callback calls every function of the library, and `output` lists the results in the same
+/// order. `callback none` appears twice: it is refused before `sam_stop`, and succeeds after it.
 fn calls_from_a_callback() -> Row {
     let calls = "try initialize 100 quit; try register; try start; \
                  try heartbeat; try warn_signal USR1; \

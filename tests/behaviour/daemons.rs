@@ -45,6 +45,7 @@ fn restarted_after_crash(name: &str, daemonize: &str) -> Row {
         .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED)
 }
 
+/// Returns one row for each usual way to daemonize. `go_on` forks, and exits in the parent.
 fn daemons_that_crash() -> Vec<Row> {
     vec![
         // Corosync's libsam gives the same result, unless the host is busy.
@@ -85,7 +86,8 @@ fn unusual_daemons() -> Vec<Row> {
             .instance(1, "start; stop; daemon; sleep 500; start; raise KILL")
             .instance(2, "exit 0")
             .both(Exit(0), "instance 1, instance 2"),
-        // Instance 2 finds that the daemon's child has already been killed.
+        // Instance 2 tries to kill the daemon's child. It prints `no process to signal`, because
+        // the supervisor has already done so.
         row("SAM_KILL_GROUP kills the child of a daemon that has crashed")
             .script("initialize 0; register")
             .instance(
@@ -155,6 +157,8 @@ fn signal_before_first_call(signal: &str, afterwards: &str) -> Row {
         .instance(2, "exit 0")
 }
 
+/// Returns the rows in which the supervisor of a daemon is killed. `go_on MS` forks, and makes the
+/// parent exit after that many ms.
 fn supervisor_is_killed() -> Vec<Row> {
     vec![
         notices_killed_supervisor("daemon(3)", "daemon").corosync_misbehaves(),
@@ -208,6 +212,7 @@ fn workers_after_a_final_exit() -> Vec<Row> {
 /// Helper processes that must not be mistaken for a daemon, or that act for the instance.
 fn helpers() -> Vec<Row> {
     vec![
+        // The helper is not adopted, so the program is restarted. Instance 2 cleans up the helper.
         row("a helper that never calls the library outlives an exit with 0")
             .script("initialize 1500; register")
             .instance(1, "start; fork sleep; exit 0")
@@ -235,6 +240,8 @@ fn helpers() -> Vec<Row> {
                      sam_hc_send: {CS_ERR_LIBRARY}, sam_stop: {CS_ERR_LIBRARY}"
                 ),
             ),
+        // Instance 1 is silent for four intervals. Instance 2 would run only if that got instance 1
+        // killed.
         row("the heartbeats of a helper keep a silent instance alive")
             .script("initialize 1500; register")
             .instance(

@@ -35,7 +35,9 @@ fn latest_data_survives_restarts() -> Row {
         )
         .instance(1, "start; exit 1")
         .instance(2, "store second; restore 8; start; raise KILL")
+        // Only the later of two stores counts.
         .instance(3, "start; store x; store while; exit 1")
+        // Both a `store` without a text and a store of 0 bytes remove the data.
         .instance(4, "store; getsize; start; exit 1")
         .instance(5, "store x; store_size 0; start; exit 1")
         .instance(6, "exit 0")
@@ -53,6 +55,7 @@ fn latest_data_survives_restarts() -> Row {
 
 /// Restores four bytes into buffers of several sizes, before and after `sam_register`.
 fn restore_respects_the_buffer_size() -> Row {
+    // A buffer of 8 or 4 bytes is large enough, but one of 3 or 0 bytes is refused.
     let restores = "restore 8; try restore 4; try restore 3; try restore 0";
     let results = format!(
         "four----, \
@@ -68,7 +71,9 @@ fn restore_respects_the_buffer_size() -> Row {
         .both(Exit(0), format!("{results}, instance 1, {results}"))
 }
 
-/// `used` prints whether the process holds much or little shared memory.
+/// Stores 64 MiB and then replaces it in four ways: with no data, with a little data, in several
+/// steps, and from the next instance. `used` prints `much memory` the first time, while the large
+/// data is stored, and `little memory` after each replacement.
 fn memory_of_replaced_data_is_released() -> Row {
     let store_large = format!("repeat 3 fill {}; whole", 64 * MIB);
 
@@ -91,6 +96,7 @@ fn memory_of_replaced_data_is_released() -> Row {
         )
 }
 
+/// Returns the rows in which the next instance checks, with `whole`, that 1 MiB or more is intact.
 fn large_data() -> Vec<Row> {
     vec![
         row("large_data_survives_restarts")
@@ -169,6 +175,7 @@ fn stores_beyond_limits() -> Vec<Row> {
                     "instance 1, sam_data_store: {CS_ERR_NO_MEMORY}, first---, instance 2, first---"
                 ),
             ),
+        // `lock_memory` sets a limit of 1 MiB, which does not apply to root.
         row("a store beyond the limit of locked memory")
             .script(format!(
                 "initialize 0; register; user {NOBODY}; lock_memory; \
@@ -181,7 +188,8 @@ fn stores_beyond_limits() -> Vec<Row> {
     ]
 }
 
-/// A new instance needs address space and a descriptor to map large data.
+/// Instance 1 stores more than the 64 KiB that every instance has mapped in advance. To map that
+/// data, instance 2 lacks the address space, and instance 3 lacks the descriptor.
 fn reads_without_resources() -> Row {
     row("reading data fails without memory, or after all descriptors were closed")
         .script("initialize 0; register")

@@ -18,6 +18,8 @@ pub fn rows() -> Vec<Row> {
 
 /// Other processes inherit none of the library's descriptors, or are not affected by them.
 fn inherited_descriptors() -> Vec<Row> {
+    // What the last row prints in each of its two rounds: the data that the worker sees before
+    // sam_register, in instance 1 and in instance 2, and then the data that its parent sees.
     let one_worker = "before--, instance 1, draft---, instance 2, worker--, parent--";
     vec![
         // Corosync's supervisor waits for the end of a pipe that the child holds open.
@@ -27,7 +29,8 @@ fn inherited_descriptors() -> Vec<Row> {
             .instance(2, "kill child KILL")
             .corosync_hangs("instance 1")
             .libsam_rs(Exit(0), "instance 1, instance 2"),
-        // Descriptor 3 is the directory that ls(1) reads.
+        // The output lists the descriptors of ls(1), of which 3 is the directory that it reads.
+        // Corosync's libsam adds 4 and 5.
         row("a program started by the instance inherits no descriptor of the library")
             .script(format!(
                 "{CLOSE_ALL}; initialize 1000 quit; store x; register; \
@@ -58,6 +61,7 @@ fn closed_descriptors() -> Vec<Row> {
     let started = format!("instance 1, sam_start: {CS_OK}");
     let not_started = format!("instance 1, sam_start: {CS_ERR_LIBRARY}");
     vec![
+        // With corosync's libsam the first heartbeat fails, so the steps program exits with 99.
         row("all descriptors closed, then heartbeats")
             .script("initialize 1500; register")
             .instance(
@@ -81,6 +85,7 @@ fn closed_descriptors() -> Vec<Row> {
             .instance(2, "restore 8")
             .corosync(Exit(0), &not_started)
             .libsam_rs(Exit(0), format!("{started}, instance 2, kept----")),
+        // 64 KiB, or 65536 bytes, is the most that an instance can store without a descriptor.
         row("all descriptors closed, then 64 KiB of data and a crash")
             .script("initialize 0; register")
             .instance(
@@ -98,7 +103,8 @@ fn closed_descriptors() -> Vec<Row> {
 /// The library and the program must not write to each other's files.
 fn reused_descriptor_numbers() -> Vec<Row> {
     vec![
-        // `files` opens one file under 40 numbers. Corosync's libsam writes to that file.
+        // `files` opens one file under 40 numbers. Corosync's libsam writes to that file. The store
+        // of 1000000 bytes needs a descriptor and fails, so instance 2 finds `small`.
         row("the program opens files under the library's descriptor numbers")
             .script("initialize 2500; store before; register")
             .instance(

@@ -12,10 +12,12 @@ pub fn rows() -> Vec<Row> {
 /// An instance is not restarted if it is not started, or if the policy is QUIT.
 fn final_exits() -> Vec<Row> {
     vec![
+        // The exit codes are arbitrary. They vary to show that the supervisor passes them on.
         exit_is_final("initialize 10000; register", 7),
         exit_is_final("initialize 0; register; start; stop", 8),
         exit_is_final("initialize 10000 quit; register; start; stop", 0),
         exit_is_final("initialize 0 quit; register; start", 255),
+        // After sam_finalize, even three intervals of silence have no effect.
         exit_is_final("initialize 1500; register; finalize; sleep 4500", 7),
         exit_is_final("initialize 1500; register; start; finalize; sleep 4500", 7),
     ]

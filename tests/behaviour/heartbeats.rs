@@ -10,6 +10,7 @@ pub fn rows() -> Vec<Row> {
 /// The warning follows one interval after the last heartbeat, and SIGKILL after two. `elapsed`
 /// prints `in time` if at least that many ms have passed since `mark`.
 fn missed_deadlines() -> Vec<Row> {
+    // The bounds 1490 and 2980 are one and two intervals, minus a small margin.
     let times_the_warning = "on TERM { say warned; elapsed 1490 }; initialize 1500; register";
     vec![
         row("a hung instance is warned, then killed, then restarted")
@@ -17,6 +18,8 @@ fn missed_deadlines() -> Vec<Row> {
             .instance(1, "start; beat; sleep 750; mark; heartbeat; hang")
             .instance(2, "elapsed 2980")
             .both(Exit(0), "instance 1, warned, in time, instance 2, in time"),
+        // The instance is silent for three intervals before sam_start and again after sam_stop. It
+        // is warned only when it hangs after the second sam_start.
         row("silence counts only between sam_start and sam_stop")
             .script(times_the_warning)
             .instance(1, "sleep 4500; start; stop; sleep 4500; mark; start; hang")
@@ -28,6 +31,7 @@ fn missed_deadlines() -> Vec<Row> {
 /// The instance is never warned.
 fn met_deadlines() -> Vec<Row> {
     vec![
+        // The instance sends heartbeats for three intervals.
         row("regular heartbeats keep the instance alive")
             .script(
                 "on TERM say warned; initialize 2500; register; \
@@ -36,7 +40,8 @@ fn met_deadlines() -> Vec<Row> {
             .both(Exit(4), "instance 1"),
         interval_sets_no_deadline(0),
         interval_sets_no_deadline(-1),
-        // C: the supervisor has been running again for one interval.
+        // A child stops the supervisor for three intervals, lets it run for one more, and then sets
+        // the event C.
         row("a supervisor that was stopped does not kill a healthy instance")
             .script(
                 "on TERM say warned; initialize 2000; register; start; \
@@ -79,6 +84,7 @@ fn without_system_calls() -> Vec<Row> {
             )
             .corosync(Exit(0), "instance 1")
             .libsam_rs(Exit(42), "instance 1"),
+        // The instance computes for four intervals with heartbeats, and then without them.
         row("a compute loop under strict seccomp, then a hang")
             .script("on TERM say warned; initialize 1200; register")
             .instance(

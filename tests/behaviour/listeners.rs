@@ -31,7 +31,8 @@ fn termination_signals() -> Vec<Row> {
     vec![
         socket_is_closed_after("TERM"),
         socket_is_closed_after("INT"),
-        // The supervisor's children are the instance, the spare and the log writer.
+        // The supervisor has three children: the instance, the spare and the log writer. After
+        // SIGTERM it has no use for the spare, so two remain.
         server_row("the listening socket is closed after SIGTERM, with a spare and a log writer")
             .instance(
                 1,
@@ -98,6 +99,7 @@ fn no_restart_can_follow() -> Vec<Row> {
 /// The supervisor keeps the socket, so that the next instance can use it.
 fn restart_can_follow() -> Vec<Row> {
     vec![
+        // The first client can connect although the instance has closed its copy of the socket.
         server_row("the listening socket is closed before a crash")
             .instance(1, "start; close_listener; connect; raise SEGV")
             .instance(2, "connect")
@@ -131,6 +133,7 @@ fn restart_can_follow() -> Vec<Row> {
 /// `upgrade N` calls `sam_finalize` and executes the program again, N times in all. Each version
 /// registers, and so adds a supervisor.
 fn upgrades() -> Vec<Row> {
+    // The original program and its five upgrades each print `instance 1`.
     let six_versions = "instance 1, ".repeat(6);
     vec![
         // Of the earlier supervisors only the first remains, because its parent knows its pid.
@@ -140,6 +143,7 @@ fn upgrades() -> Vec<Row> {
             .instance(2, "start; kill first TERM; await S; exit 6")
             .corosync_misbehaves()
             .libsam_rs(Exit(6), format!("{six_versions}2 supervisors, instance 2")),
+        // The original program and its two upgrades each have a supervisor.
         row("a program that is not dumpable keeps all supervisors of its upgrades")
             .script(
                 "undumpable; initialize 0; register quietly; start; \

@@ -8,6 +8,8 @@ use crate::common::constants::CS_ERR_LIBRARY;
 use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
+/// Returns the rows of this file. The interval is 2500 ms, so `sleep 2500` gives the callback time
+/// to be called before the supervisor is killed.
 pub fn rows() -> Vec<Row> {
     vec![
         // With corosync's libsam, the instance keeps running and each call raises SIGPIPE.
@@ -29,6 +31,9 @@ pub fn rows() -> Vec<Row> {
 
 /// The instance runs `setup`, and then has a child kill the supervisor (event `K`). The child is
 /// forked first, so that it keeps the privileges to do so.
+///
+/// The instance then waits for more than an interval, to show that it is warned only once, and
+/// makes four calls that must all fail.
 fn supervisor_is_killed(when: &str, setup: &str) -> Row {
     let output = format!(
         "instance 1, warned, \
@@ -49,6 +54,8 @@ fn supervisor_is_killed(when: &str, setup: &str) -> Row {
         .libsam_rs(KilledBy(SIGKILL), output)
 }
 
+/// The instance kills its supervisor and waits until it is an orphan. Its next three calls must
+/// fail.
 fn supervisor_is_killed_before_start() -> Row {
     let output = format!(
         "instance 1, \

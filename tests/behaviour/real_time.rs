@@ -12,8 +12,8 @@ pub fn rows() -> Vec<Row> {
 /// Instance 1 spins on the only CPU, and is killed long before it can print `late`.
 fn spinning_instances() -> Vec<Row> {
     vec![
-        // Only the supervisor has the raised priority. Instance 2, its child, and the exit handler
-        // in the supervisor all have the program's own.
+        // The output lists the priorities of the supervisor, instance 2, its child, and the
+        // supervisor's exit handler. Only the first is raised, to one above the program's 10.
         row("a program with a real-time priority spins")
             .script("atexit priority_of self; one_processor; priority 10; initialize 500; register")
             .instance(1, "start; compute 30000; say late")
@@ -26,7 +26,8 @@ fn spinning_instances() -> Vec<Row> {
                 Exit(0),
                 "instance 1, instance 2, SCHED_FIFO 11, SCHED_RR 10, SCHED_RR 10, SCHED_RR 10",
             ),
-        // P: the thread has its priority. S: the instance has called sam_start.
+        // P: the thread has its priority. S: the instance has called sam_start. The supervisor's
+        // priority is one above the thread's 20, and instance 2 has an ordinary one.
         row("a thread that got a real-time priority in the instance spins")
             .script("one_processor; initialize 500; register")
             .instance(
@@ -44,7 +45,8 @@ fn spinning_instances() -> Vec<Row> {
 
 fn choice_of_priority() -> Vec<Row> {
     vec![
-        // A later sam_start still looks at the calling thread. P: the thread has its priority.
+        // The second sam_start ignores the other thread's priority of 20. The third finds that the
+        // calling thread has 30, so the supervisor gets 31. P: the other thread has its priority.
         row("only the first sam_start looks at the priorities of other threads")
             .script(
                 "initialize 0; register; start; stop; \
@@ -78,6 +80,7 @@ fn log_messages() -> Vec<Row> {
             "one_processor; priority 99",
             "real-time priority 99",
         )
+        // Corosync's libsam logs nothing, so grep(1) prints 0 and exits with 1.
         .corosync(Exit(1), "0"),
         // `without_pidfd` serves as a harmless seccomp filter.
         logged_once(

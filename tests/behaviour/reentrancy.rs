@@ -22,9 +22,10 @@ pub fn rows() -> Vec<Row> {
 }
 
 fn signal_handlers() -> Vec<Row> {
-    let store_64_mib = format!("store_size {}", 64 << 20);
+    let store_64_mib = format!("store_size {}", 64 * 1024 * 1024);
     vec![
-        // Corosync's libsam deadlocks as soon as a handler interrupts a call.
+        // Corosync's libsam deadlocks as soon as a handler interrupts a call. The argument of
+        // `interrupted` is the number of instances. All but the last one crash.
         row("warning handlers that call the library inside calls")
             .c_program("interrupted 1")
             .corosync_misbehaves()
@@ -33,8 +34,9 @@ fn signal_handlers() -> Vec<Row> {
             .c_program("interrupted 6")
             .corosync_misbehaves()
             .libsam_rs(Exit(0), "instance 6, all data whole"),
-        // The handler must run 50 times in ten stores. If a store blocked signals, the handler
-        // could run only twice per store. The first `called` resets the count.
+        // A timer fires every 500 µs. Its handler must run at least 50 times in ten stores, whereas
+        // it could run only twice per store if a store blocked signals. The first `called` accepts
+        // any count, and only resets it.
         row("a handler sends heartbeats during stores of 64 MiB")
             .script(format!(
                 "initialize 60000 quit; register; start; repeat 2 {store_64_mib}; \
@@ -87,6 +89,7 @@ fn threads() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows in which a thread is cancelled while it is inside the library.
 fn cancellation() -> Vec<Row> {
     vec![
         survives_cancellation("pthread_cancel of threads inside calls", cancel_deferred),
@@ -177,13 +180,14 @@ fn concurrent_forks() -> Vec<Row> {
          repeat 100 {{ fork {{ warn_signal TERM; store_size 300000 }}; wait }}"
     );
     vec![
+        // The forks happen once before sam_register and once in the instance.
         row("a fork while another thread is inside a call")
             .script(format!(
                 "initialize 0 quit; {fork_during_calls}; register; {fork_during_calls}; exit 0"
             ))
             .libsam_rs(Exit(0), "instance 1"),
         // I: the main thread is inside sam_register. F: the other thread has forked. R: its child
-        // has registered.
+        // has registered. Both the program and that child print `instance 1`.
         row("a fork by another thread during sam_register")
             .script(
                 "initialize 0 quit; next_fork { set I; await F }; \

@@ -37,8 +37,10 @@ fn restarted_after(statement: &str, interval_ms: u32) -> Row {
 
 /// The supervisor lacks a resource that it may need for a restart.
 fn without_resources() -> Vec<Row> {
+    // The bystander sleeps, and then prints `time is up`. Instance 2 must have started by then.
     let restarted_at_once = "instance 1, instance 2, time is up";
     vec![
+        // The supervisor retries the fork until the bystander lifts the limit.
         limited_supervisor(Shortage {
             name: "fork is refused for 2 s at a restart",
             resource: "NPROC",
@@ -129,7 +131,8 @@ fn full_heap() -> Row {
 
 fn crash_loops() -> Vec<Row> {
     vec![
-        // Corosync's libsam restarts the instance forever.
+        // The limit allows three restarts in an hour, so instance 4 is the last. Corosync's libsam
+        // restarts the instance forever.
         row("SAM_RESTART_LIMIT stops an instance that crashes at once, every time")
             .script("initialize 0; register; start; sleep 30; exit 1")
             .env("SAM_RESTART_LIMIT", "3/3600")
@@ -142,7 +145,8 @@ fn logging() -> Vec<Row> {
     vec![restart_is_logged(), full_syslog_does_not_block()]
 }
 
-/// The output is the number of matching log lines. Corosync's libsam logs nothing.
+/// The wrapper prints how many lines of the log match: one for the death of instance 1, and one for
+/// the restart. Corosync's libsam logs nothing, so grep(1) prints 0 and exits with 1.
 fn restart_is_logged() -> Row {
     let count_lines = r#""$@" 2>&1 | grep -c 'died of SIGKILL\|restarted as instance 2'"#;
 

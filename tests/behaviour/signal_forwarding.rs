@@ -14,15 +14,18 @@ pub fn rows() -> Vec<Row> {
 /// The supervisor forwards a termination signal, and the exit that follows is final.
 fn termination_signals() -> Vec<Row> {
     vec![
+        // Corosync's supervisor dies alone, and the orphaned instance prints `alive`.
         row("SIGTERM to the supervisor")
             .script("initialize 0; register; start; kill supervisor TERM; orphan; say alive")
             .corosync(KilledBy(SIGTERM), "instance 1, alive")
             .libsam_rs(KilledBy(SIGTERM), "instance 1"),
+        // Instance 1 handles the signal and exits with 6. There is no instance 2.
         handled_signal("TERM").libsam_rs(Exit(6), "instance 1, in the instance"),
         handled_signal("INT").libsam_rs(Exit(6), "instance 1, in the instance"),
         handled_signal("QUIT").libsam_rs(Exit(6), "instance 1, in the instance"),
-        // SIGQUIT counts only for the instance that received it, and only if that instance exits.
-        // Corosync's supervisor dies of the signal.
+        // SIGQUIT prevents a restart only if the instance that received it exits. So instance 1,
+        // which crashes after two SIGQUITs, is restarted, as is instance 2, which receives none.
+        // Only the exit of instance 3 is final. Corosync's supervisor dies of the signal.
         row("SIGQUIT that makes the program print its state, then a crash")
             .script("on QUIT { say state; set S }; initialize 0; register")
             .instance(
@@ -41,6 +44,7 @@ fn termination_signals() -> Vec<Row> {
 /// The supervisor forwards other signals too, but the next exit leads to a restart as usual.
 fn other_signals() -> Vec<Row> {
     vec![
+        // Instance 1 handles the signal and exits. The status 5 is that of instance 2.
         handled_signal("HUP").libsam_rs(Exit(5), "instance 1, in the instance, instance 2"),
         handled_signal("USR1").libsam_rs(Exit(5), "instance 1, in the instance, instance 2"),
     ]
@@ -61,8 +65,10 @@ fn handled_signal(signal: &str) -> Row {
 /// `c-tests/terminal` starts the program in a terminal, and performs the action in its argument
 /// when the program sends it SIGUSR1.
 fn job_control() -> Vec<Row> {
+    // The `starter` is the terminal program. The instance sends heartbeats from then on.
     let request_action = "start; kill starter USR1; beat";
     vec![
+        // The instance must not be warned, although it runs for five more intervals after `fg`.
         row("Ctrl-Z in a terminal, then fg")
             .wrapped_by(&["c-tests/terminal", "suspend"])
             .script("initialize 1500 quit; register")

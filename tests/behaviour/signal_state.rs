@@ -22,7 +22,8 @@ pub fn rows() -> Vec<Row> {
 fn inheritance() -> Vec<Row> {
     let state = "HUP blocked INT handled USR1 blocked USR2 ignored PIPE ignored CHLD ignored";
     vec![
-        // The changes that instance 1 makes must not reach instance 2.
+        // `signals` prints the state before sam_register, and in each instance before and after
+        // sam_start. The changes that instance 1 makes must not reach instance 2.
         row("instances inherit the signal mask and the dispositions")
             .script(
                 "on INT say x; ignore PIPE; ignore USR2; ignore CHLD; block HUP USR1; \
@@ -60,6 +61,7 @@ fn inheritance() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows about the signals with which the supervisor terminates a hung instance.
 fn signals_to_a_hung_instance() -> Vec<Row> {
     vec![
         call_in_hang_signal_handler("stop"),
@@ -126,6 +128,7 @@ fn restarts_despite_reapers(victim: &str, setup: &str, crash: &str) -> Row {
     for id in 1..LAST_INSTANCE {
         row = row.instance(id, format!("start; {crash}"));
     }
+    // The last instance prints whether the supervisor was idle, and then kills the supervisor.
     row = row.instance(LAST_INSTANCE, "start; idle; kill supervisor KILL");
 
     let instances: String = (1..=LAST_INSTANCE)

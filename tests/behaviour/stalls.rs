@@ -21,8 +21,9 @@ pub fn rows() -> Vec<Row> {
     .concat()
 }
 
-/// A child runs `disturbance` while the instance sends heartbeats, and sets `D` when it is done.
-/// The instance must not be warned.
+/// Returns a row in which a child runs `disturbance` while the instance sends heartbeats, with an
+/// interval of 2400 ms. The child sets the event `D` when it is done. The instance must not be
+/// warned.
 fn healthy_instance_survives(name: &str, disturbance: &str) -> Row {
     row(name)
         .script("on TERM say warned; initialize 2400; register")
@@ -42,13 +43,17 @@ fn hang_is_detected(name: &str, disturbance: &str) -> Row {
             1,
             format!("start; beat; sleep 1500; silence; mark; heartbeat; {disturbance}; hang"),
         )
+        // Two intervals are 3000 ms, of which 10 ms are left as a margin.
         .instance(2, "elapsed 2990")
         .libsam_rs(Exit(0), "instance 1, warned, instance 2, in time")
 }
 
+/// Returns the rows in which SIGSTOP stops the supervisor, the instance or both.
 fn stop_signals() -> Vec<Row> {
     vec![
         healthy_instance_survives(
+            // The supervisor is stopped for three intervals, or 7200 ms. The instance is stopped
+            // first and continued last.
             "SIGSTOP, then SIGCONT, of supervisor and instance",
             "repeat 2 { \
                  kill instance STOP; sleep 200; kill supervisor STOP; sleep 7200; \
@@ -61,10 +66,12 @@ fn stop_signals() -> Vec<Row> {
         )
         .corosync(Exit(0), LEFT_RUNNING),
         healthy_instance_survives(
+            // Each stop is much shorter than the interval, but together they are longer.
             "SIGSTOP, then SIGCONT, of the instance",
             "repeat 12 { kill instance STOP; sleep 300; kill instance CONT; sleep 300 }",
         )
         .corosync(Exit(0), LEFT_RUNNING),
+        // A stopped instance cannot run its handler, so it is killed without printing `warned`.
         row("SIGSTOP of the instance without SIGCONT")
             .script("on TERM say warned; initialize 2400; register")
             .instance(1, "start; raise STOP")
@@ -73,6 +80,7 @@ fn stop_signals() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows in which `hold` keeps the supervisor from running for longer than an interval.
 fn stalled_supervisor() -> Vec<Row> {
     vec![
         healthy_instance_survives(
@@ -86,6 +94,7 @@ fn stalled_supervisor() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows in which a debugger stops a process with ptrace(2).
 fn debuggers() -> Vec<Row> {
     vec![
         healthy_instance_survives(
@@ -107,6 +116,8 @@ fn debuggers() -> Vec<Row> {
     ]
 }
 
+/// Returns the rows in which `clock` moves the wall clock by some seconds, which must not affect
+/// any deadline.
 fn clock_steps() -> Vec<Row> {
     vec![
         healthy_instance_survives(

@@ -22,6 +22,7 @@ fn choice_of_signal() -> Vec<Row> {
     vec![
         set_before_register("USR1").both(Exit(0), warned_by_usr1),
         set_by_first_instance("USR1").both(Exit(0), warned_by_usr1),
+        // Signal 0 disables the warning, and SIGKILL cannot be handled.
         set_before_register("0").both(Exit(0), no_handler_runs),
         set_by_first_instance("KILL").both(Exit(0), no_handler_runs),
     ]

@@ -49,6 +49,7 @@ pub fn keys_follow_every_call_and_restart() {
     let latest_ms = last_updated_ms(&node, &program);
     assert!(latest_ms <= now_ms(), "last_updated is in the future");
 
+    // sam_stop and sam_start change the state.
     assert_state_after(&node, &mut program, &["stop"], "stopped");
     assert_state_after(&node, &mut program, &["start"], "running");
 
@@ -58,6 +59,7 @@ pub fn keys_follow_every_call_and_restart() {
     node.wait_for_state(&program, "stopped");
     assert_state_after(&node, &mut program, &["start"], "running");
 
+    // The keys outlive sam_finalize, and are removed when the program exits.
     assert_state_after(&node, &mut program, &["stop", "finalize"], "stopped");
     program.exit(3);
     node.wait_for_no_keys();
@@ -76,12 +78,14 @@ pub fn program_built_for_corosyncs_libsam_runs_unchanged() {
     let commands = ["start", REPORT_WARNINGS, "beat"];
     assert_state_after(&node, &mut program, &commands, "running");
 
+    // Without quorum, instance 1 is replaced, and instance 2 blocks in sam_start.
     node.lose_quorum();
     program.wait_for_report("warned");
     assert_eq!(program.wait_for_report("instance").value, 2);
     program.send_all(&["start", "mark_failed"]);
     node.wait_for_state(&program, "waiting for quorum");
 
+    // sam_start returns. The queued sam_mark_failed then makes the supervisor kill the instance.
     node.regain_quorum();
     assert_eq!(program.wait_for_report("start").value, CS_OK);
     program.expect_exit(KilledBy(SIGKILL));
@@ -96,7 +100,8 @@ pub fn last_updated_is_time_of_heartbeat_not_of_publication() {
     program.execute_ok(&["start"]);
     let after_ms = now_ms();
 
-    // The supervisor publishes the keys again after 1.5 s and 3 s, but there is no heartbeat.
+    // The supervisor publishes the keys four times per interval, so again after 1.5 s and 3 s.
+    // There is no heartbeat, so last_updated must remain the time of sam_start.
     while now_ms() < after_ms + 3500 {
         assert_eq!(node.keys_of(&program)["state"], "(str) = running");
         let shown_ms = last_updated_ms(&node, &program);
@@ -199,12 +204,15 @@ pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
 
 /// Checks that each call waits for a frozen corosync until its timeout, and then succeeds.
 fn assert_calls_time_out(node: &Node, interval_ms: u64) {
-    // The program rounds the times before and after the call.
+    // The program rounds the times before and after the call, which may lose 1 ms each. The upper
+    // bound allows for a busy host.
     const SHORTEST_MS: u64 = PUBLISH_TIMEOUT_MS - 2;
+    const LONGEST_MS: u64 = SHORTEST_MS + 5000;
     let mut program = node.register(interval_ms, RESTART | CMAP);
     program.execute_ok(&[REPORT_WARNINGS]);
 
     node.freeze();
+    // sam_start is called again so that sam_finalize has a state to change.
     for call in ["start", "stop", "start", "finalize"] {
         let called_ms = program.now_ms();
         let report = program.execute(call);
@@ -212,7 +220,7 @@ fn assert_calls_time_out(node: &Node, interval_ms: u64) {
         let elapsed_ms = report.at_ms - called_ms;
         assert_eq!(report.value, CS_OK, "{call}");
         assert!(
-            (SHORTEST_MS..SHORTEST_MS + 5000).contains(&elapsed_ms),
+            (SHORTEST_MS..LONGEST_MS).contains(&elapsed_ms),
             "{call} took {elapsed_ms} ms"
         );
     }
@@ -241,6 +249,8 @@ fn assert_calls_publish_state(node: &Node, interval_ms: u64) {
 
 pub fn start_stop_and_finalize_return_when_the_state_is_readable_or_after_a_second() {
     let node = Node::alone();
+    // With 800 ms, a call that times out takes longer than the interval. That must not count as
+    // silence.
     for interval_ms in [0, 800] {
         assert_calls_time_out(&node, interval_ms);
         assert_calls_publish_state(&node, interval_ms);

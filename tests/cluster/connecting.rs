@@ -39,10 +39,12 @@ pub fn frozen_corosync_makes_quorum_initialize_and_cmap_register_fail() {
     let node = Node::alone();
     node.freeze();
 
+    // QUORUM contacts corosync in sam_initialize, and CMAP in sam_register.
     let mut program = Program::steps(&node.namespace, &[]);
     assert_eq!(program.initialize(1000, RESTART | QUORUM), CS_ERR_TIMEOUT);
     program.expect_register_to_fail(CS_ERR_BAD_HANDLE);
 
+    // Once corosync answers again, the same program can register.
     node.thaw();
     program.execute_ok(&["register", "start"]);
 }
@@ -79,13 +81,16 @@ pub fn policies_that_need_client_libraries_are_not_supported_without_them() {
     hide_library(&node.namespace, "libcmap.so.4");
     let mut program = Program::steps(&node.namespace, &[]);
 
+    // QUORUM fails in sam_initialize, and the log names the missing library.
     let code = program.initialize(1000, RESTART | QUORUM);
     assert_eq!(code, CS_ERR_NOT_SUPPORTED);
     program.wait_for_output("libquorum.so.5");
 
+    // CMAP fails in the same way, but in sam_register.
     program.expect_register_to_fail(CS_ERR_NOT_SUPPORTED);
     program.wait_for_output("libcmap.so.4");
 
+    // A policy that needs neither library works.
     let mut standalone = node.register(10_000, RESTART);
     standalone.execute_ok(&["start", "stop"]);
 }
@@ -95,6 +100,7 @@ pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {
     let mut program = node.register(10_000, RESTART | QUORUM | CMAP);
     program.execute_ok(&["start"]);
 
+    // Inspect the second instance, which is forked after the supervisor has contacted corosync.
     program.send("raise KILL");
     let second_instance = program.wait_for_report("register").pid;
 
@@ -123,6 +129,7 @@ fn assert_no_sigchld(namespace: &Namespace, setup: &[&str], call: &str, code: i3
         assert_eq!(program.execute(call).value, code);
     }
 
+    // Give a late SIGCHLD time to arrive. Its handler would report the signal number.
     program.execute_ok(&["sleep 20"]);
     let handler_report = format!("SIGCHLD {}", libc::SIGCHLD);
     assert!(!program.output().contains(&handler_report));
@@ -132,14 +139,17 @@ pub fn calls_that_contact_corosync_cause_no_sigchld_in_the_program() {
     let with_quorum = format!("initialize 1000 {}", RESTART | QUORUM);
     let with_cmap = format!("initialize 1000 {}", RESTART | CMAP);
 
+    // The call succeeds, whether or not the program is a subreaper, which inherits orphans.
     let node = Node::alone();
     assert_no_sigchld(&node.namespace, &[], &with_quorum, CS_OK);
     assert_no_sigchld(&node.namespace, &["subreaper"], &with_quorum, CS_OK);
 
+    // The call times out, because corosync is frozen.
     node.freeze();
     let frozen = &node.namespace;
     assert_no_sigchld(frozen, &["subreaper"], &with_quorum, CS_ERR_TIMEOUT);
 
+    // The call fails, because corosync is not running.
     let no_corosync = Namespace::new();
     assert_no_sigchld(&no_corosync, &[], &with_quorum, CS_ERR_LIBRARY);
     assert_no_sigchld(&no_corosync, &[&with_cmap], "register", CS_ERR_BAD_HANDLE);

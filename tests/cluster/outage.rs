@@ -15,7 +15,9 @@ const INTERVAL_MS: u64 = 2000;
 /// function, the current instance is started and sends heartbeats.
 fn assert_recovers_in_time(program: &mut Program) {
     measures_time();
+    // The second round shows that the supervisor is still responsive after the first.
     for _ in 0..2 {
+        // The instance crashes, and is replaced at once.
         let crashed_ms = program.now_ms();
         program.send("raise SEGV");
         let restarted_ms = program.wait_for_report("register").at_ms;
@@ -57,6 +59,7 @@ fn assert_supervision_survives(outage: Outage) {
     let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
     program.execute_ok(&["start", "beat"]);
 
+    // During the outage, restarts and sam_stop do not wait long for corosync.
     (outage.begin)(&mut node);
     assert_recovers_in_time(&mut program);
     let called_ms = program.now_ms();
@@ -66,12 +69,14 @@ fn assert_supervision_survives(outage: Outage) {
         "sam_stop returned late"
     );
 
+    // After the outage, cmap shows the sam_stop that corosync has missed.
     (outage.end)(&mut node);
     node.wait_for_state(&program, "stopped");
     for message in outage.log_messages {
         program.wait_for_output(message);
     }
 
+    // Later changes are published as usual.
     program.execute_ok(&["start", "beat"]);
     node.wait_for_state(&program, "running");
     program.execute_ok(&["silence", "stop"]);
@@ -125,7 +130,8 @@ pub fn frozen_corosync_leaves_last_quorum_state_in_force() {
     assert_recovers_in_time(&mut program);
     assert!(!program.output().contains("refused"));
 
-    // Afterwards, a loss of quorum is noticed again.
+    // Afterwards, a loss of quorum is noticed again: the instance is replaced, and the next one
+    // blocks in sam_start.
     node.thaw();
     node.lose_quorum();
     program.wait_for_report("register");
@@ -152,6 +158,8 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
     program.execute_ok(&["start", "beat"]);
 
+    // A helper that is blocked by a frozen corosync is replaced, and the new one publishes the
+    // state.
     let blocked_helper = cluster_helper(&node, &program);
     node.freeze();
     wait_until("another cluster helper", || {
@@ -162,6 +170,7 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     program.execute_ok(&["stop"]);
     node.wait_for_state(&program, "stopped");
 
+    // The same is true of a helper that is killed.
     let killed_helper = cluster_helper(&node, &program);
     node.namespace.signal(killed_helper, SIGKILL);
     program.execute_ok(&["start", "beat"]);

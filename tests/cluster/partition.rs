@@ -14,11 +14,15 @@ const INTERVAL_MS: u64 = 2000;
 /// Starts health checking in an instance that stays healthy.
 const START_HEALTHY: [&str; 3] = ["start", REPORT_WARNINGS, "beat"];
 
-/// Disconnects one node for a while, and checks that only its program is affected.
+/// Disconnects the node with the index `minority` for a while, and checks that only its program is
+/// affected. `programs` has one program for each node, in the same order.
 fn assert_partition_affects_only(minority: usize, cluster: &Cluster, programs: &mut [Program]) {
     let disconnected_ms = now_ms();
     cluster.disconnect(minority);
     let replacement = programs[minority].expect_replacement(INTERVAL_MS);
+
+    // corosync needs the token timeout and at most one interval to notice the partition. The
+    // instance then has one interval between its warning and SIGKILL.
     let elapsed_ms = replacement.next_instance.at_ms - disconnected_ms;
     assert!(
         elapsed_ms < TOKEN_MS + 2 * INTERVAL_MS + TOLERANCE_MS,
@@ -55,10 +59,12 @@ pub fn disconnected_node_loses_its_instance_in_time_and_others_keep_running() {
         program.execute_ok(&START_HEALTHY);
     }
 
+    // Disconnect each node in turn.
     for minority in 0..programs.len() {
         assert_partition_affects_only(minority, &cluster, &mut programs);
     }
 
+    // No program was warned or restarted a second time, and no call was refused.
     for program in &programs {
         assert!(!program.has_unread_report("warned"));
         assert!(!program.has_unread_report("register"));

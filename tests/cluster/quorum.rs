@@ -14,11 +14,12 @@ pub fn start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats(
     let node = Node::without_quorum();
     let mut program = node.register(INTERVAL_MS, RESTART | QUORUM);
 
-    // sam_start may block for longer than an interval.
+    // sam_start may block for longer than an interval: here, for one and a half.
     program.send_all(&["start", REPORT_WARNINGS, "beat"]);
     program.expect_start_only_with_quorum(&node, 3000);
     program.wait_for_report("beat");
 
+    // The instance is warned once and then killed, although it sends heartbeats.
     node.lose_quorum();
     let replacement = program.expect_replacement(INTERVAL_MS);
     assert_eq!(replacement.warning.value, SIGTERM as i32);
@@ -44,6 +45,7 @@ pub fn wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start
     // The manager sees the supervisor's pid outside the namespace, where it is nsenter's child.
     let supervisor = Process::of(program.running.pid()).first_child() as u32;
 
+    // While sam_start waits, the supervisor asks the manager for 30 s more.
     program.send("start");
     let mut messages = manager.receive_until(supervisor, "EXTEND_TIMEOUT_USEC=30000000");
     let extension = messages.last().unwrap();
@@ -52,6 +54,7 @@ pub fn wait_for_quorum_asks_service_manager_for_time_and_ready_follows_the_start
         "{messages:#?}"
     );
 
+    // Restore the quorum at once. READY=1 must not have been sent before the last message.
     program.expect_start_only_with_quorum(&node, 0);
     messages.extend(manager.receive_until(supervisor, "READY=1"));
     let (_ready, earlier) = messages.split_last().unwrap();
@@ -67,7 +70,8 @@ pub fn quorum_loss_without_interval_kills_instance_after_a_second() {
 
     node.lose_quorum();
 
-    program.expect_replacement(1000);
+    let grace_ms = 1000;
+    program.expect_replacement(grace_ms);
 }
 
 pub fn spare_that_takes_over_waits_for_quorum() {
@@ -75,7 +79,9 @@ pub fn spare_that_takes_over_waits_for_quorum() {
     let program = Program::steps(&node.namespace, &["SAM_STANDBY=1"]);
     let mut program = program.register(3000, RESTART | QUORUM | CMAP);
 
+    // Run twice, to check a later spare as well as the first one.
     for _ in 0..2 {
+        // The loss of quorum kills the instance, and the spare takes over.
         program.execute_ok(&["start", REPORT_WARNINGS, "beat"]);
         node.lose_quorum();
         program.wait_for_report("register");
@@ -147,9 +153,11 @@ pub fn death_of_corosync_counts_as_quorum_loss_until_it_is_restarted() {
     let mut program = node.register(INTERVAL_MS, RESTART | QUORUM);
     program.execute_ok(&["start", REPORT_WARNINGS, "beat"]);
 
+    // The instance is warned and replaced, as after any loss of quorum.
     node.kill();
     program.expect_replacement(INTERVAL_MS);
 
+    // The next instance can start once corosync is back.
     program.send("start");
     node.start();
     assert_eq!(program.wait_for_report("start").value, CS_OK);

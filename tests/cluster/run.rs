@@ -41,6 +41,7 @@ pub fn sam_run_runs_program_on_the_quorate_side_only() {
         first_pids.push(program.wait_for_report("began").pid);
     }
 
+    // Disconnect each node in turn. Its program ignores the warning, and is killed.
     for (index, first_pid) in first_pids.into_iter().enumerate() {
         let process = cluster.nodes[index].namespace.process(first_pid);
 
@@ -48,11 +49,13 @@ pub fn sam_run_runs_program_on_the_quorate_side_only() {
         programs[index].wait_for_output("must not run without quorum, sent SIGTERM");
         wait_until("the program to be killed", || !process.is_alive());
 
+        // For one interval, no node may start a program.
         observe_for(2000);
         for program in &programs {
             assert!(!program.has_unread_report("began"), "started too early");
         }
 
+        // The program is started again once its node has rejoined.
         cluster.reconnect(index);
         assert_ne!(programs[index].wait_for_report("began").pid, first_pid);
     }
@@ -77,9 +80,11 @@ pub fn sam_run_shows_its_state_in_cmap() {
     let first_pid = program.wait_for_report("began").pid;
     let supervisor = wait_for_supervisor_in_state(&node, "running");
 
+    // SIGUSR1 makes the program fail, and sam-run restarts it.
     node.namespace.signal(first_pid, SIGUSR1);
     assert_ne!(program.wait_for_report("began").pid, first_pid);
 
+    // SIGINT shuts sam-run down, which removes the keys.
     node.namespace.signal(supervisor, SIGINT);
     program.expect_exit(KilledBy(SIGINT));
     node.wait_for_no_keys();

@@ -14,6 +14,7 @@ pub fn programs_that_need_not_send_heartbeats_are_not_reported() {
     let mut waiting_for_quorum = inquorate.register(1000, QUIT | CMAP | QUORUM);
     waiting_for_quorum.send("start");
 
+    // Give the watchdog service ample time to report one of them by mistake.
     observe_for(15_000);
 
     for (node, program) in [
@@ -53,7 +54,8 @@ pub fn program_that_recovers_after_its_warning_is_not_reported() {
     let mut program = node.register(2000, QUIT | CMAP);
     program.execute_ok(&["ignore TERM", "start"]);
 
-    // corosync checks once per interval, so it sees each silence at a different moment.
+    // Each silence lasts 3500 ms, or 1.75 intervals. It is repeated because corosync checks once
+    // per interval, and so sees each silence at a different moment.
     for _ in 0..5 {
         program.execute_ok(&["sleep 3500", "heartbeat"]);
     }

@@ -302,6 +302,7 @@ pub fn chroot(root: &str) -> Vec<&str> {
         return vec!["chroot", root];
     }
 
+    // Other users run chroot(1) under unshare(1), as root of a new user namespace.
     let mut words = unshare("chroot");
     words.push(root);
     words

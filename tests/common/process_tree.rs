@@ -154,12 +154,14 @@ impl ProcessTree {
             return false;
         }
 
+        // For waitpid(2), a negative pid stands for any child in that process group.
         let any_member = Pid::from_raw(-self.group().as_raw());
         while let Ok(status) = waitpid(any_member, Some(WaitPidFlag::WNOHANG)) {
             if status == WaitStatus::StillAlive {
                 return false;
             }
         }
+        // Without a signal, killpg(3) only checks whether the group exists.
         killpg(self.group(), None) == Err(Errno::ESRCH)
     }
 

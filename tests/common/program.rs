@@ -62,6 +62,7 @@ impl Program {
 
     /// Sets an environment variable, unless [`Program::envs`] sets it too.
     pub(super) fn default_env(mut self, name: &str, value: String) -> Program {
+        // The last value of a variable wins, so put the default first.
         self.variables.insert(0, (name.to_owned(), value));
         self
     }

@@ -210,9 +210,14 @@ impl Row {
 
     /// Runs the program with corosync's libsam, unless that is not possible or not wanted.
     fn run_with_corosync(&self, program: &Program) -> Option<Outcome> {
-        let expects_difference = !self.is_shared() && !matches!(self.corosync, Corosync::Unchecked);
+        let expects_difference = match self.corosync {
+            Corosync::Finishes(_) => !self.is_shared(),
+            Corosync::Hangs(_) | Corosync::Misbehaves => true,
+            Corosync::Unchecked => false,
+        };
         let is_wanted = expects_difference || compares_all();
-        if !has_corosync_libsam() || !is_wanted {
+        let should_run = has_corosync_libsam() && is_wanted;
+        if !should_run {
             return None;
         }
 

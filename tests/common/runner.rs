@@ -263,7 +263,8 @@ fn result_of_skip(reason: &str) -> Result<Completion, Failed> {
 /// since `begin`.
 pub fn should_repeat(name: &str, begin: Instant, allowed: Duration, attempt: u32) -> bool {
     let lateness = canary::lateness_since(begin);
-    if attempt >= MAX_ATTEMPTS || lateness <= allowed {
+    let repeat = attempt < MAX_ATTEMPTS && lateness > allowed;
+    if !repeat {
         return false;
     }
 

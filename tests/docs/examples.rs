@@ -41,7 +41,8 @@ impl Toolchain {
     }
 }
 
-/// Compiles and runs an example, and checks its exit code and its output.
+/// Compiles an example and runs it with `arguments`. It must exit with `exit_code`, after printing
+/// exactly `lines`.
 fn assert_example_prints(file: &str, arguments: &[&str], exit_code: i32, lines: &[&str]) {
     let scratch = Scratch::new(file);
     let binary = GCC.compile(&scratch, file);
@@ -90,6 +91,7 @@ fn server_of_the_quick_start_compiles_without_a_warning() {
 
 fn daemon_that_crashes_is_restarted() {
     let expected = ["instance 1 works", "instance 2 works", "instance 2 is done"];
+    // With the argument 3, the daemon works three times. Its first instance crashes on the way.
     assert_example_prints("daemon.c", &["3"], 0, &expected);
 }
 
@@ -135,6 +137,7 @@ fn quorum_is_waited_for_or_corosync_reported_unreachable() {
     match status.code() {
         // The host runs corosync.
         Some(0) => assert_eq!(lines, ["instance 1 waits for quorum", "instance 1 works"]),
+        // corosync is unreachable, and the example says so.
         Some(1) => assert!(
             lines
                 .iter()
@@ -154,7 +157,8 @@ fn exception_that_leaves_cxx_block_stops_health_checking() {
         "instance 2: step 3",
         "instance 2 gives up: no paper",
     ];
-    assert_example_prints("raii.cpp", &[], 3, &expected);
+    let exit_code_after_exception = 3;
+    assert_example_prints("raii.cpp", &[], exit_code_after_exception, &expected);
 }
 
 fn python_program_that_crashes_is_restarted_with_its_data() {
@@ -196,6 +200,8 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     let server = start_server(&scratch);
     let port: u16 = server.wait_for_stdout("port ").trim().parse().unwrap();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
+
+    // The server answers each `add` with the sum so far.
     server.wait_for_stdout("instance 1 serves, sum 0");
     assert_eq!(request(address, "add 5\n"), "5\n");
 

@@ -14,6 +14,7 @@ fn log_ids(source: &str) -> Vec<(&str, &str)> {
         if line.is_empty() || line.starts_with("//") {
             continue;
         }
+        // A row has the form `Variant = "name", "message id";`.
         match line.split('"').collect::<Vec<_>>()[..] {
             [_, name, _, message_id, _] => ids.push((name, message_id)),
             _ => panic!("expected a name and a message id: {line}"),
@@ -25,6 +26,8 @@ fn log_ids(source: &str) -> Vec<(&str, &str)> {
 fn documentation_lists_every_event_with_its_message_id() {
     let source = read("libsam/src/log/id.rs");
     let ids = log_ids(&source);
+
+    // Check one known row, to make sure that the table was parsed correctly.
     assert!(ids.contains(&(LogId::Started.name(), LogId::Started.message_id())));
 
     let text = read("docs/log.md");

@@ -87,6 +87,7 @@ fn every_function_has_an_installed_page_and_there_are_no_others() {
     let installed = BTreeSet::from_iter(files(&man_directory()));
     assert_eq!(installed, expected);
 
+    // sam_overview(8) is an alias of sam_overview(3).
     let overview = overview_in_section("3");
     assert_contains(&overview, &["Simple Availability Manager"]);
     assert_eq!(overview_in_section("8"), overview);
@@ -277,6 +278,7 @@ impl Function {
 }
 
 fn pages_list_exactly_the_codes_of_each_function() {
+    // Check one known code, to make sure that the header is parsed correctly.
     assert_eq!(code_name(9), "CS_ERR_BAD_HANDLE");
 
     for function in FUNCTIONS {

@@ -65,6 +65,7 @@ fn unused_port() -> u16 {
 fn isolate(script: &str) -> String {
     let port = unused_port().to_string();
     script
+        // `started` is a function of the prelude. 7000 and 8080 are the ports in the documents.
         .replace("&\n", "&\nstarted\n")
         .replace("7000", &port)
         .replace("8080", &port)
@@ -101,6 +102,8 @@ fn run_in_new_shell(home: &Scratch, program: &str, script: &str) -> String {
 /// Follows the quick start, which installs the library in `home`. Returns the commands that prepare
 /// another shell to use that installation, in the source directory.
 fn follow_quick_start(home: &Scratch) -> String {
+    // The first block clones the repository. Its make commands are disabled, because they run the
+    // demo and this very test suite.
     let clone = shell_blocks(&read("README.md"))[0].replace("make ", "true ");
     let blocks = shell_blocks(&readme_section("Quick start"));
     let [install, exports, start, visits, stop, sam_run] = &blocks[..] else {
@@ -120,6 +123,7 @@ fn follow_quick_start(home: &Scratch) -> String {
     assert_eq!(responses.len(), 3, "{visits}");
     assert_contains(&printed, &responses);
 
+    // The last block runs in a second shell, which needs the same variables.
     let setup = format!("cd libsam-rs\n{exports}");
     let printed = run_in_new_shell(home, "ready.py", &format!("{setup}{sam_run}"));
     assert_contains(&printed, &["served by process "]);
@@ -134,6 +138,8 @@ fn follow_writing_guide(home: &Scratch, setup: &str) {
     assert_contains(&printed, &["died of SIGSEGV", "sent SIGKILL"]);
     assert_contains(&printed, &["instance 3 stops"]);
     assert_contains(&printed, &["exited 0, the supervisor ends"]);
+
+    // The guide adds 5 three times, with a crash and a hang in between. The sum must survive both.
     let expected_sums = ["5", "10", "15"];
     let sums: Vec<&str> = printed
         .lines()
@@ -151,6 +157,8 @@ fn follow_migration_guide(home: &Scratch, setup: &str) {
 }
 
 fn follow_operations_guide(home: &Scratch, setup: &str) {
+    // Write the metrics to the home directory, dump no core, and let the daemon exit after it has
+    // worked three times.
     let commands = commands_in("docs/operations.md")
         .replace("/var/lib/prometheus/node-exporter", "~")
         .replace("ulimit -c unlimited", "ulimit -c 0")
@@ -162,6 +170,7 @@ fn follow_operations_guide(home: &Scratch, setup: &str) {
     assert_contains(&read(home.path("sam.prom")), &["sam_failing"]);
 }
 
+/// Runs the commands of the guide while a daemon is running. They only have to succeed.
 fn follow_troubleshooting_guide(home: &Scratch, setup: &str) {
     let commands = commands_in("docs/troubleshooting.md");
     let script = format!("{setup}./daemon &\n{commands}kill $!\n");

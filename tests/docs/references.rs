@@ -67,6 +67,7 @@ fn relative_links_lead_to_existing_files_and_headings() {
         }
     }
 
+    // Make sure that the search for links still works.
     assert!(checked > 5, "found only {checked} links");
 }
 
@@ -97,6 +98,7 @@ fn project_files() -> Vec<PathBuf> {
 
 /// Returns the code spans of a Markdown text that look like the name of a source file.
 fn source_file_names(markdown: &str) -> Vec<&str> {
+    // Every second piece lies between an opening and a closing backtick.
     let code_spans = markdown.split('`').skip(1).step_by(2);
     code_spans
         .filter(|span| !span.contains(char::is_whitespace))
@@ -139,6 +141,7 @@ fn as_benchmark_figure(number: &str, next_word: &str) -> Option<String> {
 
 /// Returns the measurements in a Markdown text, except those in code blocks, which are examples.
 fn benchmark_figures(markdown: &str) -> Vec<String> {
+    // The pieces alternate between prose and code, starting with prose.
     let prose: String = markdown.split("```").step_by(2).collect();
     let words: Vec<&str> = prose.split_whitespace().collect();
     words
@@ -167,6 +170,7 @@ fn measured_times_are_those_of_the_benchmarks() {
         }
     }
 
+    // Make sure that the search for figures still works.
     assert!(checked > 1, "found only {checked} figures");
 }
 

@@ -28,6 +28,7 @@ pub fn process_1_exits_with_the_status_of_its_last_instance() {
         ("raise SEGV", 128 + libc::SIGSEGV),
     ];
     for (script, exit_code) in cases {
+        // Every instance runs the script. The limit allows two restarts, so the third is the last.
         let program = supervised(0, &[script]).envs(&[("SAM_RESTART_LIMIT", "2/3600")]);
 
         let outcome = as_process_1(program).run();
@@ -37,6 +38,7 @@ pub fn process_1_exits_with_the_status_of_its_last_instance() {
 }
 
 pub fn sigterm_to_process_1_stops_the_container() {
+    // The instance exits with 4 once it has received SIGTERM, which sets the event R.
     let container = as_process_1(supervised(0, &["await R; exit 4"])).start();
     container.wait_for_instance(1);
 
@@ -74,13 +76,16 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
 
     let outcome = program.expect_instances(3);
 
+    // Each line of the log carries the pid of the supervisor, which is 1.
     for line in outcome.stderr_lines() {
         assert!(line.starts_with("sam[1]: "), "{outcome}");
     }
     let expected = [
         "started",
+        // Instance 1 crashes.
         "lost",
         "restarted",
+        // Instance 2 hangs. Without /proc, there is no diagnosis.
         "warned",
         "killed",
         "lost",
@@ -142,6 +147,7 @@ pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() 
 pub fn program_in_a_time_namespace_is_supervised_as_usual() {
     require(&[Ability::TimeNamespace]);
     let shifted_clock = unshare("--time --fork --kill-child --monotonic 100000");
+    // The instance waits for its warning, and then sends heartbeats for three intervals.
     let recovers_after_warning = "await R; beat; sleep 3000; stop";
     let program = supervised(1000, &["raise KILL", recovers_after_warning]);
 
@@ -158,11 +164,14 @@ pub fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen(
     const SET_SCORE: &str = r#"echo "$0" >/proc/self/oom_score_adj; exec "$@""#;
     require(&[Ability::OomScore]);
 
+    // The supervisor lowers the default score of 0, but keeps any other. Instances always have the
+    // inherited score.
     for (inherited_score, supervisor_score) in [("0", "-999"), ("100", "100")] {
         let running = supervised(0, &["await R; raise KILL", "await R; stop"])
             .wrapped_by(&["sh", "-c", SET_SCORE, inherited_score])
             .start();
 
+        // Check both the first instance and its replacement. SIGTERM makes each of them finish.
         for id in 1..=2 {
             let instance = running.wait_for_instance(id);
             // The supervisor lowers its score only after the fork.

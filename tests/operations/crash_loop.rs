@@ -23,13 +23,18 @@ pub fn restart_delay_doubles_up_to_its_maximum() {
 
     let outcome = program.envs(&[("SAM_RESTART_DELAY", "50..200")]).run();
 
-    assert_delays(&outcome, &[50, 100, 200, 200]);
+    let delays_ms = [50, 100, 200, 200];
+    assert_delays(&outcome, &delays_ms);
     assert_eq!(outcome.status, Exit(0), "{outcome}");
-    let sleeps_and_delays = Duration::from_millis(4 * 100 + 50 + 100 + 200 + 200);
-    assert!(outcome.lifetime >= sleeps_and_delays, "{outcome}");
+
+    // The delays were not only logged, but added to the 100 ms that each failing instance slept.
+    let shortest_ms: u32 = delays_ms.iter().map(|delay_ms| 100 + delay_ms).sum();
+    let shortest_lifetime = Duration::from_millis(shortest_ms.into());
+    assert!(outcome.lifetime >= shortest_lifetime, "{outcome}");
 }
 
-/// Runs a program whose first twelve instances execute `script`.
+/// Runs a program whose first twelve instances execute `script`, and whose thirteenth exits
+/// normally.
 fn run_twelve_restarts(script: &str, settings: &[(&str, &str)]) -> Outcome {
     let mut instances = vec![script; 12];
     instances.push("stop");
@@ -38,9 +43,11 @@ fn run_twelve_restarts(script: &str, settings: &[(&str, &str)]) -> Outcome {
 }
 
 pub fn crash_loop_is_delayed_by_default_but_not_after_success_or_with_a_setting() {
+    // The first ten restarts are immediate. The last two are delayed by 10 ms and 20 ms.
     let by_default = run_twelve_restarts("exit 3", &[]);
     assert_delays(&by_default, &[10, 20]);
 
+    // In the other cases, no restart is delayed.
     let after_success = run_twelve_restarts("exit 0", &[]);
     assert_delays(&after_success, &[]);
 
@@ -52,6 +59,7 @@ pub fn crash_loop_is_delayed_by_default_but_not_after_success_or_with_a_setting(
 }
 
 pub fn limit_that_the_delays_make_unreachable_is_reported_in_the_first_line() {
+    // The delays double from 100 ms to 5 s. That allows 5 restarts in 60 s, but not 20 in 10 s.
     for (limit, is_unreachable) in [("20/10", true), ("5/60", false)] {
         let program = supervised(0, &["hang"]).envs(&[
             ("SAM_RESTART_LIMIT", limit),

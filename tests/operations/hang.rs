@@ -9,12 +9,24 @@ use nix::sys::signal::Signal::SIGUSR1;
 use super::programs::{ONE_HANG_EVENTS, supervised};
 use crate::common::host::{Ability, require};
 use crate::common::tools::{Scratch, command_of};
-use crate::common::{Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until};
+use crate::common::{
+    Outcome, Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until,
+};
 
 /// Makes a program write its core files into `directory`.
 fn with_core_files(program: Program, directory: &Scratch) -> Program {
     require(&[Ability::CoreFiles]);
     program.wrapped_by(&["prlimit", "--core=unlimited", "env", "-C", &directory.0])
+}
+
+/// Fails unless the log continues with the `expected` events after its first event, `started`.
+#[track_caller]
+fn assert_events_after_start(outcome: &Outcome, expected: &[&str]) {
+    let after_start = &outcome.log_events()[1..];
+    assert!(
+        after_start.starts_with(expected),
+        "expected {expected:?}: {outcome}"
+    );
 }
 
 pub fn instance_killed_by_its_warning_signal_is_restarted_and_the_log_says_why() {
@@ -53,15 +65,19 @@ pub fn warn_signal_of_the_environment_overrides_that_of_the_program() {
         "",
     ]);
 
+    // The program has selected SIGUSR1, but receives SIGUSR2.
     let outcome = program.clone().envs(&[("SAM_WARN_SIGNAL", "USR2")]).run();
     outcome.expect(Exit(0), &["instance 1", "USR2", "instance 2"]);
 
+    // With signal 0 there is no warning, so neither handler prints anything.
     let without_warning = program.envs(&[("SAM_WARN_SIGNAL", "0")]);
     without_warning.expect_instances(2);
 }
 
 pub fn hang_signal_is_sent_to_hung_instance() {
     let cases = [
+        // Each case is the value of SAM_HANG_SIGNAL, how the instance hangs, and the signal that
+        // must kill it.
         ("USR2", "hang", "SIGUSR2"),
         // The supervisor must continue a stopped instance, or the signal would stay pending.
         ("SIGTRAP", "raise STOP", "SIGTRAP"),
@@ -82,10 +98,13 @@ pub fn hang_signal_is_sent_to_hung_instance() {
 
 pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
     // With 512 MiB, a fork is slow enough to justify a spare, but finishes long before the kill.
-    // The spare is the supervisor's second child.
+    // `children 1` waits until the supervisor has only the instance, and `children 2` until it also
+    // has a spare.
     let program = Program::steps(&[
         "memory 512; on TERM set A; initialize 4000; register; start",
+        // Instance 1 has no spare until it is warned (event A).
         "children 1; await A; children 2; hang",
+        // Later instances have one from the start, until the supervisor receives SIGTERM.
         "children 2; raise SEGV",
         "children 2; kill supervisor TERM; children 1; stop",
     ]);
@@ -97,6 +116,8 @@ pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
 /// Returns `true` if `file` has the ELF header of a core file. See elf(5).
 fn is_core_file(file: &[u8]) -> bool {
     const ET_CORE: u16 = 4;
+
+    // The 16-bit field e_type follows the 16 bytes of e_ident.
     let e_type = &file[16..18];
     file.starts_with(b"\x7fELF") && e_type == ET_CORE.to_ne_bytes()
 }
@@ -116,8 +137,12 @@ pub fn hang_signal_abrt_leaves_core_file() {
 }
 
 pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
+    const GRACE_MS: u64 = 3000;
     let running = supervised(1500, &["ignore ABRT; hang", "stop"])
-        .envs(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", "3000")])
+        .envs(&[
+            ("SAM_HANG_SIGNAL", "ABRT"),
+            ("SAM_HANG_GRACE", &GRACE_MS.to_string()),
+        ])
         .start();
 
     running.wait_for_stderr("sent SIGABRT");
@@ -126,11 +151,13 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
     let grace = aborted_at.elapsed();
     let outcome = running.expect_instances(2);
 
+    // The event `killed` is logged once for SIGABRT and once for SIGKILL.
     let expected = ["warned", "diagnosis", "killed", "killed", "lost"];
-    assert_eq!(outcome.log_events()[1..6], expected, "{outcome}");
+    assert_events_after_start(&outcome, &expected);
+
     // Half the grace period is enough, because the test may have read the first line late.
     assert!(
-        grace >= Duration::from_millis(1500),
+        grace >= Duration::from_millis(GRACE_MS / 2),
         "killed {grace:?} after SIGABRT"
     );
 }
@@ -143,6 +170,9 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
         ("SAM_HANG_GRACE", "500"),
         ("SAM_CORE_GRACE", "1500"),
     ];
+
+    // `space` makes the core dump slow. The supervisor logs `dying` when it notices the dump, and
+    // `killed` when it cuts the dump short. After a hang, the first `killed` is the SIGABRT.
     let after_crash = vec!["dying", "killed", "lost"];
     let after_hang = vec!["warned", "diagnosis", "killed", "dying", "killed", "lost"];
 
@@ -155,7 +185,7 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
 
         let outcome = with_core_files(program, &directory).expect_instances(2);
 
-        assert_eq!(outcome.log_events()[1..=events.len()], events, "{outcome}");
+        assert_events_after_start(&outcome, &events);
         let cause = format!("died of {fatal_signal} (core requested)");
         assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
@@ -187,14 +217,16 @@ pub fn debug_hold_suspends_health_checks_of_traced_instance() {
 
     signal(running.wait_for_instance(1), SIGUSR1);
     running.wait_for_stdout("hangs");
-    // Without the hold, the supervisor would kill the instance after two intervals, or 3 s.
+    // Wait twice as long as the supervisor would without the hold: it kills a silent instance after
+    // two intervals, or 3 s.
     thread::sleep(Duration::from_secs(6));
     drop(tracer);
 
+    // Once the tracer has detached, the hang is handled as usual.
     let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(Exit(0), &["instance 1", "hangs", "instance 2"]);
     let expected = ["held", "released", "warned", "diagnosis", "killed"];
-    assert_eq!(outcome.log_events()[1..6], expected, "{outcome}");
+    assert_events_after_start(&outcome, &expected);
 }
 
 pub fn traced_hung_instance_is_killed_without_debug_hold() {

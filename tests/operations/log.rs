@@ -24,7 +24,8 @@ fn assert_received_nothing(daemon: &Daemon) {
 
 const SAMPLE_TIMESTAMP: &str = "Nov 22 04:05:06 ";
 
-/// Returns `true` if `text` has the form of a syslog timestamp.
+/// Returns `true` if `text` has digits, letters and separators where [`SAMPLE_TIMESTAMP`] has them.
+/// A space may replace a digit, because a day before the 10th is padded with one.
 fn is_timestamp(text: &str) -> bool {
     let mut characters = text.chars().zip(SAMPLE_TIMESTAMP.chars());
     characters.all(|(actual, model)| {
@@ -73,8 +74,10 @@ pub fn lines_for_syslog_have_date_name_and_priority() {
         .collect();
     let expected = [
         (LOG_INFO, "started"),
+        // Instance 1 crashes.
         (LOG_ERR, "lost"),
         (LOG_NOTICE, "restarted"),
+        // Instance 2 hangs.
         (LOG_WARNING, "warned"),
         (LOG_ERR, "killed"),
         (LOG_ERR, "lost"),
@@ -148,6 +151,8 @@ pub fn lines_in_the_journal_have_fields() {
 
 pub fn absent_log_daemon_is_harmless_and_stderr_gets_only_failures() {
     let cases = [
+        // Each case is a value of SAM_LOG, and the events that reach standard error. Only `auto`
+        // falls back to standard error, and only for failures.
         ("syslog", vec![]),
         ("journal", vec![]),
         ("off", vec![]),
@@ -194,7 +199,9 @@ pub fn log_lines_in_file_do_not_overwrite_lines_of_the_program() {
     let text = fs::read_to_string(&path).unwrap();
     assert!(text.starts_with("written before\nsam["), "{text}");
     assert!(text.ends_with("\nwritten after\n"), "{text}");
-    assert_eq!(text.lines().count(), 6, "{text}");
+
+    // Between the two lines of the test, the log has `started`, `lost`, `restarted` and `stopped`.
+    assert_eq!(text.lines().count(), 2 + 4, "{text}");
 }
 
 pub fn instance_has_no_descriptor_of_the_log() {
@@ -202,16 +209,20 @@ pub fn instance_has_no_descriptor_of_the_log() {
     let _syslog = syslog_in(&root);
     let running = chrooted(&root, supervised(0, &["exit 3", "hang"])).start();
 
-    let mut others = Vec::new();
+    // Inspect instance 2, which is forked after the supervisor has logged.
+    let mut remaining = Vec::new();
     for (_, file) in Process::of(running.wait_for_instance(2)).descriptors() {
-        if !(file.starts_with("pipe:") || file.starts_with("/memfd:") || file == "/dev/null") {
-            others.push(file);
+        let is_standard_stream = file.starts_with("pipe:") || file == "/dev/null";
+        let is_shared_memory = file.starts_with("/memfd:");
+        if is_standard_stream || is_shared_memory {
+            continue;
         }
+        remaining.push(file);
     }
 
     // What remains is the one socket by which sam_finalize wakes the supervisor.
-    assert_eq!(others.len(), 1, "{others:?}");
-    assert!(others[0].starts_with("socket:"), "{others:?}");
+    assert_eq!(remaining.len(), 1, "{remaining:?}");
+    assert!(remaining[0].starts_with("socket:"), "{remaining:?}");
 }
 
 /// Waits for a connection to a syslog stream socket, and accepts it.
@@ -236,6 +247,7 @@ pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
     let supervisor = running.pid();
     let parse = |record: String| parse_syslog(&record, supervisor);
 
+    // The first connection receives the three lines up to the start of instance 2.
     let connection = accept(&syslog);
     let before: Vec<_> = records(&connection).take(3).map(parse).collect();
     let expected = [
@@ -245,12 +257,14 @@ pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
     ];
     assert_eq!(before, expected);
 
-    // close(2) is not enough while a child of another test has a copy of the descriptor.
+    // Close the connection, and cause another restart. close(2) is not enough while a child of
+    // another test has a copy of the descriptor.
     connection.shutdown(Shutdown::Both).unwrap();
     drop(connection);
     signal(running.wait_for_instance(2), SIGKILL);
     running.expect_instances(3);
 
+    // The remaining lines arrive on a new connection.
     let after: Vec<_> = records(&accept(&syslog)).map(parse).collect();
     let expected = [
         (LOG_ERR, "lost"),
@@ -262,6 +276,9 @@ pub fn closed_syslog_stream_is_reconnected_and_gets_every_line() {
 
 /// Runs a program with one restart, whose standard error is a pipe that JOURNAL_STREAM identifies
 /// as the journal. Returns the lines that the pipe received.
+///
+/// `restart_limit` is the value of SAM_RESTART_LIMIT, and `exit_code` is the code with which the
+/// program must exit.
 fn run_with_journal_stream(root: &Scratch, restart_limit: &str, exit_code: i32) -> Vec<String> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC).unwrap();
     let stat = fstat(&writer).unwrap();
@@ -280,6 +297,7 @@ fn run_with_journal_stream(root: &Scratch, restart_limit: &str, exit_code: i32) 
 }
 
 pub fn log_goes_to_the_journal_if_stderr_does() {
+    let valid_limit = "5/60";
     let expected = [
         (LOG_INFO, "started"),
         (LOG_ERR, "lost"),
@@ -291,7 +309,7 @@ pub fn log_goes_to_the_journal_if_stderr_does() {
     let root = Scratch::new("stream-journal");
     let syslog = syslog_in(&root);
     let journal = journal_in(&root);
-    let lines = run_with_journal_stream(&root, "5/60", 0);
+    let lines = run_with_journal_stream(&root, valid_limit, 0);
     assert!(lines.is_empty(), "{lines:#?}");
     assert_received_nothing(&syslog);
     let entries = journal.unread();
@@ -302,7 +320,7 @@ pub fn log_goes_to_the_journal_if_stderr_does() {
 
     // Without the socket, it writes to the stream, with the level as a prefix.
     let root = Scratch::new("stream-alone");
-    let lines = run_with_journal_stream(&root, "5/60", 0);
+    let lines = run_with_journal_stream(&root, valid_limit, 0);
     assert_eq!(lines.len(), expected.len(), "{lines:#?}");
     for (line, (level, event)) in lines.iter().zip(expected) {
         assert!(line.starts_with(&format!("<{level}>sam: ")), "{line}");
@@ -316,7 +334,8 @@ pub fn malformed_variable_is_reported_on_stderr_if_the_journal_reads_it() {
     let root = Scratch::new("stream-malformed");
     let journal = journal_in(&root);
 
-    let lines = run_with_journal_stream(&root, "often", CALL_FAILED);
+    let malformed_limit = "often";
+    let lines = run_with_journal_stream(&root, malformed_limit, CALL_FAILED);
 
     let [line] = &lines[..] else {
         panic!("expected one line: {lines:#?}")
@@ -328,6 +347,8 @@ pub fn malformed_variable_is_reported_on_stderr_if_the_journal_reads_it() {
 
 pub fn log_is_not_written_to_a_file_that_reuses_descriptor_2() {
     let root = Scratch::new("taken");
+    // The program closes standard error and opens an empty file, which gets descriptor 2. After a
+    // restart, `file` prints whether anything was written to it.
     let program = Program::steps(&[
         "close 2 2; files 1; initialize 0; register; start",
         "raise KILL",
@@ -352,6 +373,7 @@ pub fn supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed() {
 }
 
 pub fn threads_that_stay_in_the_supervisor_are_reported_once() {
+    // The program starts one thread before sam_register. The restart must not repeat the report.
     let program = Program::steps(&[
         "initialize 0; thread sleep; register; start",
         "raise KILL",

@@ -55,6 +55,7 @@ pub fn every_change_is_notified_to_service_manager() {
 
         let messages = manager.receive_until(service.pid(), "STATUS=no instance");
 
+        // The first status describes instance 1.
         let first = &messages[0];
         assert!(first.starts_with("STATUS=instance 1 (pid "), "{first}");
         assert!(first.ends_with(", 0 restarts\n"), "{first}");
@@ -67,6 +68,8 @@ pub fn every_change_is_notified_to_service_manager() {
             .filter(|message| !message.starts_with("STATUS=instance 3"))
             .map(|message| event_of(message))
             .collect();
+
+        // Instance 1 is lost, instance 2 is warned and killed, and instance 3 stops.
         let expected = ["lost", "warned", "killed", "stopped"];
         assert_eq!(events, expected, "{messages:#?}");
         service.expect_instances(3);
@@ -82,7 +85,7 @@ pub fn ready_is_sent_once_after_the_first_start_and_stopping_after_the_last_exit
     assert_eq!(manager.receive_until(supervisor, "STATUS").len(), 1);
     assert_eq!(manager.receive(QUIET_PERIOD), None);
 
-    // The first sam_start makes the service ready.
+    // The first sam_start makes the service ready. "=1" would also match STOPPING=1 or RELOADING=1.
     signal(&first, SIGUSR1);
     assert_eq!(manager.receive_until(supervisor, "=1"), ["READY=1\n"]);
     service.wait_for_stdout("started");
@@ -118,6 +121,7 @@ pub fn reload_that_upgrades_the_program_ends_with_ready() {
     let (manager, service) = start_service(program);
     manager.receive_until(service.pid(), "READY=1");
 
+    // On SIGHUP (event A), the program calls sam_finalize, as it would before an upgrade.
     signal(service.pid(), SIGHUP);
     manager.receive_until(service.pid(), "RELOADING=1");
     manager.receive_until(service.pid(), "READY=1");
@@ -129,15 +133,19 @@ pub fn reload_that_upgrades_the_program_ends_with_ready() {
 pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
     let (manager, service) = start_service(signal_driven("hang"));
     let instance = service.wait_for_instance(1);
+
+    // SIGUSR1 makes the instance call sam_start.
     signal(&instance, SIGUSR1);
     manager.receive_until(service.pid(), "READY=1");
     service.wait_for_stdout("started");
 
+    // The instance survives SIGTERM. A status mentions the signal, but nothing else is sent.
     signal(service.pid(), SIGTERM);
     manager.receive_until(service.pid(), "SIGTERM");
     service.wait_for_stdout("SIGTERM");
     assert_eq!(manager.receive(QUIET_PERIOD), None);
 
+    // STOPPING=1 follows only when the instance has died.
     signal(&instance, SIGKILL);
     manager.receive_until(service.pid(), "STOPPING=1");
     let outcome = service.finish(TEST_TIMEOUT);
@@ -147,6 +155,7 @@ pub fn stopping_is_not_sent_while_the_program_survives_its_signal() {
 pub fn program_that_crashes_before_sam_start_is_never_ready() {
     let (manager, service) = start_service(signal_driven("stop"));
 
+    // SIGUSR2 makes the instance crash.
     signal(service.wait_for_instance(1), SIGUSR2);
 
     let outcome = service.finish(TEST_TIMEOUT);
@@ -155,8 +164,11 @@ pub fn program_that_crashes_before_sam_start_is_never_ready() {
 }
 
 pub fn sigabrt_of_the_watchdog_terminates_the_program_without_a_core_or_a_restart() {
+    // The instance receives SIGTERM instead of SIGABRT. The result is the same whether it then
+    // exits or hangs.
     for after_sigterm in ["stop", "hang"] {
         let (_manager, service) = start_service(signal_driven(after_sigterm).envs(&[WATCHDOG]));
+        // SIGUSR1 makes the instance call sam_start.
         signal(service.wait_for_instance(1), SIGUSR1);
         service.wait_for_stdout("started");
 
@@ -173,6 +185,7 @@ pub fn sigabrt_of_the_watchdog_terminates_the_program_without_a_core_or_a_restar
 /// Fails unless the instance receives the SIGABRT that `send_sigabrt` sends to the supervisor.
 fn assert_sigabrt_is_forwarded(program: Program, send_sigabrt: impl FnOnce(u32)) {
     let (_manager, service) = start_service(program);
+    // SIGUSR1 makes the instance call sam_start.
     signal(service.wait_for_instance(1), SIGUSR1);
     service.wait_for_stdout("started");
 
@@ -185,12 +198,14 @@ fn assert_sigabrt_is_forwarded(program: Program, send_sigabrt: impl FnOnce(u32))
 }
 
 pub fn sigabrt_of_another_process_or_without_watchdog_is_forwarded() {
+    // The signal is sent by a shell, which is not the supervisor's parent.
     let with_watchdog = signal_driven("stop").envs(&[WATCHDOG]);
     assert_sigabrt_is_forwarded(with_watchdog, |supervisor| {
         let kill = format!("kill -ABRT {supervisor}");
         output_of(&mut command_of(&["sh", "-c", &kill]));
     });
 
+    // The signal is sent by the parent, but no watchdog is enabled.
     let without_watchdog = signal_driven("stop");
     assert_sigabrt_is_forwarded(without_watchdog, |supervisor| signal(supervisor, SIGABRT));
 }
@@ -200,6 +215,8 @@ pub fn watchdog_notifications_stop_when_supervisor_is_stopped() {
     let settings = [("SAM_NOTIFY", "1"), ("WATCHDOG_USEC", "200000")];
     let program = supervised(0, &["hang"]).envs(&settings);
 
+    // The supervisor notifies every 100 ms, which is half the timeout. Ten notifications are nine
+    // such periods apart.
     let started_at = Instant::now();
     let (manager, service) = start_service(program);
     for _ in 0..10 {
@@ -207,7 +224,7 @@ pub fn watchdog_notifications_stop_when_supervisor_is_stopped() {
     }
     let elapsed = started_at.elapsed();
     assert!(
-        elapsed >= Duration::from_millis(900),
+        elapsed >= Duration::from_millis(9 * 100),
         "10 notifications within {elapsed:?}, expected one per 100 ms"
     );
 
@@ -234,6 +251,7 @@ pub fn nothing_is_notified_unless_the_variables_are_for_the_supervisor() {
     let disabled = notifications_with(&[("SAM_NOTIFY", "0")]);
     assert!(disabled.is_empty(), "{disabled:#?}");
 
+    // The watchdog is meant for process 1, so the supervisor sends no WATCHDOG=1.
     let foreign_watchdog = notifications_with(&[("SAM_NOTIFY", "1"), ("WATCHDOG_PID", "1")]);
     assert_only_status(&foreign_watchdog);
 }
@@ -243,6 +261,7 @@ pub fn busy_or_absent_service_manager_does_not_delay_supervisor() {
     let directory = Scratch::new("busy");
     let busy = Daemon::at(&directory.path("notify"));
 
+    // The first socket is never read, so it fills up. The others do not exist or are malformed.
     for socket in [&busy.name, "/nowhere/notify", "@nobody", "nonsense", ""] {
         let program = crash_loop(RESTARTS, "stop").envs(&[
             ("SAM_NOTIFY", "1"),

@@ -64,6 +64,8 @@ pub fn malformed_variable_is_named_on_stderr_unless_a_log_daemon_receives_it() {
     const MESSAGE: &str = "SAM_RESTART_LIMIT is \"5/60x\", expected N/TIME, such as 5/60";
 
     let cases = [
+        // Each case is a value of SAM_LOG, and whether a syslog daemon is listening. Only in the
+        // last case does a daemon receive the message.
         ("off", true),
         ("syslog", false),
         ("journal", false),
@@ -141,9 +143,11 @@ pub fn setuid_program_ignores_environment_settings() {
     require(&[Ability::OtherUser]);
     let directory = Scratch::new("setuid");
     let binary = build_initializer(&directory);
+    // An ordinary program refuses the malformed setting.
     let ordinary_result = exit_code_with_malformed_setting(&binary);
     assert_eq!(ordinary_result, Some(CS_ERR_INVALID_PARAM));
 
+    // A setuid program does not read it, so sam_initialize succeeds.
     chown(&binary, Some(NOBODY), Some(NOBODY)).unwrap();
     fs::set_permissions(&binary, Permissions::from_mode(libc::S_ISUID | 0o755)).unwrap();
 

@@ -16,7 +16,8 @@ const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, 
 
 pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
     // A child sends the signals once the first instance has exited. The second instance installs
-    // its handlers late, so a signal that was forwarded too early would kill it.
+    // its handlers late, so a signal that was forwarded too early would kill it. Signal 35 is a
+    // real-time signal, so both copies are queued, with the values 10 and 20.
     let program = Program::steps(&[
         "initialize 0; register",
         "start; \
@@ -28,7 +29,7 @@ pub fn signals_during_restart_delay_wait_for_the_next_sam_start() {
 
     let outcome = program.envs(&[("SAM_RESTART_DELAY", "3000")]).run();
 
-    // The order of different signals is unspecified.
+    // The order of different signals is unspecified, so sort what follows the two `instance` lines.
     let mut lines = outcome.stdout_lines();
     lines[2..].sort();
     let expected = ["instance 1", "instance 2", "USR1", "value 10", "value 20"];
@@ -47,11 +48,13 @@ fn start_in_restart_delay(delay: &str) -> Running {
 }
 
 pub fn termination_signal_ends_a_restart_delay_unless_the_program_ignores_it() {
+    // SIGTERM terminates the supervisor long before the delay is over.
     let running = start_in_restart_delay("600s");
     signal(running.pid(), SIGTERM);
     let outcome = running.finish(TEST_TIMEOUT);
     outcome.expect(KilledBy(SIGTERM), &["instance 1"]);
 
+    // A background program ignores SIGINT, so it is restarted after the delay.
     let running = start_in_restart_delay("2s");
     signal(running.pid(), SIGINT);
     let outcome = running.finish(TEST_TIMEOUT);
@@ -95,6 +98,7 @@ pub fn termination_signal_that_the_program_survives_is_logged_and_shown_by_sam_s
 }
 
 pub fn sigterm_reaches_the_instance_once_unless_forwarding_is_off() {
+    // The instance sleeps after the first SIGTERM, so that a duplicate would show in the output.
     let script = "on TERM { say SIGTERM; set A }; initialize 0; register; start; sleep 1500; pid; \
                   await A; sleep 1000; exit 3";
     let forwarding = Program::steps(&[script]);
@@ -143,13 +147,13 @@ pub fn kill_that_is_refused_is_logged_once() {
 /// Runs a program that forks a child before `sam_register`, and whose first instance leaves a child
 /// and an orphan. Only SIGKILL terminates these three.
 ///
-/// The second instance exits when the supervisor has `children` children, including itself.
+/// The second instance exits when the supervisor has `child_count` children, including itself.
 /// Returns the number of processes that outlive the program.
-fn count_survivors(settings: &[(&str, &str)], children: usize) -> usize {
+fn count_survivors(settings: &[(&str, &str)], child_count: usize) -> usize {
     let program = Program::steps(&[
         "ignore TERM; fork sleep; initialize 0; register; start",
         "fork sleep; fork fork sleep; wait; exit 1",
-        &format!("children {children}; stop"),
+        &format!("children {child_count}; stop"),
     ]);
 
     let outcome = program.envs(settings).envs(&[("SAM_LOG", "off")]).run();
@@ -159,14 +163,18 @@ fn count_survivors(settings: &[(&str, &str)], children: usize) -> usize {
 }
 
 pub fn kill_group_kills_leftover_processes_before_next_instance() {
-    // Only the child from before sam_register survives.
+    // Only the early child, which was forked before sam_register, survives.
     let kill_group = [("SAM_KILL_GROUP", "1"), ("SAM_STANDBY", "0")];
-    assert_eq!(count_survivors(&kill_group, 2), 1);
+    let children = ["early child", "instance"];
+    assert_eq!(count_survivors(&kill_group, children.len()), 1);
 
     // A spare is a further child of the supervisor, but not a leftover.
     let with_spare = [("SAM_KILL_GROUP", "1"), ("SAM_STANDBY", "1")];
-    assert_eq!(count_survivors(&with_spare, 3), 1);
+    let children = ["early child", "instance", "spare"];
+    assert_eq!(count_survivors(&with_spare, children.len()), 1);
 
+    // Without the setting, the two processes that the first instance left survive too.
     let no_kill_group = [("SAM_KILL_GROUP", "0"), ("SAM_STANDBY", "0")];
-    assert_eq!(count_survivors(&no_kill_group, 4), 3);
+    let children = ["early child", "instance", "leftover child", "orphan"];
+    assert_eq!(count_survivors(&no_kill_group, children.len()), 3);
 }

@@ -36,6 +36,7 @@ fn assert_entry_is_complete(entry: &Value, program: &Running) {
     assert!(uptime_ms >= age_ms, "{entry}");
 
     let instance_pid: u32 = program.wait_for_instance(1).parse().unwrap();
+    // The values that depend on the host or on the time are copied from the entry itself.
     let expected = json!({
         "program": "steps",
         "supervisor": program.pid(),
@@ -114,6 +115,8 @@ fn assert_shown_as(program: Program, expected: Value) -> Value {
 }
 
 pub fn restarts_and_last_exit_are_shown() {
+    // The last exit was a crash: instance 2 killed itself. Without an interval, there is no
+    // deadline.
     let restarted_twice = supervised(0, &["exit 3", "raise KILL", "hang"]);
     let expected = json!({
         "state": "running",
@@ -132,12 +135,14 @@ pub fn restarts_and_last_exit_are_shown() {
     });
     assert_shown_as(restarted_twice, expected);
 
+    // The last exit was a hang, for which the supervisor killed instance 1.
     let hangs_once = supervised(200, &["hang", "beat; sleep"]);
     let expected = json!({"last_end": {"reason": "silent", "signal": "SIGKILL"}});
     assert_shown_as(hangs_once, expected);
 }
 
 pub fn program_with_three_recent_restarts_is_shown_as_failing() {
+    // Three instances fail, and the fourth calls sam_start.
     let running_again = supervised(0, &["exit 3", "exit 3", "exit 3", "hang"]);
     let expected = json!({
         "state": "running",
@@ -148,6 +153,7 @@ pub fn program_with_three_recent_restarts_is_shown_as_failing() {
     });
     assert_shown_as(running_again, expected);
 
+    // Three instances fail, and the fourth hangs before sam_start.
     let not_started_again = Program::steps(&["initialize 0; register; at 4 hang; start; exit 3"]);
     let expected = json!({"state": "registered", "failing": true, "well": false, "restarts": 3});
     assert_shown_as(not_started_again, expected);
@@ -164,14 +170,17 @@ pub fn warned_or_terminating_program_is_shown_as_unhealthy() {
 
 pub fn time_left_in_hang_grace_or_restart_delay_is_shown() {
     let day = DAY_MS.to_string();
+    // The lower bound leaves 400 s for the test itself, which is ample on a busy host.
     let almost_a_day = DAY_MS - 400_000..=DAY_MS;
 
+    // The instance ignores its hang signal, and has a day until SIGKILL.
     let in_grace = supervised(200, &["ignore ABRT; hang"])
         .envs(&[("SAM_HANG_SIGNAL", "ABRT"), ("SAM_HANG_GRACE", &day)]);
     let entry = assert_shown_as(in_grace, json!({"state": "being killed", "well": false}));
     let left_ms = number(&entry, "time_left_ms");
     assert!(almost_a_day.contains(&left_ms), "{entry}");
 
+    // The instance has exited, and the restart is a day away.
     let delayed = supervised(200, &["exit 3"]).envs(&[("SAM_RESTART_DELAY", &day)]);
     let expected =
         json!({"state": "delayed", "well": false, "pid": null, "heartbeat_age_ms": null});
@@ -184,6 +193,7 @@ pub fn program_whose_supervisor_is_stopped_is_not_watched() {
     let running = supervised(1500, &["beat; sleep"]).start();
     let shown = wait_for_state(&running, "running");
 
+    // Stop the instance too, so that it misses a deadline that the supervisor cannot enforce.
     signal(running.pid(), SIGSTOP);
     signal(&shown.entry["pid"], SIGSTOP);
 
@@ -193,6 +203,7 @@ pub fn program_whose_supervisor_is_stopped_is_not_watched() {
 }
 
 pub fn pid_under_sam_run_is_that_of_the_program() {
+    // With or without a health check command, the pid must be that of sleep(1), not of sam-run.
     for options in [vec![], vec!["--check", "true"]] {
         let mut sam_run = command_of(&[prefix().join("bin/sam-run")]);
         sam_run.args(options).args(["sleep", "1000"]);
@@ -219,6 +230,7 @@ pub fn times_of_a_program_in_a_time_namespace_are_converted() {
     let entry = wait_for_members(&name, restarted).entry;
     let elapsed_ms = started_at.elapsed().as_millis() as u64;
 
+    // No time may exceed the duration of the test, as it would with the offsets of the namespace.
     let details = format!("after {elapsed_ms} ms: {entry}");
     assert!(
         number(&entry, "heartbeat_age_ms") <= elapsed_ms,
@@ -226,6 +238,7 @@ pub fn times_of_a_program_in_a_time_namespace_are_converted() {
     );
     assert!(number(&entry, "uptime_ms") <= elapsed_ms, "{details}");
     let left_ms = number(&entry, "time_left_ms");
+    // Rounding may lose a millisecond.
     let expected_left_ms = DAY_MS - 1 - elapsed_ms..=DAY_MS;
     assert!(expected_left_ms.contains(&left_ms), "{details}");
 }
@@ -292,6 +305,8 @@ pub fn heartbeat_age_follows_heartbeats() {
     thread::sleep(Duration::from_millis(PAUSE_MS));
     let second = heartbeat_age_ms(&silent);
     let elapsed_ms = started_at.elapsed().as_millis() as u64;
+
+    // The age has grown by at least the pause, and by at most the elapsed time, rounded up.
     assert!(
         (first + PAUSE_MS..=first + elapsed_ms + 1).contains(&second),
         "the age went from {first} to {second} ms within {elapsed_ms} ms"
@@ -302,6 +317,8 @@ pub fn heartbeat_age_follows_heartbeats() {
 }
 
 pub fn adopted_process_is_shown_with_its_control_page() {
+    // The instance forks and exits (`go_on`). Its child sends a heartbeat, so the supervisor adopts
+    // the child. The child exits with 6 on SIGTERM.
     let script = "on TERM set A; initialize 0; register; start; go_on; orphan; heartbeat; pid; \
                   await A; exit 6";
     let running = Program::steps(&[script]).start();

@@ -44,10 +44,13 @@ fn was_killed_in_time(outcome: &Outcome) -> bool {
 }
 
 fn hang_after_garbage_on_page_is_killed_in_time() {
+    // `future N` is a time one hour ahead, with N in the two bits that hold its flags.
     let patterns = [
         "zeros", "ones", "random", "future 0", "future 1", "future 2", "future 3",
     ];
 
+    // After the garbage, the instance starts health checking afresh, so its silence must be
+    // noticed.
     let mut outcomes = map_in_parallel(patterns, |pattern| {
         run_with_garbage(pattern, "any stop; try start")
     });
@@ -62,6 +65,7 @@ fn hang_after_garbage_on_page_is_killed_in_time() {
 }
 
 fn garbage_on_page_neither_occupies_supervisor_nor_extends_a_deadline() {
+    // `future N` is a time one hour ahead, with N in the two bits that hold its flags.
     let patterns = [
         "ones", "random", "future 0", "future 1", "future 2", "future 3",
     ];
@@ -109,6 +113,7 @@ fn run_out_of_memory(arguments: &str) -> String {
 }
 
 fn failing_allocator_kills_neither_program_nor_supervisor() {
+    // Each number is how many allocations succeed before all further ones fail.
     for allocations in [0, 1, 2, 3, 5, 10, 20, 40] {
         let result = run_out_of_memory(&format!("heap {allocations}"));
 
@@ -118,6 +123,8 @@ fn failing_allocator_kills_neither_program_nor_supervisor() {
 }
 
 fn full_address_space_kills_neither_program_nor_supervisor() {
+    // Each number is how much the address space may still grow. Every run must exit normally, but
+    // only the two extremes have a definite result.
     let free_kib = [0, 16, 64, 128, 256, 1024, 16384];
 
     let results = free_kib.map(|kib| run_out_of_memory(&format!("space {kib}")));

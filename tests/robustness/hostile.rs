@@ -50,7 +50,7 @@ fn assert_supervisor_was_mostly_idle(outcome: &Outcome) {
     let cpu_ms = outcome.noted_number("processor");
     let lifetime_ms = outcome.lifetime.as_millis() as i64;
     assert!(
-        cpu_ms * 20 < lifetime_ms,
+        cpu_ms * 100 < lifetime_ms * 5,
         "the supervisor used {cpu_ms} ms of CPU time in {lifetime_ms} ms: {outcome}"
     );
 }
@@ -100,8 +100,9 @@ fn instance_as_nobody_reaches_no_other_page_of_its_supervisor() {
 }
 
 fn process_left_by_an_instance_cannot_send_heartbeats_for_a_hung_successor() {
-    // The first instance leaves a child that forges heartbeats. The child waits for a signal from
-    // the second instance, by which time the supervisor is done with the first one's page.
+    // The first instance leaves a child that forges heartbeats for 12 s, or eight intervals. The
+    // child first waits for a signal from the second instance, by which time the supervisor is done
+    // with the first one's page.
     let program = Program::steps(&[
         "on USR1 set G; initialize 1500; register",
         "start; fork { await G; repeat 600 { scribble now; sleep 20 } }; raise KILL",

@@ -86,11 +86,14 @@ impl Soak {
 
 /// Disables core files, and allows enough descriptors for this many slots.
 fn set_resource_limits(slots: u64) {
+    const DESCRIPTORS_PER_SLOT: u64 = 8;
+    const OTHER_DESCRIPTORS: u64 = 256;
+
     setrlimit(Resource::RLIMIT_CORE, 0, 0).expect("set RLIMIT_CORE to 0");
 
     // Each slot needs pipes and files in /proc, but a login session starts with a limit of 1024
     // (systemd-system.conf(5)).
-    let needed = (8 * slots + 256) as libc::rlim_t;
+    let needed = (DESCRIPTORS_PER_SLOT * slots + OTHER_DESCRIPTORS) as libc::rlim_t;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("read RLIMIT_NOFILE");
     setrlimit(Resource::RLIMIT_NOFILE, needed.clamp(soft, hard), hard).expect("set RLIMIT_NOFILE");
 }

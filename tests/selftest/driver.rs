@@ -47,6 +47,7 @@ fn program_that_only_sleeps_is_stuck_and_one_that_runs_is_not() {
     // The wait was cut short, well before TEST_TIMEOUT.
     assert!(outcome.lifetime < Duration::from_secs(50), "{outcome}");
 
+    // This script outlasts the 4 s after which a program counts as stuck, but it keeps waking up.
     let outcome = start("for i in $(seq 30); do sleep 0.2; done; echo done").finish_when_stuck();
     assert!(outcome.is(Status::Exit(0), &["done"]), "{outcome}");
 }

@@ -97,6 +97,7 @@ fn stall_of_instance_alone_is_a_failure() {
     stall_instance(&supervisor);
     signal(supervisor, SIGTERM);
 
+    // The canaries kept running, so the failure counts and the test is not repeated.
     assert_result(inner, FAILED, 0);
 }
 
@@ -112,12 +113,14 @@ fn assert_stall_repeats_the_test(find_canaries: fn(&Running) -> u32) {
     signal(canaries, SIGCONT);
     signal(supervisor, SIGTERM);
 
+    // The second attempt is not disturbed.
     let second_supervisor = next_line_with(&mut inner, "supervisor ");
     signal(second_supervisor, SIGTERM);
     assert_result(inner, PASSED, 1);
 }
 
 fn stall_of_the_session_repeats_the_test() {
+    // The inner test program itself runs the canaries of its session.
     assert_stall_repeats_the_test(Running::pid);
 }
 
@@ -127,9 +130,11 @@ fn stall_of_another_session_repeats_the_test() {
 }
 
 fn fault_is_reported_even_if_the_host_always_stalls() {
+    // The runner gives up after this many attempts.
     const ATTEMPTS: usize = 4;
     let mut inner = start_inner_test("faulty");
 
+    // During every attempt, stop the inner test for longer than it allows.
     for _ in 0..ATTEMPTS {
         next_line_with(&mut inner, "attempt");
         signal(inner.pid(), SIGSTOP);
@@ -137,6 +142,7 @@ fn fault_is_reported_even_if_the_host_always_stalls() {
         signal(inner.pid(), SIGCONT);
     }
 
+    // Every attempt but the first is a repetition.
     assert_result(inner, FAILED, ATTEMPTS - 1);
 }
 

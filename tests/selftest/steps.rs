@@ -35,6 +35,7 @@ fn mistake_is_rejected_before_any_script_runs() {
     ];
 
     for (script, problem) in mistakes {
+        // The mistake is in the last script. The first would print `ran` if it were executed.
         let outcome = Program::steps(&["say ran", "", script]).run();
 
         let lines = outcome.stdout_lines();
@@ -48,6 +49,7 @@ fn mistake_is_rejected_before_any_script_runs() {
 fn mistake_on_standard_input_is_rejected() {
     let too_long = "x".repeat(200);
 
+    // A line must be spelt correctly, hold a single statement, and fit into the input buffer.
     for line in ["kill supervsor KILL", "say one; say two", &too_long] {
         let mut command = Program::steps(&[]).command(Library::LibsamRs);
         command.stdin(Stdio::piped());

@@ -37,9 +37,10 @@ fn assert_all_lines_accounted_for(
     already_read: Vec<String>,
     remaining: impl Iterator<Item = String>,
 ) {
-    let restarts = RESTARTS + 1;
-    signal(running.wait_for_instance(restarts), SIGKILL);
-    let last_line = format!("restarted as instance {} ", restarts + 1);
+    // Kill the running instance, whose id is one more than the number of restarts so far.
+    let running_instance = RESTARTS + 1;
+    signal(running.wait_for_instance(running_instance), SIGKILL);
+    let last_line = format!("restarted as instance {} ", running_instance + 1);
     let lines = lines_until(already_read.into_iter().chain(remaining), &last_line);
 
     let mut received = 0;
@@ -53,8 +54,8 @@ fn assert_all_lines_accounted_for(
     }
 
     assert!(lost > 0, "the log reports no lost line: {lines:#?}");
-    // The additional line is `started`.
-    let logged = 1 + LINES_PER_RESTART * restarts;
+    // The supervisor has logged `started`, the earlier restarts, and the one caused above.
+    let logged = 1 + LINES_PER_RESTART * (RESTARTS + 1);
     assert_eq!(received + lost, logged, "{lines:#?}");
 }
 
@@ -62,6 +63,7 @@ pub fn full_syslog_socket_does_not_delay_supervisor() {
     let root = Scratch::new("full");
     let syslog = syslog_in(&root);
 
+    // Nobody reads the socket yet, so it fills up. The program must still reach its last instance.
     let running = chrooted(&root, crash_loop(RESTARTS, "hang")).start();
     running.wait_for_instance(RESTARTS + 1);
 
@@ -75,11 +77,13 @@ pub fn full_syslog_stream_does_not_delay_supervisor() {
     const BYTES_PER_LINE: usize = 512;
     let root = Scratch::new("stream-full");
     let syslog = UnixListener::bind(path_in(&root, "/dev/log")).unwrap();
+
+    // Restart often enough to overflow the send buffer, while nobody reads the socket.
     let restarts = getsockopt(&syslog, sockopt::SndBuf).unwrap() / BYTES_PER_LINE;
 
     chrooted(&root, crash_loop(restarts, "stop")).expect_instances(restarts + 1);
 
-    // The stream must really have been full.
+    // The stream must really have been full: some records arrived, but not all.
     let received = records(&accept(&syslog)).count();
     assert!(
         (1..LINES_PER_RESTART * restarts).contains(&received),
@@ -118,10 +122,12 @@ pub fn full_stderr_does_not_delay_supervisor() {
         let mut stderr = File::from(writer);
         let filler_bytes = fill(&mut stderr);
 
+        // The program must reach its last instance although standard error is full.
         let running = crash_loop(RESTARTS, "hang").start_with_stderr(&stderr);
         running.wait_for_instance(RESTARTS + 1);
 
-        // The supervisor can log again only after its log writer has passed on some lines.
+        // Discard the filler, and read ten lines of the log to make room: the supervisor can log
+        // again only after its log writer has passed on some lines.
         reader.read_exact(&mut vec![0; filler_bytes]).unwrap();
         let mut lines = lines_with_timeout(reader);
         let already_read = lines.by_ref().take(10).collect();
@@ -129,6 +135,9 @@ pub fn full_stderr_does_not_delay_supervisor() {
     }
 }
 
+/// Instance 1 of `c-tests/hold_log.c` hangs in the kernel while it holds the lock of the pipe that
+/// is standard error. A supervisor that wrote to the pipe itself would block, and never start
+/// instance 2.
 pub fn instance_that_holds_the_pipe_of_stderr_is_killed_and_restarted() {
     Program::named("hold_log").expect_instances(2);
 }

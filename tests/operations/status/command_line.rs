@@ -116,6 +116,7 @@ pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
     require(&[Ability::Terminal]);
     let running = start_idle(&[("SAM_NAME", "a-daemon-with-quite-a-long-name")]);
 
+    // With NO_COLOR=1, the table has no escape sequences. A narrow terminal loses a column.
     for (columns, has_room_for_policy) in [(60, false), (200, true)] {
         let table = table_on_terminal(&running, columns, "1");
 
@@ -129,6 +130,7 @@ pub fn table_fits_the_terminal_and_has_colors_unless_no_color_is_set() {
         assert!(!table.contains('\x1b'), "{table:?}");
     }
 
+    // An empty NO_COLOR counts as unset.
     let colored = table_on_terminal(&running, 80, "");
     assert!(colored.contains(GREEN_RUNNING), "{colored:?}");
 }
@@ -141,18 +143,20 @@ pub fn exit_code_distinguishes_an_error_from_an_absent_program() {
     assert_eq!(output.exit_code, NOT_FOUND, "{output:?}");
     assert!(output.stderr.contains("is the spare"), "{output:?}");
 
+    // A running program is found, and an unknown option is an error.
     let running = start_idle(&[]);
     let supervisor = running.pid().to_string();
     assert_eq!(sam_status(&[&supervisor]).exit_code, HEALTHY);
     assert_eq!(sam_status(&["--nonsense"]).exit_code, ERROR);
 
-    // The output cannot be written.
+    // It is also an error if the output cannot be written.
     let full_device = File::options().write(true).open("/dev/full").unwrap();
     let mut command = Command::new(sam_status_path());
     command.arg(&supervisor);
     command.stdout(full_device).stderr(Stdio::null());
     assert_eq!(command.status().unwrap().code(), Some(ERROR));
 
+    // A program that has been killed is absent.
     drop(running);
     assert_eq!(sam_status(&[&supervisor]).exit_code, NOT_FOUND);
 }

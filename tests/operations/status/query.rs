@@ -29,7 +29,8 @@ pub fn sam_status(arguments: &[&str]) -> Output {
     let mut command = Command::new(sam_status_path());
     let output = command.args(arguments).output().unwrap();
 
-    // A test that runs at the same time may start processes with too many descriptors.
+    // Drop the warning about processes with too many descriptors, which a test that runs at the
+    // same time may cause.
     let stderr = String::from_utf8(output.stderr)
         .unwrap()
         .split_inclusive('\n')
@@ -56,10 +57,12 @@ pub struct Listing {
 pub fn list(names: &[&str]) -> Listing {
     let output = sam_status(&[&["--json"], names].concat());
 
-    // A test that runs at the same time may make its status page unreadable.
-    let mut messages = output.stderr.lines();
-    let complained = messages.any(|line| !line.contains("whose status this version cannot read"));
-    assert_eq!(complained, output.exit_code == NOT_FOUND, "{output:?}");
+    // Ignore the message about an unreadable status page, which a test that runs at the same time
+    // may cause.
+    let mut messages: Vec<&str> = output.stderr.lines().collect();
+    messages.retain(|line| !line.contains("whose status this version cannot read"));
+    let has_message = !messages.is_empty();
+    assert_eq!(has_message, output.exit_code == NOT_FOUND, "{output:?}");
 
     let entries = serde_json::from_str(&output.stdout);
     Listing {

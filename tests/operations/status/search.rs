@@ -34,8 +34,8 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
 
     // These 60 processes have higher pids than the program. With 10 ms for each openat(2), each
     // takes 50 ms, so the search continues for 3 s after it has seen the program.
-    let others = Program::named("many_files 60 3").start();
-    others.wait_for_stdout("ready");
+    let later_processes = Program::named("many_files 60 3").start();
+    later_processes.wait_for_stdout("ready");
     let mut slow_search = command_of(&["strace", "-f", "-qq", "-o", "/dev/null"]);
     slow_search
         .args(["-e", "inject=openat:delay_enter=10000"])
@@ -46,6 +46,7 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     let output = slow_search.output().unwrap();
     let elapsed = started_at.elapsed();
 
+    // The search outlasted the interval of 500 ms by far, yet the program is not shown as late.
     assert!(elapsed > Duration::from_secs(3), "{elapsed:?} {output:?}");
     let entries: Value = serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|error| panic!("{error}: {output:?}"));
@@ -88,7 +89,8 @@ pub fn page_of_another_version_is_read_as_far_as_it_is_known() {
     page.read_exact_at(&mut original, 0).unwrap();
     let original = String::from_utf8(original).unwrap();
 
-    // Without an optional key, only that member is missing.
+    // Each new name is unknown to sam-status and as long as the old one, so the page keeps its
+    // size. Without an optional key, only that member is missing.
     rename_key(&page, &original, "policy", "future");
     let listing = list(&[&supervisor]);
     let expected = json!({"state": "running", "policy": null});
@@ -141,10 +143,15 @@ pub fn programs_that_start_and_exit_during_listing_cause_no_error() {
     let crashing = supervised(0, &["exit 3"]).envs(&settings);
     let _crash_loops: Vec<Running> = (0..4).map(|_| crashing.start()).collect();
 
+    // The four crash loops keep replacing their instances, and each round also starts and kills a
+    // whole program. The many rounds make it likely that a process vanishes during a listing.
     for _ in 0..60 {
         let listing = list(&["steps"]);
-        let is_no_error = [HEALTHY, UNHEALTHY, NOT_FOUND].contains(&listing.exit_code);
-        assert!(is_no_error, "{listing:#?}");
+        let normal_exit_codes = [HEALTHY, UNHEALTHY, NOT_FOUND];
+        assert!(
+            normal_exit_codes.contains(&listing.exit_code),
+            "{listing:#?}"
+        );
 
         let short_lived = supervised(0, &["hang"]).start();
         drop(short_lived);

@@ -64,6 +64,7 @@ fn last_restart(traces: &[Trace]) -> &[String] {
         .iter()
         .max_by_key(|trace| trace.split(is_fork).count())
         .expect("a trace");
+    // Counting from the end, part 0 follows the last fork, and part 1 precedes it.
     supervisor.rsplit(is_fork).nth(1).expect("a fork")
 }
 
@@ -71,6 +72,7 @@ pub fn restart_heartbeat_and_store_make_few_system_calls() {
     require(&[Ability::Tracing]);
 
     let traces = strace::record("calls", |options| {
+        // The program is restarted 4 times, and then sends 1000 heartbeats.
         let program = Program::named("counts sam 4 1000")
             .wrapped_by(&[&["strace"], options].concat())
             .envs(&[("SAM_LOG", "off")]);
@@ -166,11 +168,14 @@ pub fn supervisor_is_found_among_processes_with_too_many_descriptors() {
     many_files.wait_for_stdout("ready");
     let many_fake_pages = Program::named("many_files 100 9000 pages").start();
     many_fake_pages.wait_for_stdout("ready");
+
+    // The supervisor itself has more descriptors than are examined for every process.
     let with_150_descriptors = ["c-tests/many_files", "1", "150"];
     let program = Program::steps(&[IDLE]).wrapped_by(&with_150_descriptors);
     let running = program.start();
     running.wait_for_instance(1);
 
+    // Run sam-status, and let strace count its calls.
     let directory = Scratch::new("looks-of-sam-status");
     let summary_path = directory.path("summary");
     let output = Command::new("strace")

@@ -36,6 +36,7 @@ impl CrashLoop {
         let programs: Vec<Running> = (0..PROGRAMS).map(|_| program.start()).collect();
 
         for running in programs {
+            // The time limit is generous, and grows with the number of restarts.
             let outcome = running.finish(10 * TEST_TIMEOUT + Duration::from_secs(seconds));
             assert!(outcome.is(Exit(0), &[]), "{outcome}");
         }
@@ -55,6 +56,8 @@ pub fn no_restart_is_lost() {
 pub fn no_death_in_a_store_tears_data() {
     let crash_loop = CrashLoop {
         restarts_per_soak_second: 200,
+        // Each instance checks the 128 KiB of data, and then dies within 400 µs while it keeps
+        // storing.
         setup: "fill 131072",
         check: "whole",
         crash: "die_within 400; repeat 1000000 fill 131072",

@@ -173,6 +173,7 @@ impl Supervised {
     /// Makes the instance store data in a loop, and die at a random moment.
     fn die_during_store(&mut self, random: &mut Random) {
         let size = random.pick(&DATA_SIZES);
+        // `die_within` kills the instance within 400 µs, long before the loop could finish.
         let store_forever = format!("repeat 1000000 fill {size}");
         self.send(&format!("any {{ die_within 400; {store_forever} }}"));
 
@@ -187,7 +188,8 @@ impl Supervised {
         self.send("{ unhealthy }");
         let warned_ms = self.expect_report("warned", SIGUSR2 as i32).at_ms;
 
-        // The interval counts from the failed check, which precedes the delivery of the warning.
+        // The interval counts from the failed check, which precedes the delivery of the warning. So
+        // the kill may follow the warning by as little as half an interval.
         self.expect_kill(warned_ms, self.interval_ms / 2);
         tally::record("failed health checks");
     }
@@ -199,6 +201,7 @@ impl Supervised {
         let silent_ms = self.execute("silence").at_ms;
         let warned_ms = self.expect_report("warned", SIGUSR2 as i32).at_ms;
 
+        // The warning is due one interval after the last heartbeat, and SIGKILL after two.
         let earliest_ms = self.shortest_silence_ms(1);
         assert_in_time(
             "warning",
@@ -249,6 +252,7 @@ impl Supervised {
         self.expect_forwarding(SIGTERM);
         self.will_restart = false;
 
+        // 77 stands for any exit code other than 0.
         let status = random.pick(&[Exit(0), Exit(77), KilledBy(SIGTERM), KilledBy(SIGKILL)]);
         self.terminate_with(status);
         tally::record("exits after SIGTERM to the supervisor");
@@ -263,6 +267,7 @@ impl Supervised {
         self.expect_report("got", SIGTERM as i32);
         self.execute_expecting("heartbeat", CS_ERR_LIBRARY);
 
+        // The expected status is that of the killed supervisor, not that of the instance.
         self.send("exit 0");
         self.expect_restart_or_exit(KilledBy(SIGKILL));
         tally::record("supervisors killed");
@@ -271,6 +276,7 @@ impl Supervised {
     /// Calls `sam_finalize`, after which no exit of the instance leads to a restart.
     fn finalize(&mut self, random: &mut Random) {
         self.end_health_checking("finalize");
+        // 78 stands for any exit code other than 0.
         self.terminate_with(random.pick(&[Exit(0), Exit(78), KilledBy(SIGSEGV)]));
         tally::record("finalized");
     }

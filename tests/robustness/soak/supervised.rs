@@ -38,6 +38,7 @@ pub struct Instance {
 impl Supervised {
     /// Starts a program with a random interval and policy, and waits for its first instance.
     pub fn start(random: &mut Random) -> Supervised {
+        // The interval is between 2 s and 3 s, and three in four programs are restarted.
         let interval_ms = 2000 + random.below(1000);
         let policy = random.pick_weighted(&[(QUIT, 1), (RESTART, 3)]);
 
@@ -186,17 +187,18 @@ impl Supervised {
     /// Checks that the supervisor's children are the instance, the log writer and possibly a spare.
     fn check_children(&self) -> Result<(), String> {
         let has_spare = self.will_restart && config::spares_are_enabled();
-        let expected_count = if has_spare { 3 } else { 2 };
+        let instance_and_log_writer = 2;
+        let expected_count = instance_and_log_writer + usize::from(has_spare);
         let instance = self.instance.pid;
 
         let children = Process::of(self.supervisor()).children();
         let all_alive = children.iter().all(|child| Process::of(child).is_alive());
-        if children.len() != expected_count || !children.contains(&instance) || !all_alive {
-            return Err(format!(
-                "children are {children:?}, expected {expected_count} live ones with {instance}"
-            ));
+        if children.len() == expected_count && children.contains(&instance) && all_alive {
+            return Ok(());
         }
-        Ok(())
+        Err(format!(
+            "children are {children:?}, expected {expected_count} live ones with {instance}"
+        ))
     }
 
     fn check_for_leaks(&mut self) -> Result<(), String> {
@@ -208,7 +210,8 @@ impl Supervised {
         self.instance_descriptors
             .compare("the instance's descriptors", snapshot)?;
 
-        // The first restarts may allocate memory, which the supervisor keeps for later ones.
+        // Compare the mappings only from instance 3 on. The first restarts may allocate memory,
+        // which the supervisor keeps for later ones.
         if self.instance.id > 2 {
             let snapshot = resources::mappings(self.supervisor());
             self.supervisor_mappings
