@@ -1,7 +1,17 @@
-//! Tests of single decisions, and a search of every sequence of events up to a length.
+//! Tests of the agent's state machine.
+//!
+//! Most modules test single decisions with their exact times, and are named after the file that
+//! makes those decisions. `search` tries every sequence of events up to a given length.
 
-mod decisions;
+mod deadlines;
+mod exit;
+mod fixtures;
+mod health;
+mod notifications;
+mod quit;
 mod search;
+mod signals;
+mod silence;
 
 use std::time::Duration;
 

@@ -1,0 +1,109 @@
+//! Tests of whether an exit is final, and of the time that leftover processes get.
+
+use libsam::engine::process::ExitStatus;
+
+use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS, TERM};
+use super::ms;
+use crate::message::Notification::{Trigger, Watchdog};
+use crate::state::Effect::{ExplainHowToStop, Heartbeat, Stop};
+use crate::state::{Event, Reason};
+
+#[test]
+fn clean_exit_is_not_final_by_default() {
+    assert_eq!(Program::first("").exits(0, SUCCESS), [ExplainHowToStop]);
+}
+
+fn program_restarted_on_failure() -> Program {
+    Program::first("--restart on-failure --watchdog")
+}
+
+#[test]
+fn only_a_clean_exit_is_final_with_restart_on_failure() {
+    // Unless the effects include `Stop`, the supervisor restarts the program.
+    assert_eq!(program_restarted_on_failure().exits(0, CRASH), []);
+    assert_eq!(program_restarted_on_failure().exits(0, SUCCESS), [Stop]);
+}
+
+#[test]
+fn clean_exit_after_a_warning_is_a_failure() {
+    let mut program = program_restarted_on_failure();
+    program.handle(0, Event::Warned);
+
+    // There is no `Stop`, so the supervisor restarts the program.
+    assert_eq!(program.exits(0, SUCCESS), []);
+    assert!(program.report.was_silent);
+}
+
+#[test]
+fn clean_exit_after_watchdog_trigger_is_a_failure() {
+    let mut program = program_restarted_on_failure();
+    program.notifies(0, Trigger);
+
+    // There is no `Stop`, so the supervisor restarts the program.
+    assert_eq!(program.exits(0, SUCCESS), []);
+    assert!(program.report.was_unhealthy);
+}
+
+#[test]
+fn clean_exit_soon_after_a_sigterm_warning_is_a_failure_despite_heartbeats() {
+    for (arguments, exit_ms, is_final) in [
+        // SIGTERM, the default warning signal, explains an exit within the time for a shutdown.
+        ("", SHUTDOWN_MS, false),
+        ("", SHUTDOWN_MS + 1, true),
+        // SIGUSR1 does not ask for a shutdown, so even a prompt exit is the program's own choice.
+        ("--warn-signal USR1", 1000, true),
+    ] {
+        let mut program = Program::first(&format!("--restart on-failure --watchdog {arguments}"));
+        program.handle(0, Event::Warned);
+        program.notifies(500, Watchdog);
+
+        let effects = program.exits(exit_ms, SUCCESS);
+
+        assert_eq!(effects == [Stop], is_final);
+        assert_eq!(program.report.was_silent, !is_final);
+    }
+}
+
+#[test]
+fn listed_exit_code_is_final_unless_it_answers_a_warning() {
+    let mut program = Program::first("--watchdog --no-restart-on 78,143");
+
+    // A listed code stops supervision. Any other code has no effect, so a restart follows.
+    assert_eq!(program.clone().exits(0, ExitStatus::Exited(78)), [Stop]);
+    assert_eq!(program.clone().exits(0, ExitStatus::Exited(1)), []);
+
+    // 143 is listed too, but here it is the response to the warning's SIGTERM (128 + 15). A
+    // heartbeat in between does not change that.
+    program.handle(0, Event::Warned);
+    program.notifies(1, Watchdog);
+    assert_eq!(program.exits(2, ExitStatus::Exited(143)), []);
+}
+
+#[test]
+fn leftovers_of_a_crash_get_one_second_which_does_not_count_as_silence() {
+    let mut program = Program::first("--watchdog -i 100ms");
+
+    let exit_ms = 1000;
+    program.exits(exit_ms, CRASH);
+
+    // The agent sends substitute heartbeats during the cleanup.
+    assert_eq!(
+        program.excuse(exit_ms),
+        Some((Reason::Cleanup, ms(exit_ms + 1000)))
+    );
+    assert_eq!(program.handle(exit_ms, Event::Tick), [Heartbeat]);
+
+    // A stop request during the cleanup still prevents the restart.
+    assert_eq!(program.handle(exit_ms + 1, TERM), [Stop]);
+}
+
+#[test]
+fn leftovers_of_a_requested_stop_get_five_seconds() {
+    let mut program = Program::first("");
+    program.handle(0, TERM);
+
+    let exit_ms = 1000;
+    program.exits(exit_ms, SUCCESS);
+
+    assert_eq!(program.state.cleanup_deadline(), Some(ms(exit_ms + 5000)));
+}
