@@ -78,6 +78,7 @@ impl Child {
             heir_failure: None,
         }
     }
+
     /// Returns a descriptor that becomes readable when the process exits. `None` if it has already:
     /// a traced process cannot be reaped before its debugger lets go, so polling would spin.
     pub fn exit_notifier(&self) -> Option<BorrowedFd<'_>> {
@@ -217,6 +218,7 @@ impl Children {
         self.fork(control_page, Role::Spare)
     }
 
+    /// Forks a process that uses `control_page`, and records it as the instance or the spare.
     fn fork(&mut self, mut control_page: SupervisorSide, role: Role) -> nix::Result<ForkResult> {
         let began = clock::now();
         let born = clock::since_boot();
@@ -323,12 +325,14 @@ impl Children {
         }
     }
 
+    /// Records the exit of the child `pid`. Returns an event if that child was the instance.
     fn note_exit(&mut self, pid: Pid, user: u32, status: ExitStatus) -> Option<Event> {
         self.left_alone.retain(|&other| other != pid);
         if self.killed_spare == Some(pid) {
             self.killed_spare = None;
         }
 
+        // The heir is a process that has claimed the place of the instance, as after daemon(3).
         let instance = self.instance.as_mut()?;
         let is_heir = instance.control_page.heir() == Some(pid.as_raw());
         if is_heir && instance.exited.is_some() && status != ExitStatus::Exited(0) {
@@ -348,7 +352,9 @@ impl Children {
     pub fn reaped_by_others(&mut self) -> impl Iterator<Item = Event> {
         let instance_event = match self.living().map(|instance| instance.process.pid) {
             Some(pid) if wait::is_reaped_by_another(pid) => {
-                self.note_exit(pid, 0, ExitStatus::Unknown)
+                // Only the search after an exit with 0 needs the user ID, which is not known here.
+                let unknown_user = 0;
+                self.note_exit(pid, unknown_user, ExitStatus::Unknown)
             }
             _ => None,
         };
@@ -360,9 +366,9 @@ impl Children {
         instance_event.into_iter().chain(spare_event)
     }
 
-    /// Looks among the orphans for the process that continues after daemon(3). `others` are the
-    /// children that are not orphans.
-    pub fn find_daemonized_child(&self, others: &[Pid]) -> DaemonizedChild {
+    /// Looks among the orphans for the process that continues after daemon(3). `known_children` are
+    /// those that are not orphans, such as the spare.
+    pub fn find_daemonized_child(&self, known_children: &[Pid]) -> DaemonizedChild {
         let Some(instance) = &self.instance else {
             return DaemonizedChild::None;
         };
@@ -394,8 +400,8 @@ impl Children {
             exited_at: exit.at,
             claimant: claimant.map(Pid::from_raw),
         };
-        let Some(mut orphans) = orphans::list(page, instance.born, others) else {
-            return self.choose_without_proc(exited, others);
+        let Some(mut orphans) = orphans::list(page, instance.born, known_children) else {
+            return self.choose_without_proc(exited, known_children);
         };
 
         // Do not wait long for such a worker, which may itself be waiting for getppid() to return
@@ -408,26 +414,32 @@ impl Children {
         exited.choose(&orphans)
     }
 
-    /// Chooses the daemonized child when /proc is unavailable, as after chroot(2).
-    ///
-    /// The claimant is accepted only if it must descend from an instance, and the supervisor has no
-    /// privileges that the instance lacked. Otherwise an instance could make the supervisor signal
-    /// an unrelated process.
-    fn choose_without_proc(&self, exited: ExitedInstance, others: &[Pid]) -> DaemonizedChild {
-        let is_trusted =
-            !self.had_children && (exited.user == 0 || process::runs_only_as(exited.user));
-        if !is_trusted {
+    /// Chooses the daemonized child when /proc is unavailable, as after chroot(2). `known_children`
+    /// are those that are not orphans, such as the spare.
+    fn choose_without_proc(
+        &self,
+        exited: ExitedInstance,
+        known_children: &[Pid],
+    ) -> DaemonizedChild {
+        // The instance may name any pid as the claimant. It must not be able to make the supervisor
+        // signal a process that descends from a child from before `sam_register`, or one that the
+        // instance had no permission to signal itself.
+        let may_have_unrelated_orphans = self.had_children;
+        let was_root = exited.user == 0;
+        let had_same_privileges = was_root || process::runs_only_as(exited.user);
+        if may_have_unrelated_orphans || !had_same_privileges {
             return DaemonizedChild::OutOfReach;
         }
 
         if let Some(pid) = exited.claimant {
-            if !others.contains(&pid) && wait::is_alive(pid) {
+            let is_living_orphan = !known_children.contains(&pid) && wait::is_alive(pid);
+            if is_living_orphan {
                 return DaemonizedChild::Caller(pid);
             }
         }
 
-        if others.is_empty() {
-            // The supervisor has no other children, so the one that exists must be an orphan.
+        if known_children.is_empty() {
+            // The caller has found that there is a child, which can only be an orphan.
             DaemonizedChild::Silent(None)
         } else {
             DaemonizedChild::OutOfReach
@@ -445,7 +457,7 @@ impl Children {
     }
 
     /// Returns the spare, and the children that the supervisor leaves alone.
-    pub fn others(&self) -> impl Iterator<Item = Pid> {
+    pub fn spares_and_left_alone(&self) -> impl Iterator<Item = Pid> {
         let spare = self.spare.as_ref().map(|spare| spare.process.pid);
         let spares = spare.into_iter().chain(self.killed_spare);
         spares.chain(self.left_alone.iter().copied())

@@ -45,6 +45,7 @@ impl RestartPacer {
     /// Records `run`, and returns the delay before the next instance.
     pub fn delay_after(&mut self, run: Run) -> Duration {
         let delay = self.delay;
+        // A success is no part of a crash loop, but its time counts towards resetting one.
         if delay.only_loops && !run.has_failed {
             self.successful_time += run.healthy_for;
             return Duration::ZERO;
@@ -57,7 +58,8 @@ impl RestartPacer {
             self.quick_failures = 0;
         }
 
-        if delay.only_loops && self.quick_failures < LOOP_LENGTH {
+        let is_crash_loop = self.quick_failures >= LOOP_LENGTH;
+        if delay.only_loops && !is_crash_loop {
             if run.healthy_for < LOOP_TIME {
                 self.quick_failures += 1;
             }
@@ -80,10 +82,13 @@ impl RestartPacer {
         if !is_default_delay {
             delay
         } else if delay == self.delay.first {
+            // This is the first restart of a series.
             Duration::ZERO
         } else if run.has_failed {
             delay
         } else {
+            // The program has exited with 0, and is started again a second after its last start at
+            // the latest.
             delay.min(SHORTEST_JOB.saturating_sub(run.healthy_for))
         }
     }
@@ -145,15 +150,18 @@ mod tests {
     #[test]
     fn crash_loop_is_delayed_by_default_until_an_instance_was_healthy_for_ten_seconds() {
         let mut pacer = RestartPacer::new(RestartDelay::default());
-        assert_eq!(delays(&mut pacer, &[failure(999); 10]), [0; 10]);
 
+        // Ten failures, each just within a second, are restarted at once. Further ones are delayed.
+        assert_eq!(delays(&mut pacer, &[failure(999); 10]), [0; 10]);
         let growing = [10, 20, 40, 80, 160, 320, 640, 1000, 1000];
         assert_eq!(delays(&mut pacer, &[failure(0); 9]), growing);
 
+        // Only a run of ten full seconds ends the crash loop.
         assert_eq!(pacer.delay_after(failure(9999)), ms(1000));
         assert_eq!(pacer.delay_after(failure(10_000)), ms(0));
 
-        // The count of quick failures starts at zero again.
+        // The count of quick failures starts at zero again: of the 10th, 11th and 12th, only the
+        // last two are delayed.
         assert_eq!(delays(&mut pacer, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
@@ -161,11 +169,15 @@ mod tests {
     fn success_and_a_run_of_a_second_neither_make_nor_hide_a_crash_loop() {
         for (run, last_delays) in [(success(0), [0, 10, 0]), (failure(1000), [10, 20, 40])] {
             let mut pacer = RestartPacer::new(RestartDelay::default());
+
+            // On its own, `run` is never delayed.
             assert_eq!(delays(&mut pacer, &[run; 1000]), [0; 1000], "{run:?}");
 
+            // Between quick failures, it does not keep ten of them from making a crash loop. The
+            // last three delays follow `run`, the eleventh quick failure, and `run` again.
             let alternating = [failure(0), run].repeat(11);
             let delays = delays(&mut pacer, &alternating);
-            assert_eq!(delays[19..], last_delays, "{run:?}");
+            assert_eq!(delays[alternating.len() - 3..], last_delays, "{run:?}");
         }
     }
 
@@ -173,8 +185,13 @@ mod tests {
     fn jobs_that_succeed_for_ten_seconds_end_a_crash_loop() {
         let mut pacer = RestartPacer::new(RestartDelay::default());
 
+        // The 11th and the 12th quick failure are delayed.
         assert_eq!(delays(&mut pacer, &[failure(0); 12])[10..], [10, 20]);
+
+        // Twenty jobs of 500 ms add up to ten seconds.
         assert_eq!(delays(&mut pacer, &[success(500); 20]), [0; 20]);
+
+        // Failures up to the 10th are restarted at once again, and the delay starts over.
         assert_eq!(delays(&mut pacer, &[failure(0); 12])[9..], [0, 10, 20]);
     }
 
@@ -193,10 +210,12 @@ mod tests {
         let mut pacer = RestartPacer::new(delay(100, 1600));
 
         for (run, expected_ms) in [
+            // The delay doubles after every run that is shorter than ten seconds.
             (failure(0), 100),
             (failure(9999), 200),
             (success(9999), 400),
             (failure(10), 800),
+            // A run of ten seconds resets it.
             (failure(10_000), 100),
             (success(0), 200),
         ] {
@@ -204,7 +223,8 @@ mod tests {
         }
     }
 
-    /// Returns the delays in milliseconds after twenty identical runs under sam-run.
+    /// Returns the delays in milliseconds after twenty identical runs under sam-run, with a restart
+    /// delay from 1 ms to 10 s.
     fn wrapper_delays(run: Run, is_default_delay: bool) -> [u128; 20] {
         let mut pacer = RestartPacer::new(delay(1, 10_000));
         [run; 20].map(|run| pacer.delay_under_wrapper(run, is_default_delay).as_millis())
@@ -212,16 +232,23 @@ mod tests {
 
     #[test]
     fn wrapper_slows_down_failures_and_instant_exits_but_not_jobs() {
+        let last = 19;
+
+        // By default, the first failure is restarted at once, and the delay then doubles up to
+        // 10 s.
         let with_default = |run| wrapper_delays(run, true);
         assert_eq!(with_default(failure(0))[..4], [0, 2, 4, 8]);
-        assert_eq!(with_default(failure(0))[19], 10_000);
-        assert_eq!(with_default(success(1000)), [0; 20]);
-        assert_eq!(with_default(success(0))[19], 1000);
-        assert_eq!(with_default(success(300))[19], 700);
+        assert_eq!(with_default(failure(0))[last], 10_000);
 
+        // After a success, the default delay only fills up the rest of a second.
+        assert_eq!(with_default(success(1000)), [0; 20]);
+        assert_eq!(with_default(success(0))[last], 1000);
+        assert_eq!(with_default(success(300))[last], 1000 - 300);
+
+        // A chosen delay stays at its minimum after a job, and grows fully after instant exits.
         let with_chosen = |run| wrapper_delays(run, false);
         assert_eq!(with_chosen(success(1000)), [1; 20]);
-        assert_eq!(with_chosen(success(0))[19], 10_000);
+        assert_eq!(with_chosen(success(0))[last], 10_000);
     }
 
     #[test]
@@ -231,9 +258,13 @@ mod tests {
             window: Duration::from_secs(seconds),
         };
         assert!(can_exceed(limit(5, 60), delay(100, 5000)));
-        // Three delays take 100 + 200 + 400 ms, and the fourth passes the second.
+
+        // Three delays take 100 + 200 + 400 ms. With a fourth, they take more than the window of
+        // 1 s.
         assert!(can_exceed(limit(3, 1), delay(100, 5000)));
         assert!(!can_exceed(limit(4, 1), delay(100, 5000)));
+
+        // A single delay fills the whole window.
         assert!(!can_exceed(limit(1, 1), delay(1000, 1000)));
     }
 }

@@ -104,6 +104,7 @@ fn group<'a>(threads: &'a [Thread], baseline: Option<&Baseline>) -> Vec<Group<'a
             continue;
         }
 
+        // Insert a new group so that the list stays sorted by activity.
         let index = groups.partition_point(|group| group.activity <= activity);
         let group = Group {
             activity,
@@ -173,6 +174,8 @@ impl<'a> Activity<'a> {
 }
 
 impl Baseline {
+    /// Returns `true` if `thread` has been runnable ever since the baseline, but got little CPU
+    /// time.
     fn shows_starvation_of(&self, thread: &Thread) -> bool {
         let threads = &self.snapshot.threads;
         let Some(before) = threads.iter().find(|before| before.id == thread.id) else {
@@ -263,6 +266,7 @@ mod tests {
         }
     }
 
+    /// Checks the description of a main thread with this state letter from proc_pid_stat(5).
     #[track_caller]
     fn assert_described(state: char, wait_channel: Option<&str>, expected: &str) {
         let main = Thread {
@@ -316,6 +320,7 @@ mod tests {
         let on_nfs = "in uninterruptible sleep, blocked in the kernel (rpc_wait_bit_killable)";
         assert_described('D', Some("rpc_wait_bit_killable"), on_nfs);
 
+        // Without a wait channel, only the state is known.
         assert_described('S', None, "blocked (no details available)");
         assert_described('D', None, "in uninterruptible sleep");
         assert_described('t', None, "stopped by a debugger");
@@ -339,10 +344,16 @@ mod tests {
         let starved = "main thread runnable but starved of CPU";
         let running = "main thread running";
 
-        assert_eq!(describe(&runnable(5024, 7), Some(&baseline)), starved);
-        assert_eq!(describe(&runnable(5025, 7), Some(&baseline)), running);
-        assert_eq!(describe(&runnable(5001, 8), Some(&baseline)), running);
-        assert_eq!(describe(&runnable(5001, 7), None), running);
+        // The thread has not slept again. It is starved below a tenth of the 250 ms, which is
+        // 25 ms.
+        assert_eq!(describe(&runnable(5000 + 24, 7), Some(&baseline)), starved);
+        assert_eq!(describe(&runnable(5000 + 25, 7), Some(&baseline)), running);
+
+        // It has slept once more, which explains the little CPU time.
+        assert_eq!(describe(&runnable(5000 + 1, 8), Some(&baseline)), running);
+
+        // Without a baseline, starvation cannot be detected.
+        assert_eq!(describe(&runnable(5000 + 1, 7), None), running);
     }
 
     #[test]
@@ -356,10 +367,13 @@ mod tests {
 
         let text = describe(&Snapshot { threads, total }, None);
 
+        // The main thread and five groups of one thread each are shown, which leaves 20 of the 26.
         let omissions = "; 20 more not shown; only 26 of 2000 threads examined";
         assert!(text.ends_with(omissions), "{text}");
         assert!(text.len() < 600, "{text}");
         assert!(text.chars().all(|c| matches!(c, ' '..='~')), "{text}");
+
+        // The only quotes are the pair around the name of each group.
         assert_eq!(text.matches('"').count(), 2 * MAX_GROUPS);
     }
 }

@@ -198,9 +198,10 @@ impl Supervisor {
 
     /// Returns the children that are not orphans of an instance, such as the spare and the cluster
     /// helper.
-    fn other_children(&self) -> Vec<Pid> {
+    fn known_children(&self) -> Vec<Pid> {
         let helper = self.helper.as_ref().and_then(|helper| helper.pid);
         let log_writer = self.reporter.log.writer.pid;
-        heap::gather(self.children.others().chain(helper).chain(log_writer))
+        let children = self.children.spares_and_left_alone();
+        heap::gather(children.chain(helper).chain(log_writer))
     }
 }

@@ -23,8 +23,10 @@ pub fn is_duplicate(received: Received, instance: &Child) -> bool {
     is_from_shared_terminal(received, instance) || is_echo(received, instance)
 }
 
+/// Returns `true` if a terminal has sent the signal to a process group that includes the instance.
 fn is_from_shared_terminal(received: Received, instance: &Child) -> bool {
-    if !received.by_kernel || !TERMINAL_SIGNALS.contains(&received.signal) {
+    let is_from_terminal = received.by_kernel && TERMINAL_SIGNALS.contains(&received.signal);
+    if !is_from_terminal {
         return false;
     }
 
@@ -53,6 +55,7 @@ fn is_echo(received: Received, instance: &Child) -> bool {
         return true;
     }
 
+    // After an upgrade, the instance is itself a supervisor, and the program runs under it.
     let has_upgraded = instance.control_page.view().phase == Phase::Finalized;
     has_upgraded && upgrade::is_supervised_by(sender, instance.process.pid)
 }

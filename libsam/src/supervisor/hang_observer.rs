@@ -19,7 +19,8 @@ const MAX_SNAPSHOT_TIME: Duration = Duration::from_millis(3);
 const MIN_BASELINE_AGE: Duration = Duration::from_millis(100);
 const MAX_BASELINE_AGE: Duration = Duration::from_secs(1);
 
-/// Returns the time at which to take the baseline, if the interval is long enough for one.
+/// Returns the time at which to take the baseline: an eighth of the interval before the warning,
+/// but a second at most. Returns `None` if the interval is too short for a baseline.
 pub fn baseline_due(warning: PendingWarning) -> Option<MonotonicTime> {
     let age = (warning.interval / 8).min(MAX_BASELINE_AGE);
     (age >= MIN_BASELINE_AGE).then(|| earlier(warning.due, age))
@@ -69,12 +70,12 @@ pub struct HangObserver {
 impl HangObserver {
     /// Takes the snapshot of `program` that is due, if any. This is called before every tick.
     pub fn observe(&mut self, warning: PendingWarning, program: Pid, now: MonotonicTime) {
-        // If the deadline has moved, the snapshots belong to a silence that is over.
-        if self
+        let deadline_has_moved = self
             .seen
             .as_ref()
-            .is_some_and(|seen| seen.warning != warning)
-        {
+            .is_some_and(|seen| seen.warning != warning);
+        if deadline_has_moved {
+            // The snapshots belong to a silence that is over.
             self.seen = None;
         }
 

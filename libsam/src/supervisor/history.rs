@@ -126,6 +126,7 @@ mod tests {
             let mut uptime = Duration::from_secs(100);
             let mut history = EventHistory::new(uptime);
 
+            // Three instances in a row run and exit in the same way.
             for id in 1..=3 {
                 uptime += Duration::from_millis(ran_ms);
                 history.note(LogEvent::of(id, None, exit_with(code, reason)), NOW, uptime);
@@ -144,15 +145,18 @@ mod tests {
         let second_pid = Some(Pid::from_raw(71));
         let last = "last: instance 1 (pid 70) exited 3 and is restarted";
 
+        // The first instance is running.
         let mut history = EventHistory::default();
         let line = history.line(Some(InstanceLabel(Some(1), first_pid)), 0);
         assert_eq!(line, "instance 1 (pid 70), 0 restarts");
 
+        // It has exited.
         let exit = LogEvent::of(1, first_pid, exit_with(3, None));
         history.note(exit, NOW, Duration::ZERO);
         let line = history.line(None, 0);
         assert_eq!(line, format!("no instance, 0 restarts, {last}"));
 
+        // The restart is delayed.
         let pause = Duration::from_millis(250);
         let delay = LogEvent::of(2, None, LogKind::Delayed { pause });
         history.note(delay, NOW, Duration::ZERO);
@@ -160,6 +164,7 @@ mod tests {
         let line = history.line(None, 0);
         assert_eq!(line, format!("{waiting}, 0 restarts, {last}"));
 
+        // The second instance is running.
         history.note(LogEvent::of(2, second_pid, RESTARTED), NOW, Duration::ZERO);
         let line = history.line(Some(InstanceLabel(Some(2), second_pid)), 1);
         assert_eq!(line, format!("instance 2 (pid 71), 1 restart, {last}"));

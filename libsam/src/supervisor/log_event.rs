@@ -214,11 +214,14 @@ impl LogEvent {
             }
             LogKind::KilledForQuorum { warned_by, .. } => *warned_by = warn_signal,
             LogKind::Lost { phase, .. } => {
+                // Only the wrapper calls sam_start, sam_stop and sam_finalize, so use the two
+                // phases whose log text names none of these functions.
                 *phase = match phase {
                     Phase::Registered | Phase::Waiting => Phase::Waiting,
                     Phase::Started | Phase::Stopped | Phase::Finalized => Phase::Started,
                 }
             }
+            // The leftover processes are worth a line only if some could not be killed.
             LogKind::GroupEnded { survived: 0, .. } => return None,
             _ => {}
         }

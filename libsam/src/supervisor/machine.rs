@@ -236,7 +236,8 @@ impl Machine {
 
     /// Records how long a fork took, which decides whether a spare is worthwhile.
     pub fn note_fork(&mut self, took: Duration) {
-        self.fork_times = [took, self.fork_times[0]];
+        let [previous, _] = self.fork_times;
+        self.fork_times = [took, previous];
     }
 
     /// Returns `true` if the program was asked to terminate, so that no restart follows however the
@@ -270,6 +271,7 @@ impl Machine {
         self.maintain_spare(event, &mut cx);
     }
 
+    /// Dispatches `event` to its handler, which depends on the current state.
     fn supervise(&mut self, event: Event, cx: &mut EventContext) {
         let is_due = self.wake.is_some_and(|at| cx.now >= at);
         match (self.state, event) {
@@ -314,10 +316,13 @@ impl Machine {
                     ends_program: true,
                     ..Received::by_supervisor(Signal::ABRT)
                 };
-                self.handle_signal(abort, false, cx);
+                let shared = false;
+                self.handle_signal(abort, shared, cx);
             }
+            // In the remaining states, the abort counts as an ordinary request to stop.
             (_, Event::Aborted) => {
-                self.handle_signal(Received::by_supervisor(Signal::TERM), false, cx)
+                let shared = false;
+                self.handle_signal(Received::by_supervisor(Signal::TERM), shared, cx)
             }
             (_, Event::Signal { received, shared }) => self.handle_signal(received, shared, cx),
             // The event concerns an instance that has already exited, or is a tick before the
@@ -357,6 +362,7 @@ impl Machine {
         });
     }
 
+    /// Begins to watch the instance that has just been launched as `pid`.
     fn handle_launch(&mut self, pid: Pid, cx: &mut EventContext) {
         let now = cx.now;
         self.watch = WatchedInstance {
@@ -386,6 +392,8 @@ impl Machine {
         self.log(kind, cx);
     }
 
+    /// Exits with the status of the last instance, because no further one can be launched. cmap
+    /// shows that as a failure, unless the program was asked to terminate anyway.
     fn give_up_launching(&mut self, cx: &mut EventContext) {
         self.log(LogKind::NoMoreProcesses, cx);
         let state = if self.end_is_final() {
@@ -427,7 +435,8 @@ impl Machine {
     /// invalid number is ignored.
     fn update_warn_signal(&mut self, view: &View) {
         let signal = Signal::from_number(view.warn_signal);
-        if signal.is_some() || view.warn_signal == 0 {
+        let wants_no_signal = view.warn_signal == 0;
+        if signal.is_some() || wants_no_signal {
             self.warn_signal = signal;
         }
     }

@@ -17,32 +17,36 @@ use crate::sys::{clock, heap, process, signals, wait};
 /// if a disk does not respond.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Describes the children of the supervisor except `others`, with `None` for each that has just
-/// exited. Returns `None` if /proc does not list them.
+/// Describes the children of the supervisor except `known_children`, with `None` for each that has
+/// just exited. Returns `None` if /proc does not list them.
 ///
 /// `page` and `born` belong to the last instance. Only its descendants count as forks of the
 /// program.
 pub fn list(
     page: &SupervisorSide,
     born: Duration,
-    others: &[Pid],
+    known_children: &[Pid],
 ) -> Option<Vec<Option<ChildInfo>>> {
     let children = proc::children();
     if children.is_empty() && wait::has_children() {
         return None;
     }
 
-    let orphans = children.into_iter().filter(|pid| !others.contains(pid));
+    let orphans = children
+        .into_iter()
+        .filter(|pid| !known_children.contains(pid));
     Some(heap::gather(orphans.map(|pid| inspect(pid, page, born))))
 }
 
+/// Describes the child `pid`. It counts as a fork of the program only if it is younger than the
+/// instance, which was started at `born`, and maps the instance's control `page`.
 fn inspect(pid: Pid, page: &SupervisorSide, born: Duration) -> Option<ChildInfo> {
     let mut info = ChildInfo::of(pid)?;
     // /proc rounds the start time down to a clock tick.
     let is_younger = info.started + proc::tick() > born;
 
     // In a container, the supervisor may not see the mappings of a process that has dropped its
-    // privileges.
+    // privileges. Such a process is assumed to map the page.
     info.has_not_execed =
         info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
     Some(info)

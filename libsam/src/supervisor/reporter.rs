@@ -101,7 +101,13 @@ impl Reporter {
     pub fn log_start(&mut self, rules: &Rules, first: Pid) {
         let entry = log_event::started(rules, first);
         if self.is_wrapped {
-            self.start_line = Some(Box::new(StartLine::new(entry, 1, first, clock::now())));
+            let first_id = 1;
+            self.start_line = Some(Box::new(StartLine::new(
+                entry,
+                first_id,
+                first,
+                clock::now(),
+            )));
         } else {
             self.log.write(&entry);
         }
@@ -189,6 +195,7 @@ impl Reporter {
             }
         }
 
+        // A restart begins a new start line. Any other event is written at once.
         match (event.id, event.pid) {
             (Some(id), Some(wrapper)) if is_restart => {
                 let entry = LogEvent { pid: None, ..event }.entry();

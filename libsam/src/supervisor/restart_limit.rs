@@ -90,6 +90,8 @@ mod tests {
             }
         }
 
+        // Each of these has three allowed restarts less than ten seconds before it: 114 has 105,
+        // 109 and 110, for example. After the long gap, only the fourth restart at 1000 is refused.
         assert_eq!(refused, [114, 118, 124, 1000]);
     }
 }

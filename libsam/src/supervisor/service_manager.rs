@@ -320,7 +320,8 @@ fn watchdog_ping_period(
     own_pid: Pid,
 ) -> Option<Duration> {
     if let Some(pid) = variable("WATCHDOG_PID") {
-        if parse_number(pid)? != u64::try_from(own_pid.as_raw()).ok()? {
+        let is_for_this_process = parse_number(pid)? == u64::try_from(own_pid.as_raw()).ok()?;
+        if !is_for_this_process {
             return None;
         }
     }
@@ -429,16 +430,20 @@ mod tests {
         let mut without_readiness = manager(Notify::State, "").last_sent;
 
         for (now_ms, stage, expected, due_ms) in [
+            // Until the program has started, the supervisor checks again after `START_POLL`.
             (5, Preparing, "", Some(105)),
+            // While it waits for quorum, the request is repeated after `EXTENSION_PERIOD`.
             (100, WaitingForQuorum, &waiting, Some(10_100)),
             (9_000, WaitingForQuorum, "", Some(10_100)),
             (10_100, WaitingForQuorum, extend, Some(20_100)),
+            // The start clears the status and is reported once.
             (11_000, Started, "STATUS=\nREADY=1\n", None),
             (11_001, Started, "", None),
             // After a restart, a request for more time would extend RuntimeMaxSec=.
             (12_000, Preparing, "", None),
             (12_001, WaitingForQuorum, "", None),
             (12_002, Started, "", None),
+            // The exit is reported once.
             (13_000, Exited, "STOPPING=1\n", None),
             (33_000, Exited, "", None),
         ] {
@@ -448,6 +453,7 @@ mod tests {
             assert_eq!(message, expected, "at {now_ms} ms");
             assert_eq!(with_readiness.due(now), due_ms.map(at), "at {now_ms} ms");
 
+            // Without SAM_NOTIFY=ready, none of these messages is sent.
             let message = without_readiness.next_message(now, &in_stage(stage));
             assert_eq!(message, "", "at {now_ms} ms");
         }
@@ -457,6 +463,7 @@ mod tests {
     fn failed_message_is_reported_once_and_retried_after_a_pause() {
         let mut manager = manager(Notify::Readiness, "");
 
+        // Nobody listens, so both attempts fail, but only the first one returns the error.
         for (now, expected) in [(at(0), Err(Some(libc::ECONNREFUSED))), (at(1000), Ok(()))] {
             let result = manager.notify(now, &in_stage(Started));
 
@@ -489,14 +496,19 @@ mod tests {
         ] {
             let mut state = state_after_signal(received, parent);
 
+            // The signal arrived at 3 ms, which is 3000 µs.
             let message = state.next_message(at(4), &with_heartbeat_at(3));
             assert_eq!(
                 message, "RELOADING=1\nMONOTONIC_USEC=3000\n",
                 "{received:?}"
             );
+
+            // Without a later heartbeat, the supervisor keeps checking every 100 ms.
             assert_eq!(state.next_message(at(104), &with_heartbeat_at(3)), "");
             assert_eq!(state.due(at(104)), Some(at(204)));
 
+            // The first heartbeat after the signal completes the reload, and the next changes
+            // nothing.
             let message = state.next_message(at(204), &with_heartbeat_at(150));
             assert_eq!(message, "READY=1\n", "{received:?}");
             assert_eq!(state.next_message(at(304), &with_heartbeat_at(250)), "");
@@ -519,6 +531,7 @@ mod tests {
         ] {
             let mut state = state_after_signal(received, parent);
 
+            // A reload would be reported at 4 ms, and completed by the heartbeat at 150 ms.
             for (now, heartbeat) in [(4, 3), (104, 3), (204, 150), (304, 250)] {
                 let message = state.next_message(at(now), &with_heartbeat_at(heartbeat));
                 assert_eq!(message, "", "{received:?}");
@@ -538,6 +551,7 @@ mod tests {
             assert!(!opens(address), "{address:?}");
         }
 
+        // There is no connection without NOTIFY_SOCKET, or if SAM_NOTIFY asks for no messages.
         assert!(open(Notify::State, "WATCHDOG_USEC=1000000").is_none());
         assert!(open(Notify::Nothing, "NOTIFY_SOCKET=/run/systemd/notify").is_none());
     }
@@ -547,9 +561,11 @@ mod tests {
         for environment in [
             "WATCHDOG_USEC=",
             "WATCHDOG_USEC=0",
+            // This is just below `SHORTEST_WATCHDOG_US`.
             "WATCHDOG_USEC=999",
             "WATCHDOG_USEC=-1",
             "WATCHDOG_USEC=soon",
+            // The supervisor's pid is 4711.
             "WATCHDOG_USEC=9000 WATCHDOG_PID=4712",
             "WATCHDOG_USEC=9000 WATCHDOG_PID=",
         ] {
@@ -568,6 +584,7 @@ mod tests {
         ] {
             let mut state = manager(Notify::State, environment).last_sent;
 
+            // The timeout is 30 s, so a ping is due 15 s after the previous one.
             let times_ms = [0, 14_999, 15_000, 29_999, 31_000];
             let messages = times_ms.map(|ms| state.next_message(at(ms), &in_stage(Started)));
 

@@ -51,9 +51,10 @@ pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
         helper.share_priority();
     }
 
-    let first = match supervisor.children.launch(1, caller.warn_signal) {
+    let first_id = 1;
+    let first = match supervisor.children.launch(first_id, caller.warn_signal) {
         Ok(ForkResult::Child(control_page)) => {
-            return Ok(supervisor.child_outcome(Some(1), control_page));
+            return Ok(supervisor.child_outcome(Some(first_id), control_page));
         }
         Ok(ForkResult::Parent(pid)) => pid,
         Err(errno) => {
@@ -83,6 +84,8 @@ fn undo(supervisor: &mut Supervisor) {
     }
 }
 
+/// Logs the start of supervision, any threads that the instances lack, and the `warnings` about
+/// the supervisor's priority. `threads` includes the calling thread.
 // If inlined, this frame would stay on the stack, whose pages each fork copies.
 #[inline(never)]
 fn log_start(

@@ -50,7 +50,8 @@ pub fn remove_middle_supervisor() {
 
     // The outer supervisor may have died while the parent-death signal was off.
     let parent = process::parent();
-    if parent != Some(outer) && parent != Some(middle) {
+    let has_supervisor = parent == Some(outer) || parent == Some(middle);
+    if !has_supervisor {
         signals::send_to_self(Signal::TERM);
     }
 }
@@ -89,11 +90,11 @@ fn is_visible_to(observer: Pid) -> bool {
 }
 
 /// Returns the new supervisor that has killed the instance, and has thereby become a child of this
-/// one. `others` are the children that are not orphans of an instance.
-pub fn find_successor(others: &[Pid]) -> Option<Pid> {
+/// one. `known_children` are those that are not orphans of an instance, such as the spare.
+pub fn find_successor(known_children: &[Pid]) -> Option<Pid> {
     proc::children()
         .into_iter()
-        .find(|pid| !others.contains(pid) && is_supervisor(*pid))
+        .find(|pid| !known_children.contains(pid) && is_supervisor(*pid))
 }
 
 /// Returns `true` if `process` is a child of `supervisor`, or is linked to it by a chain of later

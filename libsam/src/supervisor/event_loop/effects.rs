@@ -150,6 +150,7 @@ impl Supervisor {
         }
     }
 
+    /// Looks among the orphans for the process that continues after daemon(3).
     fn find_daemonized_child(&mut self) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
@@ -158,20 +159,23 @@ impl Supervisor {
         // Without /proc, the supervisor can only find out whether it has any child at all, so it
         // has to get rid of its own. It does not after sam_stop, because killing the log writer may
         // lose a line, which is too high a price for every clean exit.
-        if has_own_children && !is_stopped && proc::children().is_empty() {
+        let lacks_proc = || proc::children().is_empty();
+        if has_own_children && !is_stopped && lacks_proc() {
             self.reporter.log.writer.kill();
             self.children.kill_spare();
             self.children.reap_killed_spare();
         }
 
-        self.children.find_daemonized_child(&self.other_children())
+        self.children.find_daemonized_child(&self.known_children())
     }
 
     fn release_listeners(&mut self) {
         self.children.kill_spare();
 
-        // A thread of the application may still be accepting clients. sam-run has no threads.
-        if self.machine.rules.settings.wrapper.is_some() || thread::is_single_threaded() {
+        // Another thread of the application may still be accepting clients. A wrapper has none.
+        let is_only_thread =
+            self.machine.rules.settings.wrapper.is_some() || thread::is_single_threaded();
+        if is_only_thread {
             listeners::release();
         }
     }
@@ -200,14 +204,14 @@ impl Supervisor {
         };
 
         if wait::is_alive(wrapper) {
-            let known = self.other_children();
+            let known = self.known_children();
             orphans.retain(|pid| *pid != wrapper && !known.contains(pid));
             self.children.leave_alone(&orphans);
         }
     }
 
     fn kill_orphans(&mut self, id: u32) {
-        let mut exempt = self.other_children();
+        let mut exempt = self.known_children();
         let (killed, survived) = orphans::kill_all_children(&mut exempt);
 
         // The survivors have been appended to `exempt`.

@@ -101,7 +101,8 @@ impl Supervisor {
             self.children.note_zombie();
         }
 
-        ready_count != Ok(0)
+        let has_timed_out = ready_count == Ok(0);
+        !has_timed_out
     }
 
     /// Queues events for the signals that have arrived, and for the children that have exited.
@@ -184,13 +185,15 @@ impl Supervisor {
             return None;
         };
         let instance = self.children.living()?;
-        if instance.process.pid != pid || status.signal() != Some(Signal::KILL) {
+        let instance_was_killed =
+            instance.process.pid == pid && status.signal() == Some(Signal::KILL);
+        if !instance_was_killed {
             return None;
         }
         if instance.control_page.view().phase != Phase::Finalized {
             return None;
         }
-        upgrade::find_successor(&self.other_children())
+        upgrade::find_successor(&self.known_children())
     }
 
     fn signal_event(&self, received: Received) -> Event {

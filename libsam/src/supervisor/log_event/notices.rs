@@ -51,7 +51,8 @@ fn describe_restarts(settings: &Settings) -> String {
     }
 
     let delay = settings.restart_delay;
-    if delay.only_loops || delay.last.is_zero() {
+    let delays_every_restart = !delay.only_loops && !delay.last.is_zero();
+    if !delays_every_restart {
         return text;
     }
 

@@ -85,14 +85,15 @@ impl Machine {
     /// Lets the call that entered `phase` return, once cmap shows the phase. Without CMAP, only
     /// `sam_finalize` and `Instance::end` wait for this.
     fn acknowledge_phase(&mut self, phase: Phase, cx: &mut EventContext) {
-        let is_done = if self.rules.policy.cmap {
+        let may_return = if self.rules.policy.cmap {
             self.cmap.is_done()
         } else {
             phase == Phase::Finalized || matches!(self.watch.health, Health::ShuttingDown { .. })
         };
 
+        // The time at which a phase began identifies it, so that it is acknowledged only once.
         let since = cx.view.since;
-        if is_done && self.acknowledged != since {
+        if may_return && self.acknowledged != since {
             self.acknowledged = since;
             cx.effects.push(Effect::AckPublished(since));
         }
@@ -101,7 +102,8 @@ impl Machine {
     /// Lets a `sam_start` call that is waiting for quorum return.
     fn grant_start(&mut self, cx: &mut EventContext) {
         let since = cx.view.since;
-        if self.granted == since {
+        let is_already_granted = self.granted == since;
+        if is_already_granted {
             return;
         }
         self.granted = since;

@@ -55,7 +55,10 @@ impl CmapRequests {
     pub fn publish(&mut self, now: MonotonicTime, current: CmapRecord) -> Option<CmapRecord> {
         let state = current.state;
         let same_state_request = self.requested.filter(|requested| requested.state == state);
-        if same_state_request.is_some() && self.due.is_none_or(|due| now < due) {
+        let is_new_state = same_state_request.is_none();
+        let is_heartbeat_due = self.due.is_some_and(|due| now >= due);
+        let needs_update = is_new_state || is_heartbeat_due;
+        if !needs_update {
             return None;
         }
 
@@ -65,7 +68,7 @@ impl CmapRequests {
         };
         self.due =
             interval.map(|interval| now + (interval / HEARTBEATS_PER_INTERVAL).max(SHORTEST_PAUSE));
-        if same_state_request.is_none() {
+        if is_new_state {
             // The cluster helper will report the new state when cmap shows it.
             self.published = None;
         }
@@ -118,6 +121,7 @@ mod tests {
             (Running, Some(ms(1000)), true),
             (Running, Some(ms(1)), true),
             (Running, Some(ms(120_000)), true),
+            // This interval is just above `LONGEST_INTERVAL`.
             (Running, Some(ms(120_001)), false),
             (Running, None, false),
             (Failed, None, true),
@@ -138,18 +142,23 @@ mod tests {
         let running = |heartbeat_ms| record(Running, Some(at(heartbeat_ms)));
         let stopped = |heartbeat_ms| record(Stopped, Some(at(heartbeat_ms)));
 
+        // The pause is a quarter of the interval, but at least `SHORTEST_PAUSE`.
         for (interval, pause) in [(1000, 250), (10_000, 2500), (100, 125)] {
             let mut requests = CmapRequests::new(Some(ms(interval)));
+
+            // The state of a stopped program is published only once.
             assert!(requests.publish(at(1), record(Stopped, None)).is_some());
             assert!(requests.publish(at(2), stopped(2)).is_none());
 
-            // The instance sends a heartbeat every 5 ms.
-            let due = 1000 + 4 * pause;
+            // The program runs for four pauses. Every 5 ms, it has a new heartbeat that is 1 ms
+            // old.
+            let start = 1000;
+            let due = start + 4 * pause;
             let mut published = vec![];
-            for now in (1000..due).step_by(5) {
+            for now in (start..due).step_by(5) {
                 published.extend(requests.publish(at(now), running(now - 1)));
             }
-            let expected = [0, 1, 2, 3].map(|n| running(999 + n * pause));
+            let expected = [0, 1, 2, 3].map(|n| running(start + n * pause - 1));
             assert_eq!(published, expected);
             assert_eq!(requests.due, Some(at(due)));
 
@@ -168,6 +177,8 @@ mod tests {
         let mut requests = CmapRequests::new(None);
         assert!(!requests.is_done());
 
+        // Stopped comes twice, because its first confirmation must not count for the second
+        // request.
         for state in [Stopped, Running, Stopped] {
             requests.publish(at(1), record(state, Some(at(1))));
             assert!(!requests.is_done());

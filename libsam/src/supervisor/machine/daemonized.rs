@@ -86,10 +86,12 @@ impl ExitedInstance {
     /// Returns `true` if `orphan` is a fork of the instance, which the instance was allowed to
     /// signal.
     fn may_be_replaced_by(&self, orphan: &ChildInfo) -> bool {
-        let could_signal = self.user == 0 || orphan.users.contains(&self.user);
+        let was_root = self.user == 0;
+        let could_signal = was_root || orphan.users.contains(&self.user);
         orphan.has_not_execed && could_signal
     }
 
+    /// Returns `true` if `orphan` has called setsid(2), or was forked shortly before the exit.
     fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
         orphan.leads_session || orphan.started + MAX_DAEMON_AGE >= self.exited_at
     }
@@ -184,9 +186,10 @@ impl Machine {
         cx: &mut EventContext,
     ) {
         let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
+        let may_be_silent = self.interval_in_force(cx.view).is_none();
         let may_be_running = found == DaemonizedChild::OutOfReach
             && cx.view.phase != Phase::Stopped
-            && (has_new_heartbeat || self.interval_in_force(cx.view).is_none());
+            && (has_new_heartbeat || may_be_silent);
         if !may_be_running {
             return self.handle_exit(ExitStatus::Exited(0), cx);
         }
@@ -249,6 +252,8 @@ mod tests {
     use super::*;
 
     const ROOT: u32 = 0;
+    const DAEMON_USER: u32 = 7;
+    const UNRELATED_USER: u32 = 65534;
     const PID: Pid = Pid::from_raw(71);
     const EXITED_AT: Duration = Duration::from_secs(200);
 
@@ -258,7 +263,7 @@ mod tests {
         has_not_execed: true,
         leads_session: false,
         started: Duration::from_secs(199),
-        users: [1, 7],
+        users: [1, DAEMON_USER],
     };
     const OTHER_DAEMON: ChildInfo = ChildInfo {
         pid: Pid::from_raw(70),
@@ -268,6 +273,7 @@ mod tests {
         has_not_execed: false,
         ..DAEMON
     };
+    /// A process that was forked long before the instance exited.
     const WORKER: ChildInfo = ChildInfo {
         started: Duration::from_secs(150),
         ..DAEMON
@@ -280,9 +286,11 @@ mod tests {
     #[test]
     fn claimant_is_chosen_if_it_is_a_fork_that_the_instance_could_signal() {
         for (user, orphans, expected) in [
+            // The claimant is chosen even if it is a worker, and another orphan looks like a
+            // daemon.
             (ROOT, vec![Some(OTHER_DAEMON), Some(WORKER)], Caller(PID)),
-            (7, vec![Some(DAEMON)], Caller(PID)),
-            (65534, vec![Some(DAEMON)], DaemonizedChild::None),
+            (DAEMON_USER, vec![Some(DAEMON)], Caller(PID)),
+            (UNRELATED_USER, vec![Some(DAEMON)], DaemonizedChild::None),
             (ROOT, vec![Some(OTHER_PROGRAM)], DaemonizedChild::None),
         ] {
             let instance = ExitedInstance {
@@ -310,7 +318,9 @@ mod tests {
             ),
             (vec![Some(WORKER), Some(SESSION_LEADER)], Silent(Some(PID))),
             (vec![Some(WORKER), Some(DAEMON)], Silent(Some(PID))),
+            // Two orphans look like daemons, so neither is chosen.
             (vec![Some(SESSION_LEADER), Some(OTHER_DAEMON)], Silent(None)),
+            // An orphan that has just exited may have left a daemon.
             (vec![None], Silent(None)),
         ] {
             assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");

@@ -129,6 +129,8 @@ impl Machine {
         status
     }
 
+    /// Collects the facts about the exit of the instance, including what a wrapper has reported
+    /// about its program.
     fn describe_exit(&self, status: ExitStatus, cx: &EventContext) -> Exit {
         let report = match self.rules.settings.wrapper {
             Some(_) => cx.view.exit_report,
@@ -144,6 +146,7 @@ impl Machine {
 
         let phase = self.watch.phase(cx.view);
         let answers_quit = if report.has_judged_quit {
+            // The wrapper enters the phase Stopped if it considers the exit an answer to SIGQUIT.
             self.quit_at.is_some() && phase == Phase::Stopped
         } else {
             reason.is_none() && self.answers_quit(status, cx.now)
@@ -177,17 +180,21 @@ impl Machine {
 
     /// Returns `true` if the policy calls for a restart. The caller applies the restart limit.
     fn wants_restart(&self, exit: &Exit) -> bool {
+        if exit.on_request || self.rules.policy.recovery == Recovery::Quit {
+            return false;
+        }
         // Unlike sam_stop, sam_mark_failed cannot be used to dodge a kill, so it counts even if one
         // was pending.
-        if exit.on_request || exit.marked_failed || self.rules.policy.recovery == Recovery::Quit {
+        if exit.marked_failed {
             return false;
         }
 
         match exit.phase {
             Phase::Started => true,
-            // If the very first instance dies during startup, it is probably misconfigured.
             Phase::Registered | Phase::Waiting => {
-                self.rules.settings.restart_early && self.lost_at.is_some()
+                // If the very first instance dies during startup, it is probably misconfigured.
+                let is_first_instance = self.lost_at.is_none();
+                self.rules.settings.restart_early && !is_first_instance
             }
             Phase::Stopped | Phase::Finalized => false,
         }

@@ -211,6 +211,7 @@ impl Machine {
     /// Returns `true` if [`Effect::Inspect`] must precede `evaluate`, either to look for a debugger
     /// or because a silent instance may have crashed.
     pub(super) fn must_inspect(&self, cx: &EventContext) -> bool {
+        // The result of the last inspection is out of date if the supervisor has woken up late.
         let is_on_time = self
             .wake
             .is_some_and(|wake| cx.now <= wake + INSPECTION_LEAD);
@@ -221,6 +222,7 @@ impl Machine {
     /// Returns when to inspect an instance that stays silent after `last_activity`.
     pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
         let interval = self.rules.interval?;
+        // With a very short interval, the lead must remain a small part of it.
         let lead = INSPECTION_LEAD.min(interval / 10);
         Some(last_activity + (interval - lead))
     }
@@ -228,9 +230,10 @@ impl Machine {
     /// Returns the warning that follows if the instance stays silent, unless it has been warned.
     pub fn pending_warning(&self, view: &View, now: MonotonicTime) -> Option<PendingWarning> {
         let interval = self.rules.interval?;
-        let is_checked =
+        let expects_heartbeats =
             self.state == State::Watching && view.phase == Phase::Started && !self.watch.traced;
-        if !is_checked || self.watch.health != Health::Healthy {
+        let may_be_warned = expects_heartbeats && self.watch.health == Health::Healthy;
+        if !may_be_warned {
             return None;
         }
 
@@ -243,7 +246,7 @@ impl Machine {
         let acts_at = match self.watch.health {
             Health::Healthy if cx.view.phase != Phase::Started => None,
             Health::Healthy => self.inspection_after(self.watch.last_activity_in(cx)),
-            Health::Warned { .. } | Health::HangSignalSent { .. } => self.deadline(None),
+            Health::Warned { .. } | Health::HangSignalSent { .. } => self.kill_deadline(),
             _ => None,
         };
         acts_at.is_some_and(|at| cx.now >= at)
@@ -252,7 +255,7 @@ impl Machine {
     /// Returns the activity of the supervisor for sam-status, and the time of its next step if that
     /// is known.
     pub(super) fn activity_while_watching(&self) -> (Activity, Option<MonotonicTime>) {
-        let until = self.deadline(None);
+        let until = self.kill_deadline();
         match self.watch.health {
             Health::Healthy | Health::Warned { .. } if self.watch.traced => (Activity::Held, None),
             Health::HangSignalSent { .. } if self.watch.traced && !self.lacks_quorum() => {
@@ -266,6 +269,11 @@ impl Machine {
             Health::Dying { .. } => (Activity::Dying, until),
             Health::Killed { .. } => (Activity::Ending, None),
         }
+    }
+
+    /// Returns the time at which an instance that is no longer healthy is to be killed.
+    fn kill_deadline(&self) -> Option<MonotonicTime> {
+        self.deadline(None)
     }
 
     /// Returns the time at which the supervisor acts unless the instance does something first. For
@@ -336,10 +344,12 @@ impl Machine {
         self.termination = Some(Received::by_supervisor(Signal::TERM));
         self.quit_at = None;
         self.release_listeners(cx);
-        if matches!(
+
+        let is_being_stopped = matches!(
             self.watch.health,
             Health::Aborted { .. } | Health::Killed { .. }
-        ) {
+        );
+        if is_being_stopped {
             return;
         }
 
@@ -348,7 +358,7 @@ impl Machine {
         let until = cx.now + ABORT_GRACE;
         self.watch
             .warn(Health::Aborted { until }, WarnReason::Aborted);
-        self.wake = self.deadline(None);
+        self.wake = self.kill_deadline();
     }
 
     /// Warns or kills the instance if that is due, and schedules the next check.
@@ -358,7 +368,8 @@ impl Machine {
             .map_or(Duration::ZERO, |wake| cx.now.saturating_since(wake));
         self.catch_up(cx);
 
-        if !matches!(self.watch.health, Health::Healthy | Health::Warned { .. }) {
+        let watches_silence = matches!(self.watch.health, Health::Healthy | Health::Warned { .. });
+        if !watches_silence {
             self.kill_when_grace_is_over(cx);
         } else if cx.view.phase == Phase::Started {
             if self.lacks_quorum() {
@@ -371,6 +382,7 @@ impl Machine {
         self.schedule_next_check(cx);
     }
 
+    /// Sets the next wake-up: for an inspection, for a deadline, or to look for a debugger.
     fn schedule_next_check(&mut self, cx: &EventContext) {
         let now = cx.now;
 
@@ -381,9 +393,13 @@ impl Machine {
         } else {
             now
         };
-        let inspection = self.inspection_after(interval_start).filter(|&at| at > now);
-        self.wake = self.deadline(inspection.or(self.one_interval_after(interval_start)));
 
+        // A healthy instance is inspected shortly before its interval ends, and checked at the end.
+        let inspection = self.inspection_after(interval_start).filter(|&at| at > now);
+        let interval_end = self.one_interval_after(interval_start);
+        self.wake = self.deadline(inspection.or(interval_end));
+
+        // An inspection is valid only for the warning that follows it directly.
         let warning_is_imminent =
             self.watch.health == Health::Healthy && self.wake <= Some(now + INSPECTION_LEAD);
         if !warning_is_imminent {
@@ -409,6 +425,7 @@ impl Machine {
         self.watch.note_activity(last_activity);
         self.forget_old_quit();
 
+        // Stopping health checking cancels any warning. A heartbeat does not cancel one for quorum.
         if cx.view.phase != Phase::Started {
             self.watch.recover();
             return;
@@ -492,13 +509,15 @@ impl Machine {
             return;
         };
         let deadline = self.deadline(Some(self.watch.last_activity + interval));
-        if self.watch.traced || deadline.is_none_or(|deadline| cx.now < deadline) {
+        let is_due = deadline.is_some_and(|deadline| cx.now >= deadline);
+        if self.watch.traced || !is_due {
             return;
         }
 
         // Whatever delayed the supervisor may have delayed the instance too, so the instance gets
         // that time back, once per deadline.
-        if !self.watch.extension_used && lateness > interval / HEARTBEATS_PER_INTERVAL {
+        let was_delayed = lateness > interval / HEARTBEATS_PER_INTERVAL;
+        if was_delayed && !self.watch.extension_used {
             self.watch.extension_used = true;
             self.watch.not_before = Some(cx.now + lateness.min(interval));
             return;
@@ -532,6 +551,8 @@ impl Machine {
         cx.effects.extend(self.warn_signal.map(Effect::Send));
     }
 
+    /// Sends SIGKILL, or the signal of SAM_HANG_SIGNAL, to an instance that has stayed silent after
+    /// its warning.
     fn kill_for_silence(&mut self, cx: &mut EventContext) {
         let hang_signal = self.rules.settings.hang_signal;
         let signal = self.kill_signal();
@@ -560,7 +581,8 @@ impl Machine {
     fn kill_when_grace_is_over(&mut self, cx: &mut EventContext) {
         let now = cx.now;
         self.adjust_grace(now);
-        if self.deadline(None).is_none_or(|deadline| now < deadline) {
+        let is_over = self.kill_deadline().is_some_and(|deadline| now >= deadline);
+        if !is_over {
             return;
         }
 

@@ -127,7 +127,8 @@ impl Machine {
         if received.ends_program {
             self.log_stop_request(received, ForwardOutcome::NoInstance, cx);
 
-            // Raising a stop signal would suspend the supervisor instead of terminating it.
+            // Raising a stop signal would suspend the supervisor instead of terminating it, so it
+            // exits with the code by which shells report a fatal signal.
             let status = if is_job_control {
                 ExitStatus::Exited(128 + signal.number())
             } else {
@@ -198,10 +199,12 @@ impl Machine {
             self.quit_at = None;
             return !was_final;
         }
+        // A later SIGQUIT must not take the place of a final signal.
         if was_final {
             return false;
         }
 
+        // This is a SIGQUIT, which the program may survive.
         self.termination = Some(received);
         let is_first_quit = self.quit_at.is_none();
         self.quit_at = Some(now);
@@ -233,10 +236,15 @@ impl Machine {
     /// If the sender signals every process, the wrapper ignores its own copy, and the kernel may
     /// merge the forwarded one into it.
     fn wrapper_may_miss(&self, received: Received, delivery: ForwardOutcome) -> bool {
-        self.rules.settings.wrapper.is_some()
-            && received.ends_program
-            && (self.is_final(received.signal)
-                || (delivery == ForwardOutcome::Withheld && !self.end_is_final()))
+        if self.rules.settings.wrapper.is_none() || !received.ends_program {
+            return false;
+        }
+        if self.is_final(received.signal) {
+            return true;
+        }
+
+        // This is a SIGQUIT, which no longer matters after a final signal.
+        delivery == ForwardOutcome::Withheld && !self.end_is_final()
     }
 
     /// Decides whether to forward a signal.
@@ -260,6 +268,9 @@ impl Machine {
         let Some(stop_received) = self.stop_received else {
             return false;
         };
-        Signal::JOB_CONTROL.contains(&signal) || now < stop_received + STOP_ANSWER_TIME
+
+        let stopped_by_job_control = Signal::JOB_CONTROL.contains(&signal);
+        let stopped_in_response = now < stop_received + STOP_ANSWER_TIME;
+        stopped_by_job_control || stopped_in_response
     }
 }

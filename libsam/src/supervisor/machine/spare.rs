@@ -25,8 +25,8 @@ impl Machine {
     }
 
     /// Returns `true` after two slow forks in a row, unless SAM_STANDBY says otherwise. For a
-    /// warned instance one slow fork is enough, provided that the spare would be ready well before
-    /// the kill.
+    /// warned instance one slow fork is enough, provided that it takes at most a quarter of the
+    /// time between the warning and the kill.
     fn wants_spare(&self) -> bool {
         if let Some(standby) = self.rules.settings.standby {
             return standby;
@@ -34,7 +34,8 @@ impl Machine {
 
         let [last, previous] = self.fork_times;
         let is_warned = self.activity().0 == Activity::Warned;
-        let is_ready_in_time = last <= self.quorum_grace() / 4;
+        let time_until_kill = self.quorum_grace();
+        let is_ready_in_time = last <= time_until_kill / 4;
         last >= SLOW_FORK && (previous >= SLOW_FORK || (is_warned && is_ready_in_time))
     }
 
@@ -46,6 +47,7 @@ impl Machine {
             self.rules.settings.standby.get_or_insert(false);
         }
 
+        // No restart can follow.
         if self.has_released_listeners {
             return;
         }

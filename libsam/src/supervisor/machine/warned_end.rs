@@ -31,13 +31,17 @@ impl Machine {
 
         let ended_at = cx.view.since.min(cx.now);
         let is_recent = |at: MonotonicTime| ended_at <= at + SHUTDOWN_TIME;
-        if self.end_is_final() || self.watch.stop_requested_at.is_some_and(is_recent) {
+        let was_asked_to_stop =
+            self.end_is_final() || self.watch.stop_requested_at.is_some_and(is_recent);
+        if was_asked_to_stop {
             return;
         }
+
         let Some(warning) = self.latest_warning(cx) else {
             return;
         };
-        if warning.at >= ended_at || !is_recent(warning.at) {
+        let answers_warning = warning.at < ended_at && is_recent(warning.at);
+        if !answers_warning {
             return;
         }
 

@@ -43,11 +43,13 @@ fn each_phase_is_published_and_acknowledged_once() {
         (1040, Phase::Started, Running, Some(1040)),
         (1050, Phase::Finalized, Stopped, None),
     ] {
+        // The phase is published, but not acknowledged before cmap shows it.
         let page = view(phase, now, 1000);
         let effects = machine.tick(now, &page);
         assert_eq!(effects, [publish(state, last_updated)], "{phase:?}");
         assert_eq!(machine.step(now, cmap_shows(None), &page), []);
 
+        // Only the first report that cmap shows it leads to an acknowledgement.
         let effects = machine.step(now, cmap_shows(Some(state)), &page);
         assert_eq!(effects, [Effect::AckPublished(at(now))], "{phase:?}");
         assert_eq!(machine.step(now, cmap_shows(Some(state)), &page), []);
@@ -64,6 +66,7 @@ fn heartbeats_are_published_four_times_per_interval() {
     let effects = machine.tick(1500, &started(1500));
     assert_eq!(effects, [publish(Running, Some(1500))]);
 
+    // Every 250 ms, the supervisor wakes up and publishes the latest heartbeat.
     for now in [1750, 2000, 2250] {
         assert_eq!(machine.wake_at_ms(), Some(now));
         let effects = machine.tick(now, &started(now - 1));
@@ -97,8 +100,10 @@ fn dying_instance_is_published_without_a_heartbeat_time() {
 #[test]
 fn heartbeats_after_the_hang_signal_are_not_published() {
     let mut machine = machine_after_hang_signal(clustered(Restart));
+    // Handling SIGCONT usually records the latest heartbeat, but must not do so now.
     machine.step(1205, handled_signal(Signal::CONT), &started(1204));
 
+    // The instance keeps sending heartbeats until SIGKILL is due at 1900 ms.
     for now in (1210..1900).step_by(30) {
         assert_eq!(machine.tick(now, &started(now)), [], "at {now} ms");
     }
@@ -106,6 +111,8 @@ fn heartbeats_after_the_hang_signal_are_not_published() {
 
 #[test]
 fn supervisor_publishes_the_final_state_and_waits_up_to_a_second_for_it() {
+    // The state is Failed after sam_mark_failed, and under QUIT if a started instance exits without
+    // having been asked to.
     for (recovery, phase, marked_failed, got_sigterm, state) in [
         (Quit, Phase::Registered, false, false, Gone),
         (Quit, Phase::Started, false, false, Failed),
@@ -130,6 +137,7 @@ fn supervisor_publishes_the_final_state_and_waits_up_to_a_second_for_it() {
             machine.step(1003, TERM, &page);
         }
 
+        // Only a failure is published with a time.
         let effects = actions(machine.step(1050, Event::Died(FAILURE), &page));
         let last_updated = (state == Failed).then_some(1050);
         assert_eq!(effects, [publish(state, last_updated)], "{case}");
@@ -179,6 +187,7 @@ fn hang_and_restart_limit_are_published_as_failures_but_a_restart_is_not() {
         machine.tick(1010, &page);
         if hangs_in_shutdown {
             machine.step(1010, TERM, &page);
+            // The instance is warned, and then killed.
             machine.tick(1100, &page);
             machine.tick(1200, &page);
         }
@@ -212,9 +221,11 @@ fn instance_that_stops_for_quorum_and_starts_again_is_not_killed() {
     let lost = cluster_report(QuorumState::No, None);
     let regained = cluster_report(QuorumState::Yes, None);
     let mut machine = machine_of(clustered(Restart));
+    // Quorum is lost and regained at once. The instance is warned, and its kill is due at 1150 ms.
     machine.step(1050, lost, &started(1001));
     machine.step(1050, regained, &started(1001));
 
+    // Just before that, it has called sam_stop and waits in sam_start.
     let effects = machine.step(1149, regained, &view(Phase::Waiting, 1148, 1001));
     assert!(effects.contains(&Effect::GrantStart(at(1148))));
 
@@ -234,9 +245,11 @@ fn instance_is_warned_at_the_loss_of_quorum_and_killed_an_interval_later() {
         signal: Some(Signal::TERM),
         after: INTERVAL,
     };
+    // The first effect, which is skipped here, logs the loss of quorum itself.
     assert_eq!(effects[1..3], [log(warned), Effect::Send(Signal::TERM)]);
     assert_eq!(machine.activity(), (Activity::Warned, Some(at(1150))));
 
+    // A fresh heartbeat does not prevent the kill.
     let effects = machine.tick(1150, &started(1149));
     let killed = LogKind::KilledForQuorum {
         warned_by: Some(Signal::TERM),
@@ -251,6 +264,7 @@ fn loss_of_quorum_shortens_the_timeout_of_the_hang_signal_even_under_a_debugger(
         let mut machine = machine_after_hang_signal(clustered(Restart));
         machine.rules.settings.debug_hold = debug_hold;
 
+        // SIGKILL was due at 1900 ms, and is now due an interval after the loss of quorum.
         let lost = cluster_report(QuorumState::No, Some(Running));
         machine.step(1300, lost, &started(1000));
         assert_eq!(machine.activity(), (Activity::Ending, Some(at(1400))));

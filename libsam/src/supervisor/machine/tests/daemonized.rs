@@ -44,6 +44,7 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
     let interval = Some(INTERVAL);
 
     for (interval, page, found, expected, earliest_ms) in [
+        // The instance exits at 1050 ms. A clear result is acted on at once.
         (interval, running, nothing, launch(2), 1050),
         (interval, registered, nothing, FINISH, 1050),
         (interval, running, Caller(DAEMON), ADOPT, 1050),
@@ -54,6 +55,7 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
         // No heartbeat is due. The child gets 100 ms in which it may execute another program.
         (interval, registered, silent, ADOPT, 1150),
         (None, running, silent, ADOPT, 1150),
+        // A child that is out of reach may be running. The supervisor gives up after a second.
         (None, running, OutOfReach, FINISH, 2050),
     ] {
         let mut machine = machine_of(Rules {
@@ -64,6 +66,7 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
         let (decided_ms, decision) = search_until_decided(&mut machine, found, &page);
 
         assert_eq!(decision, [expected], "{found:?}, {page:?}");
+        // The decision may have to wait for the next search, which follows after a pause.
         let in_time = earliest_ms..earliest_ms + 200;
         assert!(
             in_time.contains(&decided_ms),
@@ -82,7 +85,9 @@ fn daemonized_child_has_the_rest_of_the_interval() {
     let effects = machine.step(1120, Event::Searched(Caller(DAEMON)), &page);
 
     assert_eq!(actions(effects), [ADOPT]);
-    assert_eq!(machine.wake_at_ms(), Some(1139));
+    // The interval still counts from the heartbeat at 1040 ms. The inspection is 1 ms before its
+    // end.
+    assert_eq!(machine.wake_at_ms(), Some(1040 + 100 - 1));
 }
 
 #[test]
@@ -102,9 +107,11 @@ fn termination_signal_reaches_the_daemonized_child_or_limits_the_search_to_a_sec
             assert_eq!(machine.step(1052, TERM, &page), []);
         }
 
+        // If no child is found within a second of the exit, the supervisor exits.
         let if_not_found = machine.clone().step(2050, undecided, &page);
         assert_eq!(actions(if_not_found), [FINISH]);
 
+        // If one is found, it receives the signal.
         let if_found = machine.step(1054, Event::Searched(Caller(DAEMON)), &page);
         let stopping = stop_requested(Signal::TERM, ForwardOutcome::Forwarded);
         let expected = [
@@ -121,6 +128,7 @@ fn termination_signal_reaches_the_daemonized_child_or_limits_the_search_to_a_sec
 fn silent_process_is_awaited_but_not_adopted_after_sam_stop() {
     let page = view(Phase::Stopped, 1001, 1001);
 
+    // The wait has no time limit, except with SAM_KILL_GROUP=1, where it is long over at 9000 ms.
     for (kill_group, finishes) in [(false, false), (true, true)] {
         let mut machine = machine_with(Settings {
             kill_group,

@@ -37,14 +37,17 @@ fn exit_is_planned_after_sigterm_or_with_status_0_after_sam_stop() {
     };
 
     for (got_sigterm, page, status, reason, planned) in [
+        // Without SIGTERM, only an exit with 0 after sam_stop or sam_finalize is planned.
         (false, running, FAILURE, None, false),
         (false, stopped, SUCCESS, None, true),
         (false, finalized, SUCCESS, None, true),
         (false, stopped, FAILURE, None, false),
         (false, stopped, CRASHED, None, false),
+        // After SIGTERM, any exit is planned, except for a death by another kind of signal.
         (true, running, FAILURE, None, true),
         (true, running, killed_by(Signal::TERM), None, true),
         (true, running, killed_by(Signal::KILL), None, false),
+        // A failed health check counts only if there was no SIGTERM.
         (
             false,
             unhealthy,
@@ -77,15 +80,22 @@ fn exit_is_planned_after_sigterm_or_with_status_0_after_sam_stop() {
 
 #[test]
 fn sigquit_is_forgotten_when_the_program_keeps_running() {
+    let quit_ms = 1010;
+    // A failure counts as the answer to SIGQUIT for 10 s. An exit with 0 counts until the program
+    // sends a heartbeat more than 90 s after the signal.
+    let failure_limit_ms = quit_ms + 10_000;
+    let success_limit_ms = quit_ms + 90_000;
+
     for (status, exit_ms, expected) in [
-        (FAILURE, 11_000, Effect::Finish(FAILURE)),
-        (FAILURE, 11_020, launch(2)),
-        (SUCCESS, 91_000, Effect::Finish(SUCCESS)),
-        (SUCCESS, 91_020, launch(2)),
+        (FAILURE, failure_limit_ms - 10, Effect::Finish(FAILURE)),
+        (FAILURE, failure_limit_ms + 10, launch(2)),
+        (SUCCESS, success_limit_ms - 10, Effect::Finish(SUCCESS)),
+        (SUCCESS, success_limit_ms + 10, launch(2)),
     ] {
         let mut machine = machine();
-        machine.step(1010, QUIT, &started(1001));
+        machine.step(quit_ms, QUIT, &started(1001));
 
+        // The program sends heartbeats right up to its exit.
         let page = view(Phase::Started, 1001, exit_ms);
         let effects = machine.report_exit(exit_ms, status, &page);
 
@@ -108,10 +118,13 @@ fn sigquit_is_final_only_if_the_program_exits_or_dies_of_it() {
         (killed_by(Signal::QUIT), true, false),
     ] {
         let mut machine = machine();
+
+        // Only the first SIGQUIT is logged, and neither rules out a restart yet.
         assert!(logs_anything(&machine.step(1010, QUIT, &page)));
         assert!(!logs_anything(&machine.step(1011, QUIT, &page)));
         assert!(!machine.end_is_final());
         if hangs {
+            // The instance is warned.
             machine.tick(1101, &page);
         }
 
@@ -122,6 +135,7 @@ fn sigquit_is_final_only_if_the_program_exits_or_dies_of_it() {
         let effects = terminated.report_exit(1110, status, &page);
         assert_eq!(effects, [Effect::Finish(status)]);
 
+        // After SIGQUIT alone, it depends on how the instance exits.
         let effects = machine.report_exit(1110, status, &page);
         if is_final {
             assert_eq!(effects, [Effect::Finish(status)], "{status}");
@@ -140,9 +154,11 @@ fn sigquit_is_final_only_if_the_program_exits_or_dies_of_it() {
 fn exit_before_sam_start_is_final_unless_restart_early_applies() {
     for (restart_early, id, phase, expected) in [
         (false, 2, Phase::Registered, Effect::Finish(CRASHED)),
+        // SAM_RESTART_EARLY never applies to the first instance.
         (true, 1, Phase::Registered, Effect::Finish(CRASHED)),
         (true, 2, Phase::Registered, launch(3)),
         (true, 2, Phase::Waiting, launch(3)),
+        // Nor does it apply after sam_stop.
         (true, 2, Phase::Stopped, Effect::Finish(CRASHED)),
     ] {
         let mut machine = machine_with(Settings {
@@ -186,6 +202,7 @@ fn phase_entered_after_the_decision_to_kill_does_not_prevent_the_restart() {
             let exit_with = |page| actions(machine.clone().step(1300, Event::Died(status), &page));
             let finish = [Effect::Finish(status)];
 
+            // A phase counts if it began by the time of the decision, but not 1 ms later.
             for phase in phases {
                 assert_eq!(exit_with(view(phase, 1201, 1000)), [launch(2)], "{phase:?}");
                 assert_eq!(exit_with(view(phase, 1200, 1000)), finish, "{phase:?}");

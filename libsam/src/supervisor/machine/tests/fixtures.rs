@@ -174,6 +174,7 @@ pub fn machine_after_hang_signal(mut rules: Rules) -> Machine {
     });
     let mut machine = machine_of(rules);
 
+    // The warning comes after one interval, and the hang signal after two.
     machine.tick(1100, &started(1000));
     let effects = machine.tick(1200, &started(1000));
 

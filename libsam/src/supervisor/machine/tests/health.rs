@@ -17,6 +17,7 @@ const SEND_KILL: Effect = Effect::Send(Signal::KILL);
 fn silence_and_recovery_are_logged_with_their_lengths() {
     let mut machine = machine();
 
+    // The instance has been silent since 1000 ms, for slightly more than the interval.
     let effects = machine.tick(1103, &started(1000));
     let warned = LogKind::Warned {
         silent: ms(103),
@@ -26,6 +27,7 @@ fn silence_and_recovery_are_logged_with_their_lengths() {
     };
     assert_eq!(effects, [log(warned), SEND_TERM]);
 
+    // If it stays silent for another interval, it is killed.
     let if_silent = machine.clone().tick(1204, &started(1000));
     let killed = LogKind::Killed {
         silent: ms(204),
@@ -34,6 +36,7 @@ fn silence_and_recovery_are_logged_with_their_lengths() {
     };
     assert_eq!(if_silent, [log(killed), SEND_KILL]);
 
+    // If it sends a heartbeat at 1107 ms instead, it has recovered.
     let after_heartbeat = machine.tick(1110, &view(Phase::Started, 1000, 1107));
     let recovered = LogKind::Recovered {
         silent: ms(107),
@@ -44,7 +47,9 @@ fn silence_and_recovery_are_logged_with_their_lengths() {
 
 #[test]
 fn invalid_signal_number_leaves_the_warning_signal_unchanged() {
-    for (stored, expected) in [(10, 10), (0, 0), (65, 15), (-1, 15), (64, 64)] {
+    // Signals have the numbers 1 to 64, and 0 turns the warning signal off.
+    let unchanged = Signal::TERM.number();
+    for (stored, expected) in [(10, 10), (0, 0), (65, unchanged), (-1, unchanged), (64, 64)] {
         let warn_signal = Signal::from_number(expected);
         let page = View {
             warn_signal: stored,
@@ -66,6 +71,7 @@ fn heartbeat_counts_even_if_a_slower_thread_overwrites_it() {
     let mut machine = machine();
     machine.tick(1050, &view(Phase::Started, 1000, 1050));
 
+    // The warning comes an interval after the heartbeat at 1050 ms, not after the one at 1010 ms.
     let overwritten = view(Phase::Started, 1000, 1010);
     assert_eq!(machine.tick(1149, &overwritten), []);
     assert_eq!(actions(machine.tick(1150, &overwritten)), [SEND_TERM]);
@@ -81,19 +87,23 @@ fn failed_health_check_leads_to_a_kill_unless_a_heartbeat_follows() {
     assert_eq!(machine.tick(1100, &page), [log(LogKind::BrieflyUnhealthy)]);
     assert_eq!(machine.tick(1110, &page), []);
 
+    // A failure after the last heartbeat is followed by SIGKILL an interval later.
     page.unhealthy = Some(at(1120));
+    let kill_ms = 1120 + 100;
     let unhealthy = LogKind::Unhealthy {
-        after: ms(90),
+        after: ms(kill_ms - 1130),
         then: Signal::KILL,
     };
     assert_eq!(machine.tick(1130, &page), [log(unhealthy)]);
-    assert_eq!(actions(machine.tick(1220, &page)), [SEND_KILL]);
+    assert_eq!(actions(machine.tick(kill_ms, &page)), [SEND_KILL]);
 }
 
 #[test]
 fn slightly_late_supervisor_warns_at_once() {
+    // Up to a quarter of the 100 ms interval does not count as late.
     for lateness in [20, 25] {
         let mut machine = machine();
+        // After this inspection, the supervisor sleeps until the deadline at 1100 ms.
         machine.tick(1099, &started(1000));
 
         let effects = machine.tick(1100 + lateness, &started(1000));
@@ -104,20 +114,23 @@ fn slightly_late_supervisor_warns_at_once() {
 
 #[test]
 fn late_supervisor_extends_a_deadline_once() {
+    // Above a quarter of the 100 ms interval, the lateness is added, but one interval at most.
     for (lateness, extension) in [(26, 26), (60, 60), (100, 100), (5000, 100)] {
         let mut machine = machine();
+        // After this inspection, the supervisor sleeps until the deadline at 1100 ms.
         machine.tick(1099, &started(1000));
 
+        // It wakes up late, and postpones the warning.
         let now = 1100 + lateness;
         let effects = machine.tick(now, &started(1000));
         assert_eq!(actions(effects), [], "{lateness} ms late");
         assert_eq!(machine.wake_at_ms(), Some(now + extension));
 
-        // Being late again does not extend the same deadline.
+        // Being late again, by 90 ms, does not extend the same deadline.
         let effects = machine.clone().tick(now + extension + 90, &started(1000));
         assert_eq!(actions(effects), [SEND_TERM]);
 
-        // A heartbeat sets a new deadline, which can be extended.
+        // A heartbeat sets a new deadline. The supervisor is late for that too, and extends it.
         machine.tick(now + 1, &started(now + 1));
         let effects = machine.tick(now + 200, &started(now + 1));
         assert_eq!(actions(effects), []);
@@ -136,6 +149,8 @@ fn constant_sigcont_extends_each_deadline_only_once() {
         }
     }
 
+    // The first SIGCONT, at 1010 ms, postpones the warning to an interval later. The first one
+    // after the warning, at 1111 ms, does the same for the kill.
     assert_eq!(timeline, [(1110, SEND_TERM), (1211, SEND_KILL)]);
 }
 
@@ -155,6 +170,7 @@ fn refused_kill_is_retried_every_second_and_logged_once() {
     assert_eq!(effects, [log(refusal)]);
     assert_eq!(machine.wake_at_ms(), Some(1200));
 
+    // SIGKILL is sent at 1200 ms. Each refusal is followed by a retry, but by no further log line.
     machine.tick(1200, &page);
     for now in [1200, 2200, 3200] {
         assert_eq!(machine.step(now, refused(Signal::KILL), &page), []);
@@ -176,6 +192,7 @@ fn aborted_instance_gets_sigterm_once_and_sigkill_after_five_seconds() {
     // systemd sends the signal once, but any process may repeat it.
     assert_eq!(machine.step(1060, Event::Aborted, &started(1060)), []);
 
+    // The kill comes five seconds after the first abort, despite a fresh heartbeat.
     let effects = machine.tick(6050, &started(6050));
     let killed = LogKind::KilledAfterAbort { grace: ms(5000) };
     assert_eq!(effects, [log(killed), SEND_KILL]);
@@ -190,6 +207,8 @@ fn aborted_instance_gets_sigterm_once_and_sigkill_after_five_seconds() {
 fn nothing_saves_an_instance_after_the_hang_signal() {
     let mut machine = machine_after_hang_signal(default_rules());
 
+    // The hang signal was sent at 1200 ms, so SIGKILL is due 700 ms later, at 1900 ms. Neither a
+    // heartbeat, nor sam_stop, nor sam_finalize changes that.
     for page in [
         started(1299),
         view(Phase::Stopped, 1299, 1000),
@@ -216,6 +235,8 @@ fn crashed_instance_is_not_warned_and_has_time_for_its_core_file() {
     };
     let after_hang_signal = machine_after_hang_signal(rules(Recovery::Restart, settings));
 
+    // The crash is discovered when the warning is due, or when SIGKILL is due after the hang
+    // signal.
     for (mut machine, now, reason) in [
         (machine_with(settings), 1100, None),
         (after_hang_signal, 1900, Some(WarnReason::Silent)),
@@ -242,6 +263,7 @@ fn crashed_instance_is_not_warned_and_has_time_for_its_core_file() {
         };
         assert_eq!(effects[0], log(lost));
 
+        // The supervisor sends SIGKILL itself when the time for the core file is up.
         let effects = machine.tick(now + 500, &page);
         assert_eq!(effects, [log(LogKind::KilledWhileDying), SEND_KILL]);
     }
@@ -252,16 +274,20 @@ fn inspection_precedes_the_deadline_and_is_repeated_by_a_late_supervisor() {
     let page = started(1000);
     let mut machine = machine();
 
+    // The instance is inspected 1 ms before its deadline at 1100 ms.
     assert_eq!(machine.wake_at_ms(), Some(1099));
     assert_eq!(machine.tick_untraced(1099, &page), []);
     assert_eq!(machine.wake_at_ms(), Some(1100));
 
+    // A supervisor that is late for the deadline inspects it again.
     let if_late = machine.clone().step(1105, Event::Tick, &page);
     assert_eq!(if_late, [Effect::Inspect]);
 
+    // One that is on time warns it at once.
     let if_on_time = machine.step(1100, Event::Tick, &page);
     assert_eq!(actions(if_on_time), [SEND_TERM]);
 
+    // The kill needs an inspection of its own.
     let before_kill = machine.step(1200, Event::Tick, &page);
     assert_eq!(before_kill, [Effect::Inspect]);
 }
@@ -276,12 +302,15 @@ fn silence_of_a_traced_instance_begins_when_the_debugger_detaches() {
         ..Settings::default()
     });
 
+    // The supervisor looks for a debugger four times per interval.
     assert_eq!(machine.tick_untraced(1000, &page), []);
     assert_eq!(machine.wake_at_ms(), Some(1025));
 
+    // While one is attached, the instance is not warned, however long it is silent.
     assert_eq!(machine.tick_traced(1025, &page), attached);
     assert_eq!(machine.tick_traced(3000, &page), []);
 
+    // The warning comes an interval after the debugger was last seen, at 3000 ms.
     assert_eq!(machine.tick_untraced(3025, &page), detached);
     assert_eq!(machine.tick_untraced(3099, &page), []);
     assert_eq!(actions(machine.tick_untraced(3100, &page)), [SEND_TERM]);
@@ -297,11 +326,13 @@ fn debugger_restarts_the_timeout_of_the_hang_signal() {
     let mut machine = machine_after_hang_signal(default_rules());
     machine.rules.settings.debug_hold = true;
 
+    // A debugger is found just when the timeout of 700 ms expires.
     machine.tick_traced(1900, &page);
     assert_eq!(machine.activity(), (Activity::Held, None));
 
-    assert_eq!(actions(machine.tick_untraced(2599, &page)), []);
-    assert_eq!(actions(machine.tick_untraced(2600, &page)), [SEND_KILL]);
+    let kill_ms = 1900 + 700;
+    assert_eq!(actions(machine.tick_untraced(kill_ms - 1, &page)), []);
+    assert_eq!(actions(machine.tick_untraced(kill_ms, &page)), [SEND_KILL]);
 }
 
 #[test]
@@ -315,6 +346,8 @@ fn supervisor_polls_for_a_debugger_only_with_an_interval_and_debug_hold() {
         ..rules(Recovery::Restart, debug_hold)
     };
 
+    // Without an interval, the supervisor does not wake up at all. Without SAM_DEBUG_HOLD, it wakes
+    // up only for the inspection 1 ms before the deadline.
     for (rules, wake_at_ms) in [(without_interval, None), (default_rules(), Some(1099))] {
         let mut machine = machine_of(rules);
 
@@ -329,18 +362,27 @@ fn activity_follows_the_steps_of_a_recovery() {
     let mut machine = machine();
     assert_eq!(machine.activity(), (Activity::Watched, None));
 
+    // The instance is warned, and its kill is due an interval later.
     machine.tick(1100, &page);
     assert_eq!(machine.activity(), (Activity::Warned, Some(at(1200))));
 
+    // It is sent SIGKILL.
     machine.tick(1200, &page);
     assert_eq!(machine.activity(), (Activity::Ending, None));
 
+    // It dies, and the next instance is requested.
     machine.step(1201, Event::Died(CRASHED), &page);
     assert_eq!(machine.activity(), (Activity::Launching, None));
 
+    // The fork fails, and is retried after 10 ms.
     machine.step(1201, Event::LaunchFailed(libc::EAGAIN), &page);
     assert_eq!(machine.activity(), (Activity::Pausing, Some(at(1211))));
+}
 
+#[test]
+fn activity_after_the_hang_signal_shows_when_sigkill_follows() {
     let machine = machine_after_hang_signal(default_rules());
-    assert_eq!(machine.activity(), (Activity::Ending, Some(at(1900))));
+
+    // The signal was sent at 1200 ms, with a timeout of 700 ms.
+    assert_eq!(machine.activity(), (Activity::Ending, Some(at(1200 + 700))));
 }

@@ -21,6 +21,8 @@ fn supervisor_exits_like_the_instance_when_the_restart_limit_is_reached() {
         machine.crash_and_restart(now);
     }
 
+    // The restarts at 1500 and 2100 ms are still within the window, so instance 4 is the last. The
+    // first two effects of an exit log it and clean up.
     let effects = machine
         .clone()
         .step(2499, Event::Died(FAILURE), &started(2200));
@@ -40,6 +42,7 @@ fn failed_launch_is_retried_with_growing_pauses() {
     let mut now = 1050;
     machine.step(now, Event::Died(CRASHED), &started(1001));
 
+    // After each failure, the pause doubles, up to a second.
     for pause_ms in [10, 20, 40, 80, 160, 320, 640, 1000, 1000] {
         let effects = machine.step(now, Event::LaunchFailed(errno), &View::NO_INSTANCE);
         let pause = ms(pause_ms);

@@ -125,6 +125,7 @@ fn clustered(mut rules: Rules) -> Rules {
     rules
 }
 
+/// Returns rules with a restart delay that grows from 300 to 600 ms, and this value of SAM_STANDBY.
 fn with_restart_delay(standby: Option<bool>) -> Rules {
     let first = Duration::from_millis(300);
     let restart_delay = RestartDelay {
@@ -193,6 +194,7 @@ fn themes() -> [Theme; 6] {
 
 /// Returns the value of the variable DEPTH, or else the theme's depth, reduced for slow builds.
 fn search_depth(theme: &Theme) -> usize {
+    // The number of states grows exponentially, so a slightly smaller depth saves much time.
     if let Ok(depth) = env::var("DEPTH").unwrap_or_default().parse() {
         depth
     } else if cfg!(miri) {
@@ -213,6 +215,7 @@ fn no_sequence_of_acts_breaks_a_promise() {
         let acts = [ALWAYS, &theme.acts.concat()].concat();
 
         for rules in theme.rules {
+            // `explore` panics if a promise is broken.
             let states = explore(rules, &acts, depth);
             let policy = rules.policy.to_string();
             println!("{name:20} {policy:20} depth {depth:2}, {states:9} states");
@@ -295,7 +298,8 @@ fn explore(rules: Rules, acts: &[Act], depth: usize) -> usize {
         for node in std::mem::take(&mut frontier) {
             for (index, &act) in acts.iter().enumerate() {
                 let world = node.world_after(act, acts);
-                if length == depth || world.is_over {
+                let is_end_of_sequence = length == depth || world.is_over;
+                if is_end_of_sequence {
                     continue;
                 }
 

@@ -23,9 +23,12 @@ fn arrival_of(signal: Signal, is_default: bool) -> Event {
 #[test]
 fn signal_is_forwarded_unless_the_instance_already_has_it() {
     for (withhold_signals, by_kernel, shared, signal, now, delivery) in [
+        // A signal from another process is forwarded.
         (false, false, false, Signal::HUP, 1500, Forwarded),
         (false, false, false, Signal::INT, 9000, Forwarded),
+        // The terminal has sent this one to the instance too.
         (false, true, true, Signal::INT, 9000, ByTerminal),
+        // With SAM_FORWARD_SIGNALS=0, a signal is withheld unless it comes from the kernel.
         (true, false, false, Signal::HUP, 1500, Withheld),
         (true, true, false, Signal::HUP, 9000, Forwarded),
         // The sender may have missed an instance that is less than a second old.
@@ -42,6 +45,7 @@ fn signal_is_forwarded_unless_the_instance_already_has_it() {
         };
         let event = Event::Signal { received, shared };
 
+        // The signal arrives twice, to check that a request to stop is logged only once.
         let first = machine.step(now, event, &started(now - 1));
         let second = machine.step(now, event, &started(now - 1));
 
@@ -65,9 +69,11 @@ fn restarted_instance_receives_all_signals_once_started_or_a_second_old() {
     let mut machine = machine();
     assert_eq!(machine.takes_signals_from(&registered), Some(at(1000)));
 
+    // Between two instances, nobody receives them.
     machine.step(1100, Event::Died(CRASHED), &started(1001));
     assert_eq!(machine.takes_signals_from(&started(1001)), None);
 
+    // The next instance receives them a second after its launch, or at once after sam_start.
     machine.report_launch(1100);
     assert_eq!(machine.takes_signals_from(&registered), Some(at(2100)));
     assert_eq!(machine.takes_signals_from(&started(1101)), Some(at(1100)));
@@ -76,8 +82,12 @@ fn restarted_instance_receives_all_signals_once_started_or_a_second_old() {
 #[test]
 fn supervisor_stops_with_an_instance_that_a_terminal_has_stopped() {
     for (from_terminal, stopped_by, now, expected) in [
+        // Only the instance has received the signal.
         (None, Signal::TSTP, 1012, false),
+        // The supervisor has received one too, at 1010 ms. A stop by job control counts at any
+        // time.
         (Some(Signal::TSTP), Signal::TSTP, 9000, true),
+        // A stop by SIGSTOP counts only within a second.
         (Some(Signal::TTIN), Signal::STOP, 2009, true),
         (Some(Signal::TTOU), Signal::STOP, 2010, false),
     ] {
@@ -104,6 +114,7 @@ fn only_a_default_job_control_signal_stops_a_supervisor_without_an_instance() {
         restart_delay: RestartDelay::between(ms(500), ms(500)),
         ..Settings::default()
     });
+    // The crash begins the restart delay, during which there is no instance.
     machine.step(1010, Event::Died(CRASHED), &page);
 
     for signal in Signal::JOB_CONTROL {
@@ -117,17 +128,21 @@ fn only_a_default_job_control_signal_stops_a_supervisor_without_an_instance() {
 
 #[test]
 fn exit_handlers_are_skipped_after_a_signal_that_is_fatal_by_default() {
+    let signal_ms = 1010;
     for (signal, is_default, exit_ms, expected) in [
+        // A termination signal counts forever, unless the program has a handler for it.
         (Signal::TERM, true, 1_000_000, false),
         (Signal::QUIT, true, 1_000_000, false),
         (Signal::TERM, false, 1020, true),
-        (Signal::HUP, true, 11_010, false),
-        (Signal::HUP, true, 11_011, true),
+        // SIGHUP may mean "reload", so it counts only for ten seconds.
+        (Signal::HUP, true, signal_ms + 10_000, false),
+        (Signal::HUP, true, signal_ms + 10_001, true),
+        // SIGWINCH is ignored by default.
         (Signal::WINCH, true, 1020, true),
     ] {
         let mut machine = machine();
 
-        machine.step(1010, arrival_of(signal, is_default), &started(1001));
+        machine.step(signal_ms, arrival_of(signal, is_default), &started(1001));
 
         let runs_handlers = machine.runs_exit_handlers(at(exit_ms));
         assert_eq!(runs_handlers, expected, "{signal}, exit at {exit_ms} ms");
@@ -165,6 +180,7 @@ fn listening_sockets_are_released_once_as_soon_as_no_restart_can_follow() {
             [false, true, false],
         ),
         (Restart, Event::Tick, Phase::Finalized, [false, true, false]),
+        // A restart may still follow sam_stop (and a new sam_start), or SIGQUIT.
         (Restart, Event::Tick, Phase::Stopped, [false, false, true]),
         (Restart, QUIT, Phase::Started, [false, false, true]),
         (Quit, Event::Tick, Phase::Started, [true, false, false]),

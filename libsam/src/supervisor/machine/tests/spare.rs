@@ -29,6 +29,7 @@ fn standby_forks_a_spare_soon_after_the_launch_and_retries_with_growing_pauses()
     let mut now = 1002;
     assert_eq!(machine.tick(now, &page), [Effect::MakeSpare]);
 
+    // After each failure, the pause doubles, up to a second.
     for pause in [10, 20, 40, 80, 160, 320, 640, 1000, 1000] {
         assert_eq!(machine.step(now, Event::SpareLost, &page), []);
         now += pause;
@@ -45,10 +46,12 @@ fn standby_forks_a_spare_soon_after_the_launch_and_retries_with_growing_pauses()
 #[test]
 fn warned_instance_gets_a_spare_if_a_fork_is_slow_but_fits_into_the_interval() {
     for (fork_ms, recovery, standby, gets_spare) in [
+        // A fork is slow from 2 ms, and fits up to a quarter of the 100 ms interval.
         (1, Recovery::Restart, None, false),
         (2, Recovery::Restart, None, true),
         (25, Recovery::Restart, None, true),
         (26, Recovery::Restart, None, false),
+        // The policy QUIT and SAM_STANDBY=0 each rule out a spare.
         (2, Recovery::Quit, None, false),
         (2, Recovery::Restart, Some(false), false),
     ] {
@@ -75,13 +78,14 @@ fn warned_instance_gets_a_spare_if_a_fork_is_slow_but_fits_into_the_interval() {
             "{case}"
         );
 
-        // The next wake-up is for the inspection, not for another spare.
-        assert_eq!(machine.wake_at_ms(), Some(1248), "{case}");
+        // The next wake-up is for the inspection 1 ms before the deadline, not for another spare.
+        assert_eq!(machine.wake_at_ms(), Some(1149 + 100 - 1), "{case}");
     }
 }
 
 #[test]
 fn spare_is_kept_after_two_slow_forks_in_a_row_until_a_termination_signal() {
+    // A fork is slow from 2 ms.
     for (forks_ms, standby, gets_spare) in [
         ([2, 2], None, true),
         ([1, 50], None, false),
@@ -95,10 +99,12 @@ fn spare_is_kept_after_two_slow_forks_in_a_row_until_a_termination_signal() {
         machine.crash_and_restart(1010);
         let mut terminated = machine.clone();
 
+        // The spare is forked 2 ms after the launch.
         let effects = machine.tick(1012, &started(1011));
         assert_eq!(effects == [Effect::MakeSpare], gets_spare, "{forks_ms:?}");
         assert_eq!(machine.tick(1050, &started(1049)), [], "the spare is kept");
 
+        // If SIGTERM arrives before that, none is forked.
         terminated.step(1011, TERM, &started(1011));
         assert_eq!(terminated.tick(1012, &started(1011)), []);
     }
@@ -112,6 +118,7 @@ fn fork_handler_that_starts_a_thread_prevents_only_the_default_spare() {
         (Some(true), true, true),
     ] {
         let mut machine = machine_with(with_standby(standby));
+        // Two slow forks in a row call for a spare by default.
         machine.note_fork(ms(5));
         machine.note_fork(ms(5));
         let page = View {

@@ -44,9 +44,12 @@ fn forged_end_of_a_c_program_does_not_delay_its_kill() {
         uses_c_api: true,
         ..Settings::default()
     }));
+
+    // The control page shows a call of `end`, and then a started instance again.
     machine.tick(1160, &ended(1160));
     machine.tick(1170, &started(1170));
 
+    // The instance is warned after one interval of silence, and killed after another one.
     let effects = machine.tick(1271, &started(1170));
     assert!(effects.contains(&Effect::Send(Signal::TERM)));
 
@@ -61,12 +64,14 @@ fn end_without_a_warning_is_final() {
 
 #[test]
 fn warning_of_an_earlier_instance_does_not_count() {
+    // The first instance was warned, so a restart follows its `end`.
     let mut machine = after_warning(machine());
     assert_eq!(
         machine.report_exit(1160, SUCCESS, &ended(1160)),
         [launch(2)]
     );
 
+    // The second one was not, so its `end` is final.
     machine.report_launch(1161);
     assert_eq!(machine.report_exit(1170, SUCCESS, &ended(1170)), [FINISH]);
 }
@@ -85,22 +90,24 @@ fn end_is_acknowledged_but_keeps_the_listeners() {
 
     let effects = machine.step_unfiltered(1160, Event::Tick, &ended(1160));
 
+    // There is no ReleaseListeners and no ReleaseAll.
     assert_eq!(actions(effects), [Effect::AckPublished(at(1160))]);
 }
 
 #[test]
 fn instance_that_does_not_exit_after_end_is_killed_90_seconds_later() {
     let page = ended(1160);
+    let kill_ms = 1160 + 90_000;
     let mut machine = after_warning(machine());
 
     machine.tick(1160, &page);
-    assert_eq!(machine.wake_at_ms(), Some(91_160));
-    assert_eq!(machine.tick(91_159, &page), []);
+    assert_eq!(machine.wake_at_ms(), Some(kill_ms));
+    assert_eq!(machine.tick(kill_ms - 1, &page), []);
 
-    let effects = machine.tick(91_160, &page);
+    let effects = machine.tick(kill_ms, &page);
     assert_eq!(actions(effects), [Effect::Send(Signal::KILL)]);
 
-    let effects = machine.report_exit(91_161, killed_by(Signal::KILL), &page);
+    let effects = machine.report_exit(kill_ms + 1, killed_by(Signal::KILL), &page);
     assert_eq!(effects, [launch(2)]);
 }
 
@@ -153,5 +160,6 @@ fn supervisor_that_may_not_restart_reports_the_failure() {
 
     let effects = machine.report_exit(1170, SUCCESS, &ended(1160));
 
+    // The instance exited with 0, but the supervisor reports the hang with the code of timeout(1).
     assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(124))]);
 }

@@ -213,6 +213,7 @@ impl World {
         exists && !is_exiting
     }
 
+    /// Lets `duration` pass, but only up to the supervisor's next wake-up.
     fn pass(&mut self, duration: Duration) {
         let until = self.now + duration;
         match self.machine.wake_at() {
@@ -224,21 +225,25 @@ impl World {
         }
     }
 
+    /// Advances the time to the supervisor's next deadline, and wakes it up `lateness` after that.
     fn sleep(&mut self, lateness: Duration) {
         let Some(wake) = self.machine.wake_at() else {
             return;
         };
         self.now = wake + lateness;
-        self.note_activity(false);
+        let found_debugger = false;
+        self.note_activity(found_debugger);
 
-        let extension_was_used = self.extension_used;
+        // A supervisor that wakes up late for a step of the recovery may postpone that step.
+        let extension_was_available = !self.extension_used;
         if !lateness.is_zero() && self.is_due() {
             self.allow_extension();
         }
         self.wake_up(None);
 
         // A supervisor that is still searching for a daemonized child has not extended a deadline.
-        if !self.has_instance && !extension_was_used {
+        // Take back the extension that was allowed above, so that it remains available.
+        if extension_was_available && !self.has_instance {
             self.extension_used = false;
         }
     }
@@ -416,8 +421,12 @@ impl World {
     fn check_next_wake_up(&self) {
         let wake = self.machine.wake_at();
         let wakes_by = |latest| wake.is_some_and(|wake| wake <= latest);
-        assert!(!wakes_by(self.now), "{WAKE_UP}: {wake:?}");
+        assert!(
+            !wakes_by(self.now),
+            "{WAKE_UP}: {wake:?} is not in the future"
+        );
 
+        // Without an instance, no pause in this world is longer than a second.
         if !self.has_instance {
             assert!(
                 wakes_by(self.now + SECOND),
@@ -426,11 +435,13 @@ impl World {
             return;
         }
 
+        // A running instance must have been warned by now if there is no quorum.
         let watches_silence = matches!(self.stage, Stage::Healthy | Stage::Warned);
         if watches_silence && self.page.phase == Phase::Started {
             assert!(!self.lacks_quorum(), "{QUORUM}: it was not warned");
         }
 
+        // The supervisor must be awake for the next step of the recovery.
         let Some(mut due) = self.due() else { return };
         if watches_silence {
             due = due.max(self.extended_until);
@@ -479,13 +490,15 @@ impl World {
         }
     }
 
+    /// Checks that instance `id` may be launched, and returns the result of the launch.
     fn launch(&mut self, id: u32) -> Event {
         assert!(!self.has_instance, "{ONE_INSTANCE}");
         assert_eq!(id, self.id + 1, "{NEXT_ID}");
         assert!(self.restart_announced, "{RESTART}: none was announced");
         assert!(!self.stop_requested, "{TERMINATION}");
 
-        if !self.has_spare && !self.fork_succeeds {
+        let can_launch = self.has_spare || self.fork_succeeds;
+        if !can_launch {
             return Event::LaunchFailed(libc::EAGAIN);
         }
         self.has_spare = false;
@@ -493,7 +506,11 @@ impl World {
     }
 
     fn make_spare(&mut self) -> Event {
-        assert!(self.has_instance && !self.has_spare, "{ONE_INSTANCE}");
+        assert!(
+            self.has_instance,
+            "{ONE_INSTANCE}: a spare without an instance"
+        );
+        assert!(!self.has_spare, "{ONE_INSTANCE}: a second spare");
 
         if !self.fork_succeeds {
             return Event::SpareLost;
@@ -511,33 +528,39 @@ impl World {
         self.note_activity(was_held);
     }
 
+    /// Checks that the supervisor may send SIGKILL now, and records the kill.
     fn kill(&mut self) {
         assert!(self.has_instance, "{NO_STRAY_SIGNAL}");
-        assert_ne!(self.stage, Stage::Healthy, "{WARNING}");
+        assert_ne!(self.stage, Stage::Healthy, "{WARNING}: it was not warned");
 
-        // SIGKILL may itself be the warning signal.
-        if self.stage_since == self.now && self.machine.warn_signal == Some(Signal::KILL) {
+        // If the program has chosen SIGKILL as its warning signal, this is the warning itself, and
+        // no time has to pass.
+        let was_just_warned = self.stage_since == self.now;
+        let warns_with_sigkill = self.machine.warn_signal == Some(Signal::KILL);
+        if was_just_warned && warns_with_sigkill {
             return;
         }
 
         assert!(
             self.is_due(),
-            "{WARNING}: {:?} since {:?}",
+            "{WARNING}: killed early, {:?} since {:?}",
             self.stage,
             self.stage_since
         );
         self.enter(Stage::Killed, self.now);
     }
 
+    /// Checks that `record` shows no false failure and no invented heartbeat, and requests it.
     fn publish(&mut self, record: CmapRecord) {
         let is_healthy = self.stage == Stage::Healthy;
         if record.state == CmapState::Failed {
             let has_obeyed = self.stop_requested && is_healthy;
             let has_failed = self.counts_as_started() && !has_obeyed;
-            assert!(has_failed || self.page.marked_failed, "{CMAP}");
+            assert!(has_failed || self.page.marked_failed, "{CMAP}: no failure");
         }
 
-        // A warning counts as a heartbeat, so only a healthy instance is held to its own.
+        // The published time of a healthy, running instance must not be after its last sign of
+        // life. Otherwise it may be as late as now, because a warning counts as a heartbeat.
         let latest = if record.state == CmapState::Running && is_healthy {
             self.last_activity
         } else {
@@ -548,19 +571,34 @@ impl World {
         self.cmap_requested = Some(record.state);
     }
 
+    /// Checks that the `sam_start` call that began to wait at `since` may return, and lets it.
     fn grant_start(&mut self, since: MonotonicTime) {
-        assert_eq!(self.page.phase, Phase::Waiting, "{QUORUM}");
-        assert_eq!(self.page.since, since, "{QUORUM}");
-        assert_eq!(self.quorum, QuorumState::Yes, "{QUORUM}");
+        assert_eq!(
+            self.page.phase,
+            Phase::Waiting,
+            "{QUORUM}: no call is waiting"
+        );
+        assert_eq!(self.page.since, since, "{QUORUM}: wrong call");
+        assert_eq!(
+            self.quorum,
+            QuorumState::Yes,
+            "{QUORUM}: started without it"
+        );
 
         self.page.phase = Phase::Started;
         self.page.since = self.now;
     }
 
+    /// Checks that the supervisor may exit with `status`, and ends the simulation.
     fn finish(&mut self, status: ExitStatus) {
-        assert!(!self.has_instance, "{RESTART}");
+        assert!(
+            !self.has_instance,
+            "{RESTART}: the instance is still running"
+        );
+
+        // A request to stop may cancel an announced restart, and may change the exit status.
         if !self.stop_requested {
-            assert!(!self.restart_announced, "{RESTART}");
+            assert!(!self.restart_announced, "{RESTART}: one was announced");
 
             let reports_hang =
                 self.ended_after_warning && status == ExitStatus::Exited(EXIT_AFTER_HANG);
@@ -577,14 +615,14 @@ impl World {
     fn follow_log(&mut self, event: LogEvent) {
         match event.kind {
             LogKind::Dying { .. } => {
-                assert!(self.is_dying, "{DYING}");
+                assert!(self.is_dying, "{DYING}: it has not crashed");
                 self.enter(Stage::Dying, self.now);
             }
             LogKind::Warned { .. } => {
                 // The instance may crash in the moment between the inspection and the warning.
                 let was_just_alive = self.now <= self.seen_alive_at + Duration::from_millis(2);
-                assert!(was_just_alive || !self.is_dying, "{DYING}");
-                assert_eq!(self.stage, Stage::Healthy, "{SILENCE}");
+                assert!(was_just_alive || !self.is_dying, "{DYING}: warned");
+                assert_eq!(self.stage, Stage::Healthy, "{SILENCE}: warned again");
                 assert!(self.is_due(), "{SILENCE}: warned early");
                 self.enter(Stage::Warned, self.now);
             }
@@ -593,8 +631,12 @@ impl World {
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
             }
             LogKind::QuorumWarning { .. } => {
-                assert!(self.lacks_quorum(), "{QUORUM}: warned");
-                assert_eq!(self.page.phase, Phase::Started, "{QUORUM}: warned");
+                assert!(self.lacks_quorum(), "{QUORUM}: warned despite quorum");
+                assert_eq!(
+                    self.page.phase,
+                    Phase::Started,
+                    "{QUORUM}: warned while not started"
+                );
                 self.enter(Stage::LostQuorum, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),

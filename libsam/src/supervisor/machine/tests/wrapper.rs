@@ -41,10 +41,13 @@ fn reporting(exit_report: ExitReport) -> View {
 #[test]
 fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
     let kill = Effect::Send(Signal::KILL);
+    // The instance is warned at 1101 ms, so the kill is normally due 100 ms later.
     for (mut machine, postponed_ms, killed_ms) in [
-        (wrapped(Recovery::Restart), 1150, 1250),
-        (wrapped(Recovery::Restart), 9999, 1201),
-        (machine(), 1150, 1201),
+        (wrapped(Recovery::Restart), 1150, 1150 + 100),
+        // A request with a time in the future is forged, and is ignored.
+        (wrapped(Recovery::Restart), 9999, 1101 + 100),
+        // So is a request from an instance that is not a wrapper.
+        (machine(), 1150, 1101 + 100),
     ] {
         machine.tick(1101, &started(1001));
         let page = View {
@@ -75,6 +78,7 @@ fn exit_status_0_after_a_hang_becomes_124_unless_a_stop_was_requested() {
     let mut terminated = machine.clone();
     assert_eq!(machine.report_exit(1110, SUCCESS, &started(1001)), exit_124);
 
+    // After SIGTERM, the same exit keeps its status.
     terminated.step(1105, TERM, &was_silent);
     let effects = terminated.report_exit(1110, SUCCESS, &was_silent);
     assert_eq!(effects, [Effect::Finish(SUCCESS)]);
@@ -109,8 +113,10 @@ fn wrapper_that_has_seen_sigquit_decides_whether_the_exit_is_final() {
     };
 
     for (page, expected) in [
+        // The wrapper has judged the exit, and marks it as final by entering the phase Stopped.
         (reporting(exit_report), launch(2)),
         (judged_and_stopped, Effect::Finish(SUCCESS)),
+        // Without its judgement, an exit with 0 counts as the answer to SIGQUIT.
         (started(1001), Effect::Finish(SUCCESS)),
     ] {
         let mut machine = wrapped(Recovery::Restart);
@@ -129,8 +135,10 @@ fn wrapper_is_notified_of_a_termination_signal_that_is_not_forwarded() {
         ..wrapper_settings()
     };
 
+    // SIGWINCH is one of this wrapper's `end_signals`.
     for signal in [Signal::TERM, Signal::QUIT, Signal::WINCH] {
         let mut machine = Machine::new(rules(Recovery::Restart, withholding), None);
+        // The signal arrives more than a second later, because a new instance would still get it.
         machine.report_launch(0);
 
         let effects = machine.step(1010, termination(signal), &started(1001));
@@ -140,6 +148,7 @@ fn wrapper_is_notified_of_a_termination_signal_that_is_not_forwarded() {
             .any(|effect| matches!(effect, Effect::Forward(_)));
         assert!(!forwards);
         assert!(effects.contains(&Effect::NoteDelivered(signal)));
+        // A program may survive SIGQUIT, so that signal alone does not rule out a restart.
         assert_eq!(machine.end_is_final(), signal != Signal::QUIT);
     }
 }
