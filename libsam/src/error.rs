@@ -134,12 +134,18 @@ mod tests {
 
     #[test]
     fn corosync_error_is_shown_by_its_name_and_with_a_hint() {
+        const CS_ERR_LIBRARY: i32 = 2;
+
         assert_eq!(
-            Error::Corosync(2).to_string(),
+            Error::Corosync(CS_ERR_LIBRARY).to_string(),
             "corosync cannot be reached (CS_ERR_LIBRARY), the recovery policy needs it: \
              it is not running, or refuses this user"
         );
+    }
 
+    #[test]
+    fn any_corosync_error_is_one_short_message_without_its_number() {
+        // corosync numbers its errors from 2 upwards, except for CS_ERR_SECURITY, which is 100.
         for code in (0..=30).chain([100]) {
             let text = Error::Corosync(code).to_string();
 

@@ -89,12 +89,14 @@ pub fn page(bytes: &[u8]) {
         world.apply(any_act(&mut input, world.now.as_ns()));
     }
 
-    // The instance falls silent, so that the pending deadlines expire.
+    // The instance falls silent. Each step sleeps until the supervisor's next deadline, and the
+    // number of steps is merely a generous bound.
     for _ in 0..20 {
         world.apply(Act::Sleep(Duration::ZERO));
     }
 }
 
+/// Returns arbitrary rules. The intervals include the shortest and the longest possible one.
 fn any_rules(input: &mut Input<'_>) -> Rules {
     let ms = Duration::from_millis;
     let interval = input.choose(&[
@@ -138,8 +140,9 @@ fn any_rules(input: &mut Input<'_>) -> Rules {
 
 /// Returns the next thing that happens to the supervisor.
 fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
-    let daemon = Pid::from_raw(72);
+    let daemon = Pid::from_raw(72); // any pid will do
 
+    // The more numbers an arm has, the more often it is chosen.
     match input.byte() % 16 {
         0..=3 => {
             let words: [u64; View::WORDS] = array::from_fn(|_| input.word(now_ns));
@@ -186,6 +189,7 @@ fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
 /// Maps even bytes to exit codes, and odd bytes to deaths by a signal.
 fn any_exit_status(byte: u8) -> ExitStatus {
     if byte % 2 == 0 {
+        // Codes from 0 to 15, so that a successful exit is not too rare.
         ExitStatus::Exited(i32::from(byte / 16))
     } else {
         ExitStatus::Killed {
@@ -231,6 +235,7 @@ fn duplicate_descriptor(file: &DataMemory) -> OwnedFd {
 
 /// Returns the number of bytes that are allocated to the larger of the two files.
 fn largest_allocation(memfds: &[OwnedFd; 2]) -> usize {
+    // `st_blocks` counts units of 512 bytes, see stat(2).
     let blocks = |memfd| large_file::stat(memfd).expect("fstat").st_blocks as usize;
     blocks(&memfds[0]).max(blocks(&memfds[1])) * 512
 }
@@ -246,14 +251,17 @@ fn change_store(input: &mut Input<'_>, store: &DataStore, memfd: &OwnedFd) {
             page.words()[index].store(input.word(10_000), Ordering::Relaxed);
         }
         2 => {
+            // Resize the file. The kernel may refuse, as it would refuse a hostile instance.
             let _ = large_file::set_length(memfd, input.word(BUFFER_SIZE as u64));
         }
         3 => {
+            // Punch a hole that begins within the first 128 KiB.
             let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
             let start = u64::from(input.byte()) * 512;
             let _ = large_file::allocate(memfd, mode, start..start + BUFFER_SIZE as u64);
         }
         4 | 5 => {
+            // A regular store of up to 16 KiB must work, whatever happened before.
             let length = usize::from(input.byte()) * 64;
             let data = vec![input.byte(); length];
 
@@ -311,6 +319,7 @@ pub fn settings(bytes: &[u8]) {
     }
 }
 
+/// Checks that `settings` are within the ranges that the parsers promise.
 fn check_bounds(settings: &Settings) {
     const MILLISECOND: Duration = Duration::from_millis(1);
     const DAY: Duration = Duration::from_secs(86_400);

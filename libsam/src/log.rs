@@ -146,8 +146,8 @@ impl Log {
     pub fn write_message_or_stderr(&mut self, priority: Priority, id: LogId, text: &dyn Display) {
         self.write_message(priority, id, text);
 
-        let is_unread = self.target == LogTarget::Off || self.lost > 0;
-        if is_unread && stderr::is_unchanged_since_load() {
+        let is_missing_from_log = self.target == LogTarget::Off || self.lost > 0;
+        if is_missing_from_log && stderr::is_unchanged_since_load() {
             let _ = self.write_to_stderr(&text.to_string());
         }
     }
@@ -165,6 +165,7 @@ impl Log {
         }
     }
 
+    /// Logs how many lines have been dropped, if any, and resets that count.
     fn report_lost_lines(&mut self) -> io::Result<()> {
         let lines_were = match self.lost {
             0 => return Ok(()),
@@ -186,6 +187,8 @@ impl Log {
         Ok(())
     }
 
+    /// Sends `entry` to the destination that SAM_LOG selects. An unreachable destination may have a
+    /// fallback, but one that is merely full has none.
     fn send(&mut self, entry: &Entry) -> io::Result<()> {
         match self.target {
             LogTarget::Off => Ok(()),
@@ -215,6 +218,7 @@ impl Log {
             return Err(io::ErrorKind::NotFound.into());
         }
 
+        // A lower number means a more severe priority.
         if entry.priority <= Priority::Warning || entry.id.is_recovery() {
             self.write_to_stderr(&entry.text)?;
         }
@@ -232,6 +236,7 @@ impl Log {
             nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK)?;
         }
 
+        // The facility and the severity share one number, see section 4.1.1 of RFC 3164.
         let priority = (LOG_DAEMON << 3) | entry.priority as u8;
         let date = clock::local_date();
         let record = format!(
@@ -383,6 +388,7 @@ mod tests {
     fn steps_have_distinct_names_and_message_ids() {
         let is_lowercase_hex = |c| matches!(c, '0'..='9' | 'a'..='f');
         for id in LogId::ALL {
+            // A message id has 128 bits, written as lower-case hexadecimal digits.
             assert_eq!(id.message_id().len(), 32, "{id:?}");
             assert!(id.message_id().chars().all(is_lowercase_hex), "{id:?}");
 
@@ -400,14 +406,14 @@ mod tests {
             format!("{device}:{inode}").as_bytes()
         ));
 
-        for other in [
+        for malformed in [
             String::new(),
             format!("{device}:"),
             format!("{device}:{inode}:2"),
         ] {
             assert!(
-                !stderr::matches_journal_stream(other.as_bytes()),
-                "{other:?}"
+                !stderr::matches_journal_stream(malformed.as_bytes()),
+                "{malformed:?}"
             );
         }
     }

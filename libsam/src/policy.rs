@@ -77,6 +77,8 @@ mod tests {
         let accepted: Vec<u32> = (0..=0xffff)
             .filter(|&bits| Policy::from_bits(bits).is_ok())
             .collect();
+
+        // QUIT (0x01) and RESTART (0x02): alone, with QUORUM (0x08), with CMAP (0x10), with both.
         assert_eq!(accepted, [0x01, 0x02, 0x09, 0x0a, 0x11, 0x12, 0x19, 0x1a]);
         assert!(Policy::from_bits(u32::MAX).is_err());
     }

@@ -211,12 +211,16 @@ impl fmt::Display for ExitStatus {
 mod tests {
     use super::*;
 
+    // The range of real-time signals. glibc keeps 32 and 33 for itself.
+    const SIGRTMIN: i32 = 34;
+    const SIGRTMAX: i32 = 64;
+
     #[test]
     fn number_from_1_to_the_last_real_time_signal_is_a_signal() {
-        for number in 1..=64 {
+        for number in 1..=SIGRTMAX {
             assert_eq!(Signal::from_number(number), Some(Signal(number)));
         }
-        for number in [i32::MIN, -1, 0, 65, i32::MAX] {
+        for number in [i32::MIN, -1, 0, SIGRTMAX + 1, i32::MAX] {
             assert_eq!(Signal::from_number(number), None);
         }
     }
@@ -224,12 +228,12 @@ mod tests {
     #[test]
     fn signal_is_shown_by_its_name() {
         for (number, name) in [
-            (15, "SIGTERM"),
-            (9, "SIGKILL"),
-            (34, "SIGRTMIN"),
-            (36, "SIGRTMIN+2"),
-            (64, "SIGRTMIN+30"),
-            (32, "signal 32"),
+            (libc::SIGTERM, "SIGTERM"),
+            (libc::SIGKILL, "SIGKILL"),
+            (SIGRTMIN, "SIGRTMIN"),
+            (SIGRTMIN + 2, "SIGRTMIN+2"),
+            (SIGRTMIN + 30, "SIGRTMIN+30"),
+            (32, "signal 32"), // reserved by the C library
         ] {
             assert_eq!(Signal(number).to_string(), name);
         }
@@ -247,14 +251,16 @@ mod tests {
     fn real_time_signal_is_named_by_its_distance_from_the_first_or_the_last() {
         let number = |name| Signal::from_name(name).map(Signal::number);
         for (name, expected) in [
-            ("RTMIN", 34),
-            ("SIGRTMIN+3", 37),
-            ("rtmin+30", 64),
-            ("SIGRTMAX", 64),
-            ("RTMAX-14", 50),
+            ("RTMIN", SIGRTMIN),
+            ("SIGRTMIN+3", SIGRTMIN + 3),
+            ("rtmin+30", SIGRTMIN + 30),
+            ("SIGRTMAX", SIGRTMAX),
+            ("RTMAX-14", SIGRTMAX - 14),
         ] {
             assert_eq!(number(name), Some(expected), "{name}");
         }
+
+        // These names are malformed, or lie outside the range of real-time signals.
         for name in [
             "RTMIN3",
             "RTMIN-1",
@@ -272,7 +278,10 @@ mod tests {
 
     #[test]
     fn every_name_parses_back_to_its_signal() {
-        for signal in (1..=31).chain(34..=64).map(Signal) {
+        let standard = 1..=31;
+        let real_time = SIGRTMIN..=SIGRTMAX;
+
+        for signal in standard.chain(real_time).map(Signal) {
             assert_eq!(Signal::from_name(&signal.to_string()), Some(signal));
         }
     }

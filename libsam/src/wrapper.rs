@@ -35,6 +35,9 @@ pub const EXIT_AFTER_HANG: i32 = 124;
 pub const QUIT_ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// Returns `true` if an exit with `status`, `elapsed` after SIGQUIT, counts as obeying that signal.
+///
+/// A successful exit or a death by SIGQUIT always counts. Any other exit code may be an unrelated
+/// failure, so it counts only if it follows soon.
 pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
     match status {
         ExitStatus::Exited(0) => true,

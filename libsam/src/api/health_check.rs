@@ -18,11 +18,12 @@ pub(super) fn install(is_healthy: Closure) -> HealthCheck {
     application::health_check(run)
 }
 
+/// Locks and returns the health check of this process.
 fn current() -> MutexGuard<'static, Option<Closure>> {
     CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns 0 if the program is healthy.
+/// Runs the health check. Returns 0 if it passes or there is none, and 1 if it fails or panics.
 extern "C-unwind" fn run() -> c_int {
     // Release the lock during the call. If the closure hung with it, the next `start_with` would
     // wait for the lock while health checking is off.
@@ -31,7 +32,7 @@ extern "C-unwind" fn run() -> c_int {
     };
     let is_healthy = catch_unwind(AssertUnwindSafe(&mut check)).unwrap_or(false);
 
-    // Another closure may have been installed during the call.
+    // Put the closure back, unless another one has been installed during the call.
     current().get_or_insert(check);
     c_int::from(!is_healthy)
 }

@@ -143,6 +143,7 @@ impl Instance<Started> {
         let result = if session::is_forked() {
             self.session.heartbeat_of_forked()
         } else if self.has_health_check() {
+            // The health check sends the heartbeats, so only look for a lost supervisor.
             self.session.control_page().map(drop)
         } else {
             self.session.heartbeat()
@@ -150,6 +151,7 @@ impl Instance<Started> {
         result.map_err(Error::during("send a heartbeat"))
     }
 
+    /// Returns `true` if `start_with` was called in this very process, not in one that forked it.
     #[inline]
     fn has_health_check(&self) -> bool {
         self.checked_generation

@@ -141,6 +141,8 @@ impl<'a, L: Listener> Incoming<'a, L> {
     }
 }
 
+/// Returns `true` if accept(2) failed because another thread has taken the client, or because the
+/// client has disconnected.
 fn client_is_gone(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -152,8 +154,10 @@ impl<L: Listener> Iterator for Incoming<'_, L> {
     type Item = Result<L::Stream>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let item = self.accept(self.wait?).transpose();
+        let wait = self.wait?;
+        let item = self.accept(wait).transpose();
 
+        // The iterator outlives a failed accept(2), but not a shutdown or any other error.
         let can_continue = matches!(item, Some(Ok(_) | Err(Error::Io(_))));
         if !can_continue {
             self.wait = None;

@@ -294,8 +294,9 @@ impl Supervisor {
         let _ = io::stdout().flush();
 
         let failed = Error::during("start the supervisor");
+        let accepts_callbacks = rules.interval.is_some();
         let session = match session::current() {
-            None => session::open(rules, rules.interval.is_some()).map_err(&failed)?,
+            None => session::open(rules, accepts_callbacks).map_err(&failed)?,
             // An earlier call failed after it had opened the session.
             Some(session) if session.rules == rules => session,
             Some(_) => return Err(Error::AlreadyRegistered),
@@ -315,6 +316,7 @@ impl Supervisor {
             .map(|value| value.clone().into_bytes())
     }
 
+    /// Reads the settings from `environment`, and uses this builder's defaults for unset variables.
     fn settings(&self, environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings> {
         // Check the defaults on their own first, so that the environment neither hides a bad one
         // nor is blamed for it.
@@ -359,10 +361,13 @@ fn invalid_variable(malformed: Malformed) -> Error {
     }
 }
 
+/// Returns `time` in milliseconds, rounded up.
 fn whole_ms(time: Duration) -> u128 {
     time.as_nanos().div_ceil(1_000_000)
 }
 
+/// Rounds `interval` up to whole milliseconds, and checks that it is in the range of
+/// `sam_initialize`: from 1 ms to `i32::MAX` ms, which is a little over 24 days.
 fn checked_interval(interval: Duration) -> Result<Duration> {
     match i32::try_from(whole_ms(interval)) {
         Ok(ms @ 1..) => Ok(Duration::from_millis(ms as u64)),
@@ -388,6 +393,7 @@ mod tests {
             (new().name("shop"), "SAM_NAME", "shop"),
             (new().restart_limit(5, s(60)), "SAM_RESTART_LIMIT", "5/60"),
             (
+                // Times are rounded up to whole milliseconds.
                 new().restart_delay(Duration::from_micros(1), s(2)),
                 "SAM_RESTART_DELAY",
                 "1ms..2s",
@@ -401,6 +407,7 @@ mod tests {
             (new().warn_signal(None), "SAM_WARN_SIGNAL", "none"),
             (new().hang_signal(Signal::ABRT), "SAM_HANG_SIGNAL", "ABRT"),
             (
+                // The grace time has no effect without a hang signal.
                 new().hang_signal(Signal::ABRT).hang_grace(s(3)),
                 "SAM_HANG_GRACE",
                 "3s",
@@ -414,10 +421,13 @@ mod tests {
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
 
+        // The table must cover every variable.
         let covered = rows.each_ref().map(|(_, variable, _)| *variable);
         for variable in variable_names() {
             assert!(covered.contains(&variable), "no row for {variable}");
         }
+
+        // The variable overrides the method, which changes nothing if the two mean the same.
         for (supervisor, variable, value) in rows {
             assert!(supervisor.default(variable).is_some(), "{variable}");
             let environment = |name: &str| (name == variable).then(|| value.into());
@@ -440,6 +450,7 @@ mod tests {
             ),
             (new().restart_reset(zero), "restart_reset was given 0ms"),
             (new().hang_grace(zero), "hang_grace was given 0ms"),
+            // Only the first digit of this huge number is compared.
             (new().core_grace(Duration::MAX), "core_grace was given 1"),
             (
                 new().priority(Some(100)),

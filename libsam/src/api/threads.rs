@@ -49,6 +49,8 @@ fn refused_names() -> MutexGuard<'static, Vec<String>> {
     REFUSED_NAMES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns the message for a process with `count` threads. `names` are those of the other threads,
+/// and are missing without /proc, where `count` is only a lower bound.
 fn refusal(count: usize, mut names: Vec<String>) -> String {
     names.sort();
     names.dedup();
@@ -81,6 +83,8 @@ mod tests {
     #[test]
     fn refusal_lists_each_name_once() {
         let names = ["pool", "logger", "pool"].map(String::from);
+
+        // The fourth thread is the one that tries to register.
         let text = refusal(4, names.into());
 
         assert!(text.contains("4 threads (other threads: logger, pool)"));

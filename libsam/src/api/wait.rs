@@ -60,13 +60,14 @@ impl<'a> Wait<'a> {
 
     pub(super) fn sleep(self, time: Duration) -> Result<Outcome> {
         self.until(time, |step| {
+            // Nothing ever becomes ready, so only the timeout or a shutdown ends the wait.
             thread::sleep(step);
             Ok(false)
         })
     }
 
-    /// Alternates between heartbeats and calls of `poll` until that returns `true`. The argument
-    /// of `poll` is the time for which it may block.
+    /// Alternates between heartbeats and calls of `poll`, until `poll` returns `true`, `timeout`
+    /// expires or the shutdown flag is set. The argument of `poll` is how long it may block.
     pub(super) fn until(
         self,
         timeout: Duration,
@@ -80,6 +81,7 @@ impl<'a> Wait<'a> {
             let is_ready = poll(self.period().min(remaining))?;
             self.heartbeat.send()?;
 
+            // A shutdown that was requested during `poll` takes precedence over its result.
             if self.is_shut_down() {
                 break;
             }

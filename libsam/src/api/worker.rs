@@ -63,6 +63,8 @@ impl Worker {
     pub(super) fn new(session: &'static Session, name: &str) -> Worker {
         let name = WorkerName::new(name);
         let key = update_roster(session, |roster| roster.add(name, clock::now()));
+
+        // Without an interval no heartbeat is ever due, so any resolution will do.
         let interval = session.rules.interval.unwrap_or(Duration::from_secs(1));
 
         Worker {
@@ -105,6 +107,7 @@ impl Worker {
             .control_page()
             .map_err(Error::during("send a heartbeat"))?;
 
+        // Skip a heartbeat that closely follows the last one, to avoid locking the roster.
         if clock::now().as_ns() >= self.heartbeat_ns.load(Relaxed) + self.resolution_ns {
             self.record_heartbeat();
         }
@@ -142,16 +145,17 @@ impl Worker {
     /// # }
     /// ```
     pub fn fail(&self) {
-        if self.session.control_page().is_err() {
+        let is_supervised = self.session.control_page().is_ok();
+        if !is_supervised {
             return;
         }
         if self.interval().is_none() {
-            // No deadline would follow a warning.
+            // Without an interval, the supervisor would never kill an instance that was warned.
             process::abort();
         }
 
-        let is_first = update_roster(self.session, |roster| roster.fail(self.name));
-        if is_first {
+        let is_first_failure = update_roster(self.session, |roster| roster.fail(self.name));
+        if is_first_failure {
             self.session.report_failure();
         }
     }

@@ -36,7 +36,7 @@ pub fn probe(mailbox: &Mailbox) {
 /// code is 1 if the helper panics or cannot start its second thread.
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
-        let listener = thread::Builder::new().spawn_scoped(scope, || relay_doorbell(mailbox));
+        let relay = thread::Builder::new().spawn_scoped(scope, || relay_doorbell(mailbox));
 
         // If the supervisor has raised our priority meanwhile, it may have missed the new thread.
         if let Some(raised) = priority::raised() {
@@ -44,9 +44,9 @@ pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         }
 
         let run = AssertUnwindSafe(|| main_loop(mailbox, supervisor, rules));
-        let succeeded = listener.is_ok() && catch_unwind(run).is_ok();
+        let succeeded = relay.is_ok() && catch_unwind(run).is_ok();
 
-        // Leaving the scope would wait for the listener, which never returns.
+        // Leaving the scope would wait for the relay thread, which never returns.
         process::exit_now(if succeeded { 0 } else { 1 });
     });
 }
@@ -83,6 +83,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
             // If corosync refuses us, nobody can read cmap, so the final state is not worth a wait.
             can_publish = matches!(connection, Ok(_) | Err(TRY_AGAIN));
 
+            // If corosync is merely busy, keep the connection. After any other error, reconnect.
             let result = connection.and_then(|cmap| keys.publish(cmap, mailbox));
             if result != Err(TRY_AGAIN) {
                 mailbox.set_connection_result(result);
@@ -97,9 +98,13 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         let lacks_cmap_service = rules.policy.cmap && cmap.is_none();
         mailbox.set_lost(lacks_quorum_service || lacks_cmap_service);
 
-        let is_orphan = process::parent() != Some(supervisor);
-        if is_orphan && !(can_publish && mailbox.owes_final_state()) {
-            return;
+        // Exit with the supervisor, but first publish the program's final state if possible.
+        let supervisor_has_exited = process::parent() != Some(supervisor);
+        if supervisor_has_exited {
+            let has_work_left = can_publish && mailbox.owes_final_state();
+            if !has_work_left {
+                return;
+            }
         }
 
         let timeout_ms = if must_retry {
@@ -132,6 +137,7 @@ fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
     let quorum = match is_quorate {
         Ok(Some(true)) => QuorumState::Yes,
         Ok(Some(false)) => QuorumState::No,
+        // corosync has not reported yet. Its first notification will wake the helper.
         Ok(None) => return true,
         Err(TRY_AGAIN) => return false,
         Err(_) => {
@@ -141,7 +147,7 @@ fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
     };
 
     mailbox.set_quorum(quorum);
-    connection.is_some()
+    quorum != QuorumState::Gone
 }
 
 /// Drops a failed connection to cmap. The keys are gone too, because they do not outlive corosync.
@@ -178,6 +184,7 @@ fn sleep(
     let _ = poll(&mut fds, PollTimeout::from(timeout_ms));
     mailbox.helper_waker.drain();
 
+    // If there is a connection to cmap, its descriptor is the last one.
     if cmap.is_some() && fds.last().and_then(PollFd::any) == Some(true) {
         Wakeup::CmapHungUp
     } else {

@@ -34,6 +34,7 @@ impl CmapKeys {
             rules,
             pid,
             written: None,
+            // If a previous helper of this supervisor has published a state, the keys are ours.
             may_have_stale_keys: mailbox.report().published.is_none(),
         }
     }
@@ -55,7 +56,8 @@ impl CmapKeys {
             return self.write(cmap, requested);
         }
 
-        // The request must be read again after this, see `Mailbox::set_published`.
+        // Withdraw the published state, and only then read the request that is to be written. The
+        // supervisor relies on this order, see `Mailbox::set_published`.
         mailbox.set_published(None);
         let Some(requested) = mailbox.requested() else {
             return Ok(());
@@ -74,6 +76,7 @@ impl CmapKeys {
         let previous = self.written.take();
 
         if self.may_have_stale_keys || requested.state == CmapState::Gone {
+            // Delete the state first, so that the watchdog service stops reading the others.
             for name in ["state", "last_updated", "poll_period", "recovery"] {
                 cmap.delete(&self.key(name))?;
             }
@@ -92,6 +95,7 @@ impl CmapKeys {
         previous: Option<CmapRecord>,
         requested: CmapRecord,
     ) -> Result<(), CorosyncError> {
+        // `Gone` has no name and no keys, so there is nothing to write.
         let Some(state) = requested.state.name() else {
             return Ok(());
         };
@@ -107,6 +111,8 @@ impl CmapKeys {
             let last_updated_ns = requested.last_updated.unwrap_or_default().as_ns();
             cmap.set_uint64(&self.key("last_updated"), last_updated_ns)?;
         }
+
+        // Write the state last, because that key makes corosync's watchdog service read the others.
         if !is_state_current {
             cmap.set_string(&self.key("state"), state)?;
         }

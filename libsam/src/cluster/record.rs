@@ -93,6 +93,7 @@ mod tests {
             CmapState::Failed,
             CmapState::Gone,
         ] {
+            // No heartbeat, the earliest possible one, and one that needs more than 32 bits.
             for last_updated in [None, Some(1), Some(123_456_789_012_345)] {
                 let last_updated = last_updated.map(MonotonicTime::from_ns);
                 let record = CmapRecord {

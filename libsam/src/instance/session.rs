@@ -119,6 +119,7 @@ pub fn initialize(
     open(rules, accepts_callbacks)
 }
 
+/// Logs each `SAM_*` variable that is not one of ours. A likely typo gets a warning.
 fn log_unknown_variables(target: LogTarget) {
     for name in program::variables() {
         let Some(unknown) = UnknownVariable::recognize(&name) else {
@@ -313,8 +314,9 @@ impl Session {
                     .set(Box::new(forked))
                     .map_err(|_| Error::Internal)?;
                 slots.adopt(&mut shared_slots);
-                // A wrapper has the supervisor's priority, which is no reason to raise that
-                // further.
+
+                // Under sam-run, the instance inherits the supervisor's priority. `sam_start` must
+                // not take that for a reason to raise the supervisor further.
                 if self.rules.settings.wrapper.is_none() {
                     locked.priorities = Some(priorities);
                 }
@@ -361,7 +363,7 @@ impl Session {
         self.enter(control_page, Phase::Started, now);
         self.set_call_state(Started);
         drop(locked);
-        self.wait_until_published(control_page, now);
+        self.wait_for_ack(control_page, now);
         Ok(())
     }
 
@@ -370,7 +372,8 @@ impl Session {
     fn raise_supervisor(&self, priorities: &PriorityKeeper) {
         // Only the first start examines every thread. That would take too long for programs that
         // stop and start around each long step.
-        let program = if self.call_state() == Registered {
+        let is_first_start = self.call_state() == Registered;
+        let program_priority = if is_first_start {
             priority::highest()
         } else {
             priority::of(priority::THIS_THREAD)
@@ -378,20 +381,24 @@ impl Session {
         let Some(instance) = self.instance.get() else {
             return;
         };
-        // Across PID namespaces the supervisor's TID could name an unrelated thread, so don't use
-        // it.
-        if !priorities.has_risen(program) || process::parent().is_none() {
+        if !priorities.has_risen(program_priority) {
+            return;
+        }
+
+        // If the parent is in another PID namespace, the supervisor's thread id could name an
+        // unrelated thread in this one.
+        if process::parent().is_none() {
             return;
         }
         let Some(supervisor) = instance.control_page.supervisor_thread() else {
             return;
         };
 
-        if let Some(warning) = priorities.outrank(program, supervisor) {
+        if let Some(warning) = priorities.outrank(program_priority, supervisor) {
             let mut log = Log::of_program(self.rules.settings.log);
             log.write_message(Priority::Warning, LogId::Priority, &warning);
         } else if instance.doorbell.is_some() {
-            // The supervisor passes its new priority on to the cluster helper.
+            // There is a cluster helper. Wake the supervisor, which passes its new priority on.
             signal_supervisor(instance);
         }
     }
@@ -447,6 +454,7 @@ impl Session {
         }
     }
 
+    /// Stores the new `phase` on the control page, and wakes those that act on it.
     fn enter(&self, control_page: &InstanceSide, phase: Phase, now: MonotonicTime) {
         control_page.enter(phase, now);
         self.announce_phase();
@@ -463,15 +471,16 @@ impl Session {
         }
     }
 
-    /// Waits up to a second for the supervisor to acknowledge the phase that was entered at
-    /// `since`, and sends heartbeats meanwhile, because the application cannot.
-    ///
-    /// With CMAP, the acknowledgement means that cmap shows the phase. Without it, only
-    /// `sam_finalize` waits.
-    fn wait_until_published(&self, control_page: &InstanceSide, since: MonotonicTime) {
-        if !self.rules.policy.cmap && !self.is_finalized() {
+    /// Waits up to [`ACK_TIMEOUT`] for the supervisor to acknowledge the phase that was entered at
+    /// `since`. Sends heartbeats meanwhile, because the application is blocked in this call.
+    fn wait_for_ack(&self, control_page: &InstanceSide, since: MonotonicTime) {
+        // The supervisor acknowledges two things: that cmap shows the new phase, and that it has
+        // released the program's sockets after `sam_finalize`.
+        let expects_ack = self.rules.policy.cmap || self.is_finalized();
+        if !expects_ack {
             return;
         }
+
         let heartbeat_period = match self.rules.interval {
             Some(interval) => interval / HEARTBEATS_PER_INTERVAL,
             None => ACK_TIMEOUT,
@@ -479,13 +488,12 @@ impl Session {
 
         while !control_page.supervisor_is_gone() {
             let remaining = (since + ACK_TIMEOUT).saturating_since(clock::now());
-            let is_published =
-                control_page.wait_until_published(since, remaining.min(heartbeat_period));
+            let is_acked = control_page.wait_for_ack(since, remaining.min(heartbeat_period));
 
-            // The application's interval begins at the last of these heartbeats. The call fails
-            // harmlessly if health checking is off.
+            // Send a heartbeat even after the last wait, so that the application continues with a
+            // full interval. This fails harmlessly if health checking is off.
             let _ = self.heartbeat();
-            if is_published || remaining.is_zero() {
+            if is_acked || remaining.is_zero() {
                 return;
             }
         }
@@ -503,7 +511,7 @@ impl Session {
         self.set_call_state(Stopped);
         self.enter(control_page, Phase::Stopped, now);
         drop(locked);
-        self.wait_until_published(control_page, now);
+        self.wait_for_ack(control_page, now);
         Ok(())
     }
 
@@ -521,16 +529,20 @@ impl Session {
         };
         let control_page = &instance.control_page;
 
+        // An orphan may be a daemonized child that is about to become the instance.
         if !self.is_instance() && fork::is_orphan() {
             adoption::wait_for_adoption(instance);
         }
 
         let now = clock::now();
-        let needs_answer = if self.is_instance() {
+        let needs_ack = if self.is_instance() {
             // The callback thread is about to exit, or to be killed by execve(2), and its
             // parent-death signal with it.
             process::set_parent_death_signal(Some(Signal::TERM));
             control_page.enter(Phase::Finalized, now);
+
+            // Wait only for a supervisor that gets woken. With CMAP, `announce_phase` does that
+            // too, by way of the cluster helper.
             let has_woken = wake_supervisor(instance);
             has_woken || self.rules.policy.cmap
         } else {
@@ -542,8 +554,8 @@ impl Session {
         self.announce_phase();
         drop(locked);
 
-        if needs_answer {
-            self.wait_until_published(control_page, now);
+        if needs_ack {
+            self.wait_for_ack(control_page, now);
         }
         Ok(())
     }
@@ -565,7 +577,9 @@ impl Session {
     pub fn register_callback(&self, health_check: Option<HealthCheck>) -> Result<()> {
         let mut locked = self.lock()?;
         self.control_page_in(&[Registered, Stopped])?;
-        if !self.accepts_callbacks || (health_check.is_none() && !locked.has_had_callback) {
+
+        let is_removal_without_callback = health_check.is_none() && !locked.has_had_callback;
+        if !self.accepts_callbacks || is_removal_without_callback {
             return Err(Error::InvalidArgument);
         }
 
@@ -577,6 +591,8 @@ impl Session {
         Ok(())
     }
 
+    /// Starts the callback thread, unless this process already has one. Without an interval the
+    /// callback is never called, so no thread is needed.
     fn ensure_callback_thread(&self) -> Result<()> {
         if self.rules.interval.is_none() || self.has_callback_thread() {
             return Ok(());
@@ -609,12 +625,15 @@ impl Session {
         if number != 0 && Signal::from_number(number).is_none() {
             return Err(Error::InvalidArgument);
         }
+
+        // SAM_WARN_SIGNAL takes precedence over the program's choice.
         if self.rules.settings.warn_signal.is_some() {
             return Ok(());
         }
 
         match page {
             Some(page) => page.set_warn_signal(number),
+            // Before sam_register, keep the number for the first instance.
             None => self.warn_signal.store(number, Ordering::Relaxed),
         }
         Ok(())

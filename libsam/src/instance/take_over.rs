@@ -19,7 +19,8 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         signals::send_to_self(Signal::TERM);
     }
 
-    // Only a fork handler can have started a thread by now.
+    // Only a fork handler can have started a thread by now. The handlers are the same for every
+    // instance, so only the first one checks.
     if id == 1 && !thread::is_single_threaded() {
         forked.control_page.report_fork_started_threads();
     }

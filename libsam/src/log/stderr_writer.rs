@@ -39,6 +39,7 @@ impl StderrWriter {
     /// Returns `EAGAIN` if the socket's buffer is full, `EBADF` if standard error is closed, or an
     /// error of socketpair(2). The line is lost in each case.
     pub fn send(&mut self, line: &[u8]) -> nix::Result<()> {
+        // Create the socket for the first line, unless standard error is closed.
         if self.socket.is_none() && stderr::identity().is_some() {
             self.socket = Some(Stream::pair()?);
         }
@@ -47,7 +48,10 @@ impl StderrWriter {
         };
 
         let result = sender.send(line);
-        if !self.pid.is_some_and(wait::is_alive) {
+
+        // Fork a writer even if the send has failed, because only a writer can empty the buffer.
+        let has_writer = self.pid.is_some_and(wait::is_alive);
+        if !has_writer {
             self.pid = stderr::fork_writer(receiver).ok();
         }
         result

@@ -66,6 +66,8 @@ pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
         let (restarts, window) = text.split_once('/')?;
         let restarts = number(restarts.trim_end())?;
         let window = window.trim_start();
+
+        // The window is either a bare unit, as in `5/hour`, or a time.
         let window = unit(window).or_else(|| with_default_unit(window, SECOND))?;
 
         let is_valid = (1..=100_000).contains(&restarts)
@@ -99,6 +101,7 @@ fn is_zero(text: &str) -> bool {
     }
 }
 
+/// Parses the two sides of `MIN..MAX`, and checks that 1 ms <= MIN <= MAX <= one day.
 fn delay_range(min: &str, max: &str) -> Option<(Duration, Duration)> {
     // `1...5s` is a typo, not a range that ends at `.5s`.
     if max.starts_with('.') {
@@ -203,6 +206,7 @@ struct Term<'a> {
     rest: &'a str,
 }
 
+/// Splits the first term off a time: `1min 30s` yields `1`, one minute, and the rest `30s`.
 fn first_term(text: &str) -> Option<Term<'_>> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let (decimal, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
@@ -256,6 +260,8 @@ mod tests {
         Duration::from_millis(ms)
     }
 
+    const DAY_MS: u64 = DAY.as_millis() as u64;
+
     /// Values that no parser accepts.
     const NEVER_VALID: [&str; 10] = [
         "", " ", "\"", "\"\"", "-1", "+1", "0x10", "\u{661}", "1e3", ".",
@@ -272,7 +278,7 @@ mod tests {
 
     #[test]
     fn time_is_a_sum_of_numbers_with_units() {
-        for (text, expected) in [
+        for (text, expected_ms) in [
             ("1ms", 1),
             ("500ms", 500),
             ("5s", 5000),
@@ -290,11 +296,11 @@ mod tests {
             ("2 Hours 1 minute", 7_260_000),
             ("250msec", 250),
             (".5s", 500),
-            ("1500us", 1),
+            ("1500us", 1), // rounded down
             ("500000\u{b5}s", 500),
         ] {
-            assert_eq!(time(text), Ok(ms(expected)), "{text}");
-            assert_eq!(time_or_ms(text), Ok(ms(expected)), "{text}");
+            assert_eq!(time(text), Ok(ms(expected_ms)), "{text}");
+            assert_eq!(time_or_ms(text), Ok(ms(expected_ms)), "{text}");
         }
     }
 
@@ -304,6 +310,7 @@ mod tests {
         assert_eq!(time_or_ms("007"), Ok(ms(7)));
         assert!(time("250").is_err());
 
+        // A plain number must be whole, and from 1 to 86400000, which is one day.
         assert_rejects(
             time_or_ms,
             &["0", "1.5", "86400001", "99999999999999999999999"],
@@ -338,6 +345,7 @@ mod tests {
             ("100/day", 100, 86_400),
             ("5/0.5m", 5, 30),
             ("007/08", 7, 8),
+            // The largest count, and the longest window: 365 days, in seconds and in hours.
             ("100000/31536000", 100_000, 31_536_000),
             ("1/8760h", 1, 31_536_000),
         ] {
@@ -365,15 +373,16 @@ mod tests {
 
     #[test]
     fn restart_delay_is_a_time_or_a_range_or_none() {
-        for (text, first, last) in [
+        for (text, first_ms, last_ms) in [
             ("0", 0, 0),
             ("250", 250, 250),
             ("1..1", 1, 1),
             ("100..30000", 100, 30_000),
             ("100ms..5s", 100, 5000),
-            ("100..5s", 100, 5000),
+            ("100..5s", 100, 5000), // 100 s would exceed the maximum, so these are ms
             ("0s", 0, 0),
             ("0 ms", 0, 0),
+            // Where it fits, a minimum without a unit takes the first unit of the maximum.
             ("1..5s", 1000, 5000),
             ("2..10min", 120_000, 600_000),
             ("0.5..2s", 500, 2000),
@@ -385,7 +394,8 @@ mod tests {
             ("1m", 60_000, 60_000),
             ("0.5s..1.5s", 500, 1500),
         ] {
-            assert_eq!(restart_delay(text), Ok((ms(first), ms(last))), "{text}");
+            let expected = (ms(first_ms), ms(last_ms));
+            assert_eq!(restart_delay(text), Ok(expected), "{text}");
         }
     }
 
@@ -412,14 +422,17 @@ mod tests {
             ("usr1", 10),
             ("10", 10),
             ("64", 64),
-            ("sigrtmin+3", 37),
+            ("sigrtmin+3", 37), // SIGRTMIN is 34
             ("RTMIN+3", 37),
         ] {
             let expected = Signal::from_number(number).unwrap();
             assert_eq!(signal(text), Ok(expected), "{text}");
             assert_eq!(signal_or_none(text), Ok(Some(expected)), "{text}");
         }
+    }
 
+    #[test]
+    fn unknown_signal_name_or_number_is_rejected() {
         let invalid = [
             "00",
             "SIG",
@@ -428,7 +441,7 @@ mod tests {
             "TERM,INT",
             "65",
             "KILLED",
-            "4294967297",
+            "4294967297", // 1 if it were truncated to 32 bits
         ];
         assert_rejects(signal, &invalid);
         assert_rejects(signal_or_none, &invalid);
@@ -466,6 +479,10 @@ mod tests {
                 "{text:?}"
             );
         }
+    }
+
+    #[test]
+    fn quotes_that_are_unpaired_doubled_or_inside_the_value_are_rejected() {
         for text in [
             "\"5/1min",
             "5/1min'",
@@ -488,9 +505,13 @@ mod tests {
         ] {
             assert_eq!(name(value.as_bytes()), b"Web 1", "{value:?}");
         }
+
+        // Nothing is left of these.
         for value in ["", " ", "\r", "\"\"", "' '"] {
             assert_eq!(name(value.as_bytes()), b"", "{value:?}");
         }
+
+        // Invalid UTF-8 and unpaired quotes are kept.
         for value in [&b"caf\xe9"[..], b"\"", b"\"web", b"\"web'", b"it's"] {
             assert_eq!(name(value), value);
         }
@@ -508,21 +529,23 @@ mod tests {
         #[test]
         fn plain_numbers_have_the_units_of_the_variables(
             restarts in 1..=100_000_usize,
-            seconds in 1..=31_536_000_u64,
-            first in 1..=86_400_000_u64,
-            spread in 0..=86_400_000_u64,
+            seconds in 1..=YEAR.as_secs(),
+            first in 1..=DAY_MS,
+            spread in 0..=DAY_MS,
         ) {
+            // The window of a restart limit is in seconds.
             let limit = (restarts, Duration::from_secs(seconds));
             prop_assert_eq!(restart_limit(&format!("{restarts}/{seconds}")), Ok(limit));
 
-            let last = (first + spread).min(86_400_000);
+            // All other times are in milliseconds.
+            let last = (first + spread).min(DAY_MS);
             prop_assert_eq!(restart_delay(&format!("{first}..{last}")), Ok((ms(first), ms(last))));
 
             prop_assert_eq!(time_or_ms(&first.to_string()), Ok(ms(first)));
         }
 
         #[test]
-        fn time_means_the_same_in_each_form(total_ms in 1..=86_400_000_u64) {
+        fn time_means_the_same_in_each_form(total_ms in 1..=DAY_MS) {
             let hours = total_ms / 3_600_000;
             let minutes = total_ms / 60_000 % 60;
             let seconds = total_ms / 1000 % 60;

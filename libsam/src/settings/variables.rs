@@ -259,7 +259,8 @@ impl<'a> UnknownVariable<'a> {
             return None;
         }
 
-        // Names that differ in more than a third, such as SAM_HOME, belong to other programs.
+        // A typo changes at most a third of the characters after the prefix. Names that differ
+        // more, such as SAM_HOME, belong to other programs.
         let is_typo = 3 * distance <= suffix.len();
         Some(UnknownVariable {
             name,
@@ -315,6 +316,7 @@ mod tests {
 
         for environment in [
             "",
+            // SAM_HANG_GRACE has no effect without SAM_HANG_SIGNAL.
             "SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250",
             "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0",
         ] {
@@ -337,7 +339,9 @@ mod tests {
         assert_sets("SAM_STANDBY=1", |s| s.standby = Some(true));
         assert_sets("SAM_CORE_GRACE=2s", |s| s.core_grace = Some(ms(2000)));
 
-        assert_sets("SAM_WARN_SIGNAL=KILL", |s| s.warn_signal = Some(9));
+        assert_sets("SAM_WARN_SIGNAL=KILL", |s| {
+            s.warn_signal = Some(libc::SIGKILL)
+        });
         assert_sets("SAM_WARN_SIGNAL=64", |s| s.warn_signal = Some(64));
         assert_sets("SAM_WARN_SIGNAL=0", |s| s.warn_signal = Some(0));
         assert_sets("SAM_WARN_SIGNAL=none", |s| s.warn_signal = Some(0));
@@ -365,11 +369,14 @@ mod tests {
         let short_reset = "SAM_RESTART_DELAY=1..500 SAM_RESTART_RESET=100";
 
         for (environment, first_ms, last_ms, reset_ms, only_loops) in [
+            // By default, only crash loops are delayed.
             ("", 10, 1000, 10_000, true),
             ("SAM_RESTART_RESET=60000", 10, 1000, 60_000, true),
+            // A limit turns off the default delay, but not one that is set explicitly.
             ("SAM_RESTART_LIMIT=5/60", 0, 0, 10_000, false),
             (limit_and_delay, 100, 100, 10_000, false),
             ("SAM_RESTART_DELAY=0", 0, 0, 10_000, false),
+            // The reset time is never shorter than the longest delay.
             ("SAM_RESTART_DELAY=1..60000", 1, 60_000, 60_000, false),
             (long_reset, 1, 500, 2000, false),
             (short_reset, 1, 500, 500, false),
@@ -448,6 +455,7 @@ mod tests {
             ("SAM_STANDBY", "2", "1, yes, true or on"),
             ("SAM_FORWARD_SIGNALS", "2", "1, yes, true or on"),
         ] {
+            // No variable in this table accepts an empty value either.
             for value in [value, ""] {
                 let error = read(&format!("{variable}={value}")).expect_err(value);
 
@@ -466,12 +474,15 @@ mod tests {
 
     #[test]
     fn error_names_variable_value_and_accepted_forms_on_one_short_line() {
+        // Control characters are escaped.
         let error = read("SAM_RESTART_DELAY=1\n\x1b[2J").unwrap_err();
         assert_eq!(
             error.to_string(),
             "SAM_RESTART_DELAY is \"1\\n\\u{1b}[2J\", expected TIME or MIN..MAX, \
              such as 500 or 100ms..5s, from 1ms to 24h, or 0 for no delay"
         );
+
+        // Only the first 100 characters of a value are shown. The rest is the fixed text.
         let long = read(&format!("SAM_LOG={}", "x".repeat(100_000))).unwrap_err();
         assert!(long.to_string().len() < 220, "{long}");
     }
@@ -480,6 +491,8 @@ mod tests {
     fn error_goes_to_the_log_that_sam_log_selects() {
         let error = read("SAM_LOG=stderr SAM_RESTART_DELAY=").unwrap_err();
         assert_eq!(error.log, LogTarget::Stderr);
+
+        // If SAM_LOG itself is invalid, the error goes to the default log.
         assert_eq!(read("SAM_LOG=stdout").unwrap_err().log, LogTarget::Auto);
     }
 }

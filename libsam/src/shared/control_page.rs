@@ -173,6 +173,7 @@ impl InstanceSide {
 
     /// Blocks a spare until the supervisor makes it the instance. Returns the instance id.
     pub fn wait_for_release(&self) -> u32 {
+        // The futex is 0 until the supervisor releases the spare.
         EventCount(&self.0.futexes()[RELEASE]).wait(0, None);
         load(&self.0, Word::Id) as u32
     }
@@ -195,10 +196,11 @@ impl InstanceSide {
         })
     }
 
-    /// Waits until cmap shows the phase that the instance entered at `since`, or a later one.
+    /// Waits until the supervisor has acknowledged the phase that the instance entered at `since`,
+    /// or a later one, see [`SupervisorSide::ack_published`].
     ///
     /// Returns `false` if `timeout` expires or a signal arrives first.
-    pub fn wait_until_published(&self, since: MonotonicTime, timeout: Duration) -> bool {
+    pub fn wait_for_ack(&self, since: MonotonicTime, timeout: Duration) -> bool {
         self.wait_for_answer(Word::Published, timeout, |published| {
             published >= since.as_ns()
         })
@@ -244,6 +246,7 @@ impl InstanceSide {
     /// Returns the process that the supervisor regards as the instance.
     pub fn instance_pid(&self) -> Pid {
         let pid = match load(&self.0, Word::Adopted) {
+            // Nobody was adopted, so the instance is still the process that the supervisor forked.
             0 => self.0.futexes()[TAKEN_OVER].load(Ordering::Acquire) as i32,
             adopted => adopted as i32,
         };
@@ -284,7 +287,8 @@ impl SupervisorSide {
     /// instance itself. Returns `None` if the instance has no workers.
     pub fn silent_worker(&self) -> Option<WorkerName> {
         let worker_heartbeat = load(&self.0, Word::WorkerHeartbeat);
-        if worker_heartbeat == 0 {
+        let has_workers = worker_heartbeat != 0;
+        if !has_workers {
             return None;
         }
         if load(&self.0, Word::Heartbeat) < worker_heartbeat {
@@ -318,6 +322,7 @@ impl SupervisorSide {
     /// Waits until the released spare confirms that it is the instance. Returns `false` if
     /// `timeout` expires first.
     pub fn wait_for_takeover(&self, timeout: Duration) -> bool {
+        // The futex is 0 until the spare stores its pid there.
         EventCount(&self.0.futexes()[TAKEN_OVER]).wait(0, Some(clock::now() + timeout))
     }
 
@@ -393,6 +398,8 @@ impl SupervisorSide {
 mod tests {
     use super::*;
 
+    const CHILD_PID: i32 = 4711;
+
     const ALL_PHASES: [Phase; 5] = [
         Phase::Started,
         Phase::Stopped,
@@ -414,6 +421,7 @@ mod tests {
     fn new_page_shows_no_instance() {
         let (instance, supervisor) = both_sides();
 
+        // This is the only value of `NO_INSTANCE` that differs from a page full of zeros.
         instance.set_warn_signal(libc::SIGTERM);
 
         assert_eq!(supervisor.view(), View::NO_INSTANCE);
@@ -455,24 +463,24 @@ mod tests {
 
         instance.heartbeat(at(5));
         instance.report_unhealthy(at(7));
-        instance.set_warn_signal(10);
+        instance.set_warn_signal(libc::SIGUSR1);
         instance.mark_failed();
         instance.set_condition(Condition::Starting);
 
         let view = supervisor.view();
         assert_eq!(view.heartbeat, Some(at(5)));
         assert_eq!(view.unhealthy, Some(at(7)));
-        assert_eq!(view.warn_signal, 10);
+        assert_eq!(view.warn_signal, libc::SIGUSR1);
         assert!(view.marked_failed);
         assert!(view.starting);
-        assert_eq!(instance.warn_signal(), 10);
+        assert_eq!(instance.warn_signal(), libc::SIGUSR1);
     }
 
     #[test]
     fn page_is_marked_when_the_supervisor_thread_exits() {
         let supervisor_thread = std::thread::spawn(|| {
             let page = SupervisorSide::new(SharedPage::new().unwrap());
-            page.prepare(15);
+            page.prepare(libc::SIGTERM);
             let list = RobustList::current();
             page.mark_at_exit(&list);
             // A supervisor that is killed runs no destructors.
@@ -480,7 +488,7 @@ mod tests {
 
             let instance = page.into_instance_side();
             assert!(!instance.supervisor_is_gone());
-            assert_eq!(instance.warn_signal(), 15);
+            assert_eq!(instance.warn_signal(), libc::SIGTERM);
             instance
         });
 
@@ -494,18 +502,19 @@ mod tests {
 
     #[test]
     fn released_spare_receives_its_id_and_warning_signal() {
+        const INSTANCE_ID: u32 = 7;
         let (instance, supervisor) = both_sides();
 
         std::thread::scope(|scope| {
             let spare = scope.spawn(|| instance.wait_for_release());
             let took_over_early = supervisor.wait_for_takeover(Duration::from_millis(10));
 
-            supervisor.prepare(12);
-            supervisor.release(7);
+            supervisor.prepare(libc::SIGUSR2);
+            supervisor.release(INSTANCE_ID);
 
             assert!(!took_over_early);
-            assert_eq!(spare.join().unwrap(), 7);
-            assert_eq!(instance.warn_signal(), 12);
+            assert_eq!(spare.join().unwrap(), INSTANCE_ID);
+            assert_eq!(instance.warn_signal(), libc::SIGUSR2);
         });
     }
 
@@ -513,7 +522,7 @@ mod tests {
     fn confirmed_takeover_shows_whether_the_instance_is_pid_1() {
         let (instance, supervisor) = both_sides();
 
-        instance.confirm_takeover(4711);
+        instance.confirm_takeover(CHILD_PID);
         assert!(supervisor.wait_for_takeover(Duration::ZERO));
         assert!(!supervisor.instance_is_pid_1());
 
@@ -524,12 +533,17 @@ mod tests {
     #[test]
     fn oldest_heartbeat_counts_and_its_worker_gets_a_printable_name() {
         let (instance, supervisor) = both_sides();
+
+        // The name is longer than 32 bytes, and has six bytes that are unsafe in a log line.
         let name = WorkerName::new("a\n\"\\\x1b\u{e9} 89012345678901234567890123456789");
         instance.heartbeat(at(5));
 
         for (worker_heartbeat, expected_heartbeat, expected_name) in [
+            // The worker has been silent for longer than the instance.
             (Some(3), 3, Some("a?????? 890123456789012345678901")),
+            // The instance has been silent for longer than the worker.
             (Some(u64::MAX), 5, Some("main")),
+            // There are no workers.
             (None, 5, None),
         ] {
             instance.set_slowest_worker(worker_heartbeat.map(|ns| (at(ns), &name)));
@@ -545,20 +559,25 @@ mod tests {
         let (instance, supervisor) = both_sides();
         let timeout = Duration::from_millis(1);
 
-        for (granted, expected) in [(4, false), (5, true), (6, false)] {
+        let since = 5;
+        for (granted, is_answered) in [(since - 1, false), (since, true), (since + 1, false)] {
             supervisor.grant_start(at(granted));
-            assert_eq!(instance.wait_for_start_grant(at(5), timeout), expected);
+            assert_eq!(
+                instance.wait_for_start_grant(at(since), timeout),
+                is_answered
+            );
         }
     }
 
     #[test]
-    fn publication_also_answers_waits_for_earlier_phases() {
+    fn ack_also_answers_waits_for_earlier_phases() {
         let (instance, supervisor) = both_sides();
         let timeout = Duration::from_millis(1);
 
-        for (published, expected) in [(4, false), (5, true), (6, true)] {
-            supervisor.ack_published(at(published));
-            assert_eq!(instance.wait_until_published(at(5), timeout), expected);
+        let since = 5;
+        for (acked, is_answered) in [(since - 1, false), (since, true), (since + 1, true)] {
+            supervisor.ack_published(at(acked));
+            assert_eq!(instance.wait_for_ack(at(since), timeout), is_answered);
         }
     }
 
@@ -585,6 +604,7 @@ mod tests {
     fn claim_with_an_invalid_pid_is_ignored() {
         let (instance, supervisor) = both_sides();
 
+        // 0 means no claim, and the other two do not fit into a pid.
         for invalid_pid in [0, u64::MAX, 1 << 40] {
             store(&instance.0, Word::Claimant, invalid_pid);
             assert_eq!(supervisor.claimant(), None);
@@ -595,13 +615,13 @@ mod tests {
     fn adoption_applies_only_to_the_claimant_and_clears_the_claim() {
         let (instance, supervisor) = both_sides();
 
-        instance.claim(4711);
-        assert_eq!(supervisor.claimant(), Some(4711));
-        assert!(!instance.is_adopted(4711));
+        instance.claim(CHILD_PID);
+        assert_eq!(supervisor.claimant(), Some(CHILD_PID));
+        assert!(!instance.is_adopted(CHILD_PID));
 
-        supervisor.set_adopted(4711);
-        assert!(instance.is_adopted(4711));
-        assert!(!instance.is_adopted(4712));
+        supervisor.set_adopted(CHILD_PID);
+        assert!(instance.is_adopted(CHILD_PID));
+        assert!(!instance.is_adopted(CHILD_PID + 1));
         assert_eq!(supervisor.claimant(), None);
     }
 

@@ -69,6 +69,7 @@ impl DataStore {
             if is_complete {
                 return Ok(());
             }
+            // Another store has interfered. Start over, and copy everything in one go.
         }
 
         // Trigger page faults now, while the application's SIGSEGV handler can still run. With all
@@ -97,11 +98,14 @@ impl DataStore {
             chunk.touch_pages();
 
             let slots = self.lock()?;
-            if slots.sequence != pending.sequence {
+            let was_overtaken = slots.sequence != pending.sequence;
+            if was_overtaken {
                 return Ok(false);
             }
             slots.files[pending.slot].write(start, chunk)?;
-            if end >= data.len() {
+
+            let is_last_chunk = end >= data.len();
+            if is_last_chunk {
                 slots.commit(pending.slot, data.len());
             }
         }
@@ -224,7 +228,7 @@ impl Slots {
 
     /// Discards the data and frees its memory. Called in a new supervisor, which does not need it.
     pub fn clear(&self) {
-        self.commit(0, 0);
+        self.commit(0, 0); // slot 0 holds 0 bytes
         for file in &self.files {
             file.shrink_to(0);
         }
@@ -254,6 +258,7 @@ impl Slots {
 
         match file.ensure_mapped(size) {
             Ok(()) => Ok((file, size)),
+            // The file has fewer bytes than the header claims.
             Err(Error::Internal) => Ok((file, 0)),
             Err(error) => Err(error),
         }
@@ -312,16 +317,23 @@ mod tests {
         slots.adopt(&mut shared);
     }
 
+    /// Copies the data to shared memory and drops the copy, as a failed `sam_register` does.
+    fn fail_to_register(store: &DataStore) {
+        drop(store.lock().unwrap().share().unwrap());
+    }
+
     fn save(store: &DataStore, data: &[u8]) -> Result<()> {
         store.store(data.into())
     }
 
+    /// Restores into a buffer full of [`FILLER`], and returns the whole buffer.
     fn restore(store: &DataStore, buffer_size: usize) -> Result<Vec<u8>> {
         let mut buffer = vec![FILLER; buffer_size];
         store.restore(buffer.as_mut_slice().into())?;
         Ok(buffer)
     }
 
+    /// Overwrites the header as a hostile instance could. `word` is `(size << 1) | slot`.
     fn forge_header(store: &DataStore, word: u64) {
         let slots = store.lock().unwrap();
         slots.header_word().store(word, Ordering::Relaxed);
@@ -347,8 +359,8 @@ mod tests {
             &b"one"[..],
             b"a longer second",
             b"3",
-            &[9; 100_000],
-            &[5; 3 * CHUNK_SIZE + 1],
+            &[9; 100_000],            // more than PREMAPPED_SIZE
+            &[5; 3 * CHUNK_SIZE + 1], // stored in chunks
             b"four",
         ];
 
@@ -359,9 +371,12 @@ mod tests {
                 assert_eq!(store.size(), Ok(data.len()));
                 assert_eq!(store.to_vec().unwrap(), data);
                 assert_eq!(restore(&store, data.len()).unwrap(), data);
-                assert_eq!(restore(&store, data.len() - 1), Err(Error::InvalidArgument));
+
+                let too_small = data.len() - 1;
+                assert_eq!(restore(&store, too_small), Err(Error::InvalidArgument));
             }
 
+            // Storing nothing clears the store.
             save(&store, b"").unwrap();
             assert_eq!(store.size(), Ok(0));
         }
@@ -373,7 +388,10 @@ mod tests {
 
         for length in [1, CHUNK_SIZE, CHUNK_SIZE + 1, 2 * CHUNK_SIZE] {
             let data = vec![7; length];
-            assert_eq!(store.store_in_chunks(data[..].into()), Ok(true));
+
+            let is_complete = store.store_in_chunks(data[..].into());
+
+            assert_eq!(is_complete, Ok(true));
             assert_eq!(store.to_vec().unwrap(), data);
         }
     }
@@ -391,7 +409,7 @@ mod tests {
             #[cfg(target_pointer_width = "64")]
             (isize::MAX as usize - 1, Error::NoMemory),
             #[cfg(target_pointer_width = "64")]
-            (1 << 46, Error::NoMemory),
+            (1 << 46, Error::NoMemory), // 64 TiB
         ] {
             let result = store.store(InBuf::with_fake_length(size));
 
@@ -403,16 +421,20 @@ mod tests {
     #[test]
     fn size_that_reaches_into_a_hole_counts_as_no_data() {
         let store = shared_store();
+
+        // Extend the file of slot 0 to 1 TiB without allocating any memory.
         let slots = store.lock().unwrap();
         let memfd = slots.files[0].memfd().unwrap().unwrap();
         set_length(&memfd.fd, 1 << 40).unwrap();
         drop(slots);
 
+        // Claim that slot 0 holds more than the premapped bytes, but no more than its length.
         for size in [100_000, 1 << 30, 1 << 40] {
             forge_header(&store, size << 1);
             assert_eq!(store.size(), Ok(0), "{size} bytes");
         }
 
+        // The next store repairs the header.
         save(&store, b"def").unwrap();
         assert_eq!(restore(&store, 3).unwrap(), b"def");
     }
@@ -422,11 +444,13 @@ mod tests {
         let store = shared_store();
         save(&store, b"abc").unwrap();
 
+        // Each word claims more bytes than its slot holds. The lowest bit selects the slot.
         for word in [u64::MAX, u64::MAX - 1, u64::MAX - 2, 1 << 40, 100_000 << 1] {
             forge_header(&store, word);
             assert_eq!(store.size(), Ok(0), "word {word:x}");
             restore(&store, 10).unwrap();
 
+            // The next store repairs the header.
             save(&store, b"def").unwrap();
             assert_eq!(restore(&store, 3).unwrap(), b"def");
         }
@@ -434,21 +458,24 @@ mod tests {
 
     #[test]
     fn data_survives_both_failed_and_successful_registration() {
+        // No data, a little, and more than `PREMAPPED_SIZE`.
         for size in [0, 5, 100_000] {
             let data = vec![7; size];
             let store = DataStore::default();
+
+            // Fill both slots, so that copying the wrong one would show.
             save(&store, b"earlier").unwrap();
             save(&store, &data).unwrap();
 
-            // A failed `sam_register` drops the shared copy.
-            for _ in 0..2 {
-                drop(store.lock().unwrap().share().unwrap());
-            }
+            // A program may retry a failed registration, and fail again.
+            fail_to_register(&store);
+            fail_to_register(&store);
             assert_eq!(store.to_vec().unwrap(), data);
 
             register(&store);
             assert_eq!(store.to_vec().unwrap(), data);
 
+            // The store still works in shared memory.
             save(&store, b"later").unwrap();
             assert_eq!(store.to_vec().unwrap(), b"later");
         }
@@ -459,10 +486,12 @@ mod tests {
         let store = DataStore::default();
         save(&store, b"earlier").unwrap();
 
+        // A new supervisor clears the slots, which leaves not even their first byte mapped.
         let slots = store.lock().unwrap();
         slots.clear();
         assert!(!slots.files.iter().any(|file| file.is_mapped(1)));
 
+        // It also keeps the lock closed.
         slots.close();
         assert_eq!(save(&store, b"later"), Err(Error::WrongState));
         assert_eq!(store.size(), Err(Error::WrongState));
@@ -474,11 +503,14 @@ mod tests {
         let store = shared_store();
         let large = vec![7; 2 * CHUNK_SIZE];
         save(&store, &large).unwrap();
+
+        // Begin a second store, which must write to the slot that is not in use.
         let pending = store.lock().unwrap().begin(large.len()).unwrap();
         assert_ne!(pending.slot, store.lock().unwrap().load_header().slot);
 
         handler(&store);
 
+        // `store_in_chunks` makes this comparison before each chunk.
         assert_ne!(store.lock().unwrap().sequence, pending.sequence);
     }
 
@@ -510,6 +542,7 @@ mod tests {
             }
 
             for _ in 0..ROUNDS {
+                // Each store repeats one byte, so differing bytes would mean a mix of two stores.
                 let data = restore(store, SIZE).unwrap();
                 assert!(data.iter().all(|byte| *byte == data[0]));
             }
@@ -524,10 +557,13 @@ mod tests {
         let store = shared_store();
         let large = vec![7; 1 << 20];
 
+        // Each of these is less than half of the large data.
         for small in [&b""[..], b"small", &[3; 400_000]] {
             // Fill both slots.
             save(&store, &large).unwrap();
             save(&store, &large).unwrap();
+
+            // Both slots are now too large for empty data, but right for the large data.
             assert_eq!(count_oversized_slots(&store, 0), 2);
             assert_eq!(count_oversized_slots(&store, large.len()), 0);
 

@@ -236,6 +236,7 @@ impl RecentRestarts {
         let newest_bucket = self.newest_bucket.max(now.as_ns() / BUCKET_NS);
         let expired = (newest_bucket - self.newest_bucket).min(BUCKETS as u64) as usize;
 
+        // Shift the counts towards the old end. The new buckets at the front are empty.
         let mut restarts = [0; BUCKETS];
         restarts[expired..].copy_from_slice(&self.restarts[..BUCKETS - expired]);
         RecentRestarts {
@@ -310,6 +311,7 @@ program daemon
 
     /// Returns the bytes of a page after `status` has been written to it.
     fn written(status: &Status<String>) -> Vec<u8> {
+        // A page of 4096 bytes, filled with ones to show any word that is not overwritten.
         let page = [const { AtomicU64::new(u64::MAX) }; 512];
         status.write(&page);
         page.iter()
@@ -344,7 +346,10 @@ program daemon
 
         let mut parsed = Status::read(&written(&original));
 
+        // The name gets what the other keys leave of the 4096 bytes.
         assert!(parsed.program.unwrap().len() > 3000);
+
+        // Apart from the name, nothing has changed.
         parsed.program = original.program.clone();
         assert_eq!(parsed, original);
     }
@@ -353,6 +358,8 @@ program daemon
     fn reads_that_overlap_an_update_are_not_settled() {
         let before = written(&Status::read(PAGE.as_bytes()));
         let after = written(&Status::read(b"program other"));
+
+        // During an update, only the first line differs from the new contents.
         let during = [WRITING, &after[WRITING.len()..]].concat();
 
         assert!(is_settled(&before, &before));
@@ -365,17 +372,25 @@ program daemon
         let at = |seconds: u64| MonotonicTime::from_ns(seconds * 1_000_000_000);
         let mut recent = RecentRestarts::default();
 
-        // One restart per second for five minutes.
-        for second in 30_000..30_300 {
+        // One restart per second for five minutes fills each of the ten buckets with 30.
+        let start = 30_000;
+        let end = start + 300;
+        for second in start..end {
             recent.record(at(second));
         }
 
-        assert_eq!(recent.count_at(at(20_000)), 300);
-        assert_eq!(recent.count_at(at(30_299)), 300);
-        assert_eq!(recent.count_at(at(30_300)), 270);
-        assert_eq!(recent.count_at(at(30_569)), 30);
-        assert_eq!(recent.count_at(at(30_570)), 0);
-        assert_eq!(recent.count_at(at(90_000)), 0);
+        // Nothing has expired up to the last second, even for a clock that is far behind.
+        assert_eq!(recent.count_at(at(start - 10_000)), 300);
+        assert_eq!(recent.count_at(at(end - 1)), 300);
+
+        // The first bucket expires all at once.
+        assert_eq!(recent.count_at(at(end)), 300 - 30);
+
+        // The last bucket expires five minutes after it began.
+        let last_expiry = (end - 30) + 300;
+        assert_eq!(recent.count_at(at(last_expiry - 1)), 30);
+        assert_eq!(recent.count_at(at(last_expiry)), 0);
+        assert_eq!(recent.count_at(at(start + 60_000)), 0);
     }
 
     /// Generates pages with valid keys and arbitrary values.
@@ -386,7 +401,7 @@ program daemon
             .collect();
         let value = prop_oneof![
             any::<i64>().prop_map(|number| number.to_string().into_bytes()),
-            prop::collection::vec(1_u8.., 0..20),
+            prop::collection::vec(1_u8.., 0..20), // any bytes but NUL, which ends the page
         ];
         let line = (prop::sample::select(keys), value)
             .prop_map(|(key, value)| [key.as_bytes(), b" ", &value, b"\n"].concat());

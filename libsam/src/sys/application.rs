@@ -34,6 +34,7 @@ pub fn thread_count() -> nix::Result<usize> {
     // other (unshare(2)).
     match Errno::result(unsafe { libc::unshare(libc::CLONE_THREAD) }) {
         Ok(_) => Ok(1),
+        // Refused, so there is at least one other thread.
         Err(Errno::EINVAL) => Ok(2),
         Err(errno) => Err(errno),
     }

@@ -144,6 +144,7 @@ impl DataMemory {
     /// Returns a pointer to the offset `start`, provided that `length` bytes are mapped there.
     fn pointer_to(&self, start: usize, length: usize) -> Result<*mut u8> {
         match start.checked_add(length) {
+            // An empty copy needs a non-null pointer, but there may be no mapping yet.
             Some(0) => Ok(std::ptr::dangling_mut()),
             Some(end) if self.is_mapped(end) => {
                 Ok(self.mapping.load(Ordering::Relaxed).wrapping_add(start))
@@ -337,7 +338,7 @@ fn unmap(mapping: *mut c_void, length: usize) {
 /// This must not allocate or use much stack, because it can run in a signal handler that has
 /// interrupted malloc(3).
 fn available_memory() -> usize {
-    // A seccomp filter may forbid sysinfo(2).
+    // A seccomp filter may forbid sysinfo(2). In that case, assume no swap and no upper limit.
     let (free_swap, total) = nix::sys::sysinfo::sysinfo()
         .map(|info| (info.swap_free(), info.ram_total() + info.swap_total()))
         .unwrap_or((0, u64::MAX));
@@ -350,6 +351,7 @@ fn available_memory() -> usize {
 
     let available = match parse_mem_available(&meminfo[..length]) {
         Some(ram) => ram.saturating_add(free_swap),
+        // Without /proc, the size of all RAM and swap is the only known limit.
         None => total,
     };
     available.try_into().unwrap_or(usize::MAX)
@@ -422,6 +424,7 @@ mod tests {
         });
         assert_eq!(write(&file, &[1; 10_000]), Err(Error::DescriptorLost));
 
+        // The failed write has not touched the file.
         file.descriptor = Some(original);
         assert_eq!(allocated_bytes(&file), 0);
     }
@@ -432,6 +435,7 @@ mod tests {
 
         for file in [new_memfd(), DataMemory::default()] {
             for kept in [0, 5, SHRINK_STEP, 3 * SHRINK_THRESHOLD] {
+                // Memory is oversized for data that would fill less than half of it.
                 write(&file, &vec![7; LARGE]).unwrap();
                 assert!(file.is_oversized_for(0));
                 assert!(file.is_oversized_for(LARGE / 4));
@@ -445,6 +449,7 @@ mod tests {
                 assert!(!file.is_oversized_for(kept), "{kept} bytes");
                 assert!(!file.is_mapped(kept + SHRINK_STEP), "{kept} bytes");
 
+                // The start is intact.
                 file.ensure_mapped(kept).unwrap();
                 assert_eq!(read(&file, 0, kept).unwrap(), vec![7; kept]);
             }
@@ -454,6 +459,8 @@ mod tests {
     #[test]
     fn memory_allocated_by_another_process_is_found_and_freed() {
         let file = new_memfd();
+
+        // Allocate behind the back of `file`, as another instance would. It does not notice yet.
         let fd = file.memfd().unwrap().unwrap().fd;
         large_file::allocate(
             &fd,
@@ -483,6 +490,8 @@ mod tests {
         file.write(5, b"TWO"[..].into()).unwrap();
 
         assert_eq!(read(&file, 2, 6).unwrap(), b"e, TWO");
+
+        // The first offset is beyond the mapping, and the second overflows.
         for start in [SHRINK_STEP, usize::MAX] {
             assert_eq!(read(&file, start, 6), Err(Error::Internal));
         }
@@ -491,7 +500,11 @@ mod tests {
     #[test]
     fn private_memory_can_be_copied_to_a_memfd() {
         let private = DataMemory::default();
-        assert_eq!(private.ensure_mapped(1), Err(Error::Internal));
+        assert_eq!(
+            private.ensure_mapped(1),
+            Err(Error::Internal),
+            "nothing is allocated yet"
+        );
         write(&private, b"data").unwrap();
         let copy = new_memfd();
 

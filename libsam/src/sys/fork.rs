@@ -69,6 +69,7 @@ pub fn install_handler() -> Result<()> {
     if failed { Err(Error::NoMemory) } else { Ok(()) }
 }
 
+/// The fork handler. Records in the child who its parent is, and that it is not the instance.
 extern "C" fn after_fork_in_child() {
     PARENT_PID.store(OWN_PID.load(Relaxed), Relaxed);
     OWN_PID.store(own_pid().as_raw(), Relaxed);
@@ -112,12 +113,13 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
     let child = Errno::result(unsafe { libc::fork() });
     FORKING_THREAD.store(NO_THREAD, Relaxed);
 
-    if child == Ok(0) {
+    let is_child = child == Ok(0);
+    if is_child {
         GENERATION.fetch_add(1, Relaxed);
         return Ok(None);
     }
 
-    // One of the application's fork handlers may have changed the signal mask.
+    // Block all signals again, in case one of the application's fork handlers has changed the mask.
     let _ = nix::sys::signal::SigSet::all().thread_set_mask();
     child.map(|child| Some(Pid::from_raw(child)))
 }
@@ -130,7 +132,8 @@ pub unsafe fn fork() -> nix::Result<Option<Pid>> {
 pub unsafe fn fork_for_helper(needs: HelperNeeds) -> nix::Result<Option<Pid>> {
     let address = FORK_WITHOUT_HANDLERS.load(Relaxed);
 
-    // Only fork(3) releases the locks that other threads hold in the C library.
+    // A helper that uses the whole C library needs fork(3) unless _Fork(3) exists and there are no
+    // other threads. Only fork(3) releases the locks that such threads hold in the C library.
     let needs_handlers =
         needs == HelperNeeds::Everything && (address.is_null() || !thread::is_single_threaded());
     if needs_handlers {
@@ -148,6 +151,7 @@ pub unsafe fn fork_for_helper(needs: HelperNeeds) -> nix::Result<Option<Pid>> {
     };
 
     if Errno::result(child)? == 0 {
+        // This is the child. No fork handler has run, so call ours directly.
         after_fork_in_child();
         return Ok(None);
     }

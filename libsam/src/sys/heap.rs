@@ -159,7 +159,8 @@ mod tests {
     fn allocations_are_aligned_and_disjoint_and_can_all_be_freed() {
         static HEAP: Heap = Heap::new();
 
-        // Enough allocations to fill every arena and spill over into the C heap.
+        // The sizes range from part of one block to more than the largest arena. There are enough
+        // allocations to fill every arena and spill over into the C heap.
         let sizes = [1, 64, 65, 2049, 8192, 16_385, 262_145].repeat(100);
         let mut allocations: Vec<(usize, Layout)> = Vec::new();
         for size in sizes {
@@ -175,7 +176,7 @@ mod tests {
             }
             allocations.push((start, layout));
         }
-        assert_eq!(used_blocks_per_arena(&HEAP), [64; 4]);
+        assert_eq!(used_blocks_per_arena(&HEAP), [BLOCKS_PER_ARENA as u32; 4]);
 
         for (start, layout) in allocations {
             // SAFETY: the memory was allocated above with this layout.

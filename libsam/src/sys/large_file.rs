@@ -109,7 +109,8 @@ mod tests {
 
         // Only the last page is allocated, but it may be a huge page.
         let blocks = actual.st_blocks;
-        assert!((1..1 << 15).contains(&blocks), "{blocks} blocks");
+        let blocks_in_16_mib = (16 << 20) / 512;
+        assert!((1..blocks_in_16_mib).contains(&blocks), "{blocks} blocks");
     }
 
     #[test]

@@ -42,6 +42,7 @@ pub fn release_udp_ports() {
     }
 }
 
+/// Returns the open descriptors, or all low numbers if /proc does not list them.
 fn descriptors() -> Vec<RawFd> {
     let mut descriptors = proc::descriptors();
     if descriptors.is_empty() {
@@ -74,7 +75,8 @@ fn unbound_twin(fd: RawFd) -> Option<OwnedFd> {
     // SAFETY: `fd` was an open socket a moment ago, and is only passed to calls that read its
     // attributes.
     let old = unsafe { BorrowedFd::borrow_raw(fd) };
-    if port == 0 || getsockopt(&old, sockopt::SockType) != Ok(SockType::Datagram) {
+    let is_bound_udp = port != 0 && getsockopt(&old, sockopt::SockType) == Ok(SockType::Datagram);
+    if !is_bound_udp {
         return None;
     }
 
@@ -142,6 +144,7 @@ mod tests {
 
         let twin = UdpSocket::from(unbound_twin(client.as_raw_fd()).unwrap());
 
+        // The twin has another port and the same peer, and is non-blocking too.
         assert_ne!(twin.local_addr().unwrap(), client.local_addr().unwrap());
         assert_eq!(twin.peer_addr().unwrap(), server.local_addr().unwrap());
         assert_eq!(
@@ -149,7 +152,8 @@ mod tests {
             ErrorKind::WouldBlock
         );
 
-        // Sockets that are unbound or not UDP need no replacement.
+        // Sockets that are unbound or not UDP need no replacement. The server has no peer, so its
+        // twin stays unbound.
         let unbound = unbound_twin(server.as_raw_fd()).unwrap();
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         assert!(unbound_twin(unbound.as_raw_fd()).is_none());
@@ -169,6 +173,7 @@ mod tests {
             assert!(is_listening(socket.as_raw_fd()));
         }
 
+        // Other sockets, other files and invalid descriptors do not count.
         assert!(!is_listening(UnixStream::pair().unwrap().0.as_raw_fd()));
         assert!(!is_listening(UnixDatagram::unbound().unwrap().as_raw_fd()));
         assert!(!is_listening(open_dev_null().unwrap().as_raw_fd()));

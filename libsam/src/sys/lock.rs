@@ -43,22 +43,25 @@ impl<T> Lock<T> {
         const RETRY_DELAY: Duration = Duration::from_micros(20);
 
         let blocked = Blocked::all();
-        let held = fork::generation();
+        let held_in_this_process = fork::generation();
         let mut expected = FREE;
 
-        while let Err(current) =
-            self.state
-                .compare_exchange(expected, held, Ordering::Acquire, Ordering::Relaxed)
-        {
-            if current == held | CLOSED {
+        while let Err(current) = self.state.compare_exchange(
+            expected,
+            held_in_this_process,
+            Ordering::Acquire,
+            Ordering::Relaxed,
+        ) {
+            if current == held_in_this_process | CLOSED {
                 return None;
             }
 
-            if current == held {
+            if current == held_in_this_process {
+                // Another thread holds the lock, so wait for it to become free.
                 expected = FREE;
                 std::thread::sleep(RETRY_DELAY);
             } else {
-                // The lock is free by now, or its holder does not exist in this process.
+                // The lock is free by now, or its holder does not exist in this process. Take it.
                 expected = current;
             }
         }
@@ -141,7 +144,9 @@ mod tests {
         std::thread::scope(|scope| {
             let waiter = scope.spawn(|| lock.lock().is_none());
             locked.close();
-            assert!(waiter.join().unwrap());
+
+            let was_turned_away = waiter.join().unwrap();
+            assert!(was_turned_away);
         });
 
         drop(locked);
@@ -158,6 +163,8 @@ mod tests {
 
         for state in [other_process, other_process | CLOSED] {
             lock.state.store(state, Ordering::Relaxed);
+
+            // The lock can be taken, and is free again once the guard is dropped.
             assert_eq!(*lock.lock().unwrap(), 7);
             assert_eq!(lock.state.load(Ordering::Relaxed), FREE);
         }

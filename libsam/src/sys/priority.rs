@@ -58,6 +58,7 @@ pub fn set_real_time(thread: Pid, priority: i32) -> nix::Result<()> {
 
 /// Calls [`set_real_time`] for every thread of `process`, starting with the main thread.
 pub fn set_all_threads(process: Pid, priority: i32) {
+    // This reaches the main thread even if /proc cannot list the threads.
     let _ = set_real_time(process, priority);
     for thread in proc::threads_of(process) {
         let _ = set_real_time(thread, priority);
@@ -110,7 +111,8 @@ pub fn remember(is_inherited: bool) {
 /// Returns the calling thread's priority if it is higher than the one that [`remember`] saved.
 pub fn raised() -> Option<i32> {
     let priority = of(THIS_THREAD);
-    let is_raised = SAVED_POLICY.load(Relaxed) >= 0 && priority > SAVED_PRIORITY.load(Relaxed);
+    let is_saved = SAVED_POLICY.load(Relaxed) >= 0;
+    let is_raised = is_saved && priority > SAVED_PRIORITY.load(Relaxed);
     is_raised.then_some(priority)
 }
 
@@ -121,7 +123,8 @@ pub fn raised() -> Option<i32> {
 pub fn restore() {
     let policy = SAVED_POLICY.load(Relaxed);
     let priority = SAVED_PRIORITY.load(Relaxed);
-    if policy < 0 {
+    let is_saved = policy >= 0;
+    if !is_saved {
         return;
     }
 

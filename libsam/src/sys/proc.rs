@@ -74,6 +74,7 @@ fn mappings(process: Pid) -> impl Iterator<Item = Vec<u8>> {
 /// Returns whether `process` has the same file or shared memory mapped at `address` as this
 /// process, or `None` if that cannot be determined from /proc.
 pub fn shares_mapping(process: Pid, address: usize) -> Option<bool> {
+    // Each line of /proc/PID/maps begins with the address range, as `start-end`.
     let start = format!("{address:08x}-");
     let own = mappings(Pid::this()).find(|line| line.starts_with(start.as_bytes()))?;
 
@@ -144,6 +145,7 @@ pub(super) fn is_mid_exec(status: &str) -> bool {
 }
 
 impl Inspection {
+    /// Interprets the texts of /proc/PID/status and /proc/PID/stat.
     fn of(status: &str, stat: &str) -> Inspection {
         // A tracer outside our PID namespace has no pid here, but a tracing stop is still visible.
         let traced = values_of(status, "State").any(|state| state.starts_with('t'))
@@ -236,12 +238,13 @@ fn duration_of_ticks(ticks: u64) -> Duration {
 /// missing.
 pub fn children() -> Vec<Pid> {
     let listed = heap::gather(threads().into_iter().flat_map(children_of_thread));
-    if !listed.is_empty() || !wait::has_children() || !shows_our_pids() {
+    let has_unlisted_children = listed.is_empty() && wait::has_children() && shows_our_pids();
+    if !has_unlisted_children {
         return listed;
     }
 
-    // There are children, but /proc does not list them, so the kernel lacks CONFIG_PROC_CHILDREN.
-    // Ask waitid(2) about every process instead.
+    // The kernel lacks CONFIG_PROC_CHILDREN, so ask waitid(2) about every process instead. Any
+    // process that is not our child looks as if it had been reaped.
     let all = numeric_entries(c"/proc").into_iter().map(Pid::from_raw);
     heap::gather(all.filter(|&pid| !wait::is_reaped_by_another(pid)))
 }
@@ -352,7 +355,7 @@ mod tests {
                 "Name:\tTracerPid:\tState\nState:\t{}\nTracerPid:\t{}\nCoreDumping:\t{}\n",
                 self.state, self.tracer_pid, self.core_dumping
             );
-            let other_fields = " 0".repeat(42);
+            let other_fields = " 0".repeat(STAT_EXIT_CODE - STAT_FLAGS - 1);
             let stat = format!(
                 "1 (a) b) R 0 0 0 0 0 {}{other_fields} {}\n",
                 self.flags, self.wait_status
@@ -411,8 +414,10 @@ mod tests {
     #[test]
     fn exiting_process_is_dying_unless_only_its_main_thread_has_exited() {
         for (state, wait_status, expected) in [
+            // A wait status has the exit code in its second byte, see wait(2).
             ("R (running)", 3 << 8, Some(ExitStatus::Exited(3))),
             ("R (running)", 0, Some(ExitStatus::Unknown)),
+            // A zombie without an exit status is a main thread that has exited on its own.
             ("Z (zombie)", 0, None),
         ] {
             let process = FakeProcess {
@@ -454,6 +459,8 @@ mod tests {
 
         child.kill().unwrap();
         child.wait().unwrap();
+
+        // The result is normally `None` now, unless the pid has been reused.
         assert_ne!(shares_mapping(pid, address), Some(true));
     }
 
@@ -466,7 +473,8 @@ mod tests {
         let info = ChildInfo::of(pid).unwrap();
         assert!(!info.has_not_execed, "{info:?}");
         assert!(!info.leads_session, "{info:?}");
-        assert_eq!(info.users[0], info.users[1]);
+        let [real_user, saved_user] = info.users;
+        assert_eq!(real_user, saved_user);
         assert!(children().contains(&pid));
         assert!(threads().contains(&Pid::this()));
 
@@ -477,6 +485,8 @@ mod tests {
 
     #[test]
     fn child_info_is_parsed_from_stat_and_status() {
+        // Process 7 is in session 7, has the flag FORKED_WITHOUT_EXEC (64), and started at tick
+        // 500. Its real, effective, saved and filesystem user ids are 1, 2, 3 and 4.
         let stat = "7 (a) (b) S 1 2 7 0 0 64 0 0 0 0 0 0 0 0 0 0 0 0 500 0";
         let status = "Name:\tx\nUid:\t1\t2\t3\t4\n";
 
@@ -490,9 +500,13 @@ mod tests {
 
     #[test]
     fn start_time_beyond_32_bits_of_ticks_is_exact() {
-        let stat = format!("7 (a) S 1 2 7 0 0 64{} {} 0", " 0".repeat(12), 1_u64 << 33);
+        let start_ticks = 1_u64 << 33;
+        let other_fields = " 0".repeat(STAT_START_TIME - STAT_FLAGS - 1);
+        let stat = format!("7 (a) S 1 2 7 0 0 64{other_fields} {start_ticks} 0");
+
         let info = ChildInfo::parse(Pid::from_raw(7), &stat, "Uid:\t1\t2\t3\t4\n").unwrap();
 
+        // A `Duration` can only be multiplied by 32 bits at a time.
         assert_eq!(info.started, tick() * (1 << 30) * 8);
     }
 }

@@ -113,13 +113,14 @@ pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
 
     let pidfd = pidfd(child).ok();
 
-    // An error means that another thread has reaped the child.
+    // An error also ends the loop, because it means that another thread has reaped the child.
     while waitpid(child, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
         let remaining = deadline.saturating_since(clock::now());
         if remaining.is_zero() {
             return false;
         }
 
+        // Sleep until the pidfd reports the exit. Without one, ppoll(2) is a short sleep.
         let timeout = match pidfd {
             Some(_) => remaining,
             None => remaining.min(POLL_PERIOD),
@@ -205,7 +206,8 @@ impl OomScore {
     /// administrator or a service manager has chosen it (`OOMScoreAdjust=` in systemd.exec(5)).
     pub fn current() -> OomScore {
         let path = "/proc/self/oom_score_adj";
-        if !fs::read(path).is_ok_and(|score| score == b"0\n") {
+        let is_default = fs::read(path).is_ok_and(|score| score == b"0\n");
+        if !is_default {
             return OomScore(None);
         }
 
@@ -317,6 +319,7 @@ pub fn shares_group_with(process: Pid) -> bool {
 
 /// Closes all descriptors but those in `kept`, and opens /dev/null in place of the standard ones.
 fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
+    // Close the ranges before, between and after the kept descriptors.
     kept.sort_unstable();
     let mut first = 0;
     for fd in kept {
@@ -329,7 +332,8 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
     loop {
         // SAFETY: the path is a C string.
         let fd = unsafe { libc::open(c"/dev/null".as_ptr(), libc::O_RDWR | libc::O_CLOEXEC) };
-        if !(0..libc::STDERR_FILENO).contains(&fd) {
+        let may_have_more_gaps = (0..libc::STDERR_FILENO).contains(&fd);
+        if !may_have_more_gaps {
             break;
         }
     }

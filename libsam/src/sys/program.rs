@@ -30,6 +30,8 @@ struct SavedName {
     bytes: [u8; 255],
 }
 
+/// Saves a copy of the program's name before the program can overwrite it. A name that is too long
+/// for a file name is not saved.
 pub(super) fn remember_name() {
     let name = short_name();
     let mut bytes = [0; 255];
@@ -52,7 +54,8 @@ pub fn invocation_name() -> Vec<u8> {
         return script.into_bytes();
     }
 
-    // If the pointer itself has changed, the program has deliberately chosen another name.
+    // If the pointer is unchanged, use the saved copy, because the text may have been overwritten.
+    // If the pointer has changed, the program has deliberately chosen another name.
     let name = short_name();
     match NAME_AT_LOAD.get() {
         Some(saved) if saved.address == name.as_ptr().addr() => {
@@ -105,6 +108,7 @@ pub fn variables() -> impl Iterator<Item = String> {
 
     entries
         .filter_map(|entry| std::str::from_utf8(entry).ok()?.split('=').next())
+        // In a privileged program, secure_getenv(3) hides every variable.
         .filter(|name| variable(name).is_some())
         .map(str::to_owned)
 }

@@ -182,7 +182,8 @@ mod tests {
         page.words()[1].store(7, Ordering::Relaxed);
 
         let mut word = [0; 8];
-        file.read_exact_at(&mut word, 8).unwrap();
+        let offset_of_word_1 = size_of::<u64>() as u64;
+        file.read_exact_at(&mut word, offset_of_word_1).unwrap();
         assert_eq!(u64::from_ne_bytes(word), 7);
     }
 

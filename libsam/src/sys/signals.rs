@@ -75,7 +75,8 @@ pub(super) fn discard(signals: &SigSet) {
         // SAFETY: the set and the timeout are valid during the call, and the info may be null.
         let signal =
             unsafe { libc::sigtimedwait(signals.as_ref(), ptr::null_mut(), &zero_timeout) };
-        if signal <= 0 {
+        let was_pending = signal > 0;
+        if !was_pending {
             break;
         }
     }
@@ -127,13 +128,15 @@ impl SignalQueue {
         })
     }
 
-    /// See [`Received::is_default`]. The supervisor leaves the program's dispositions in place.
+    /// Returns `true` if `signal` would have had its default action in the process that called
+    /// `sam_register`. The supervisor still has that process's dispositions, so it checks its own.
     fn is_default(&self, signal: Signal) -> bool {
         self.shielded & bit(signal) == 0 && disposition(signal) == Some(libc::SIG_DFL)
     }
 
     /// Returns `true` if `signal` asks the program to shut down for good.
     fn ends_program(&self, signal: Signal) -> bool {
+        // A termination signal does not count if the program ignored it at `sam_register`.
         self.end_signals.contains(&signal)
             || (Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)))
     }
@@ -228,7 +231,7 @@ pub fn stop_self(signal: Signal) {
         return;
     };
 
-    // The signal stays pending until it is unblocked.
+    // The signal stays pending until it is unblocked, so the process stops in `thread_unblock`.
     let set = SigSet::from(signal);
     let _ = nix::sys::signal::raise(signal);
     let _ = set.thread_unblock();

@@ -73,6 +73,7 @@ pub fn take(process: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
         total: 0,
     };
 
+    // Reading the main thread also sets `reader.total`.
     let mut threads = Vec::new();
     let main = reader.thread(process.as_raw())?;
     threads
@@ -104,6 +105,7 @@ struct Reader {
 }
 
 impl Reader {
+    /// Reads the state of the thread `id`, and updates `total`. Returns `None` if it has exited.
     fn thread(&mut self, id: i32) -> Option<Thread> {
         let status = self.read(id, "status")?;
         let value = |name| proc::values_of(&status, name).next();
@@ -117,13 +119,16 @@ impl Reader {
             ..Thread::default()
         };
 
-        // execve(2) takes the lock after the other threads are gone. Until it has switched to an
-        // empty address space it sleeps uninterruptibly, and it unlocks before it maps the program.
+        // Reading `syscall` or `wchan` blocks while execve(2) holds its lock. It takes that lock
+        // only after the other threads are gone. From then on, it either sleeps uninterruptibly
+        // (state D), or has an address space without a program (`is_mid_exec`).
         let is_outside_exec =
             self.total > 1 || (thread.state == 'S' && !proc::is_mid_exec(&status));
 
         match thread.state {
+            // Runnable.
             'R' => thread.cpu_time = self.cpu_time(id),
+            // Sleeping, interruptibly or not.
             'S' | 'D' => {
                 if is_outside_exec && self.has_exec_update_lock {
                     thread.call = self.call(id);
@@ -159,6 +164,7 @@ impl Reader {
             .then_some(text)
     }
 
+    /// Returns the system call in which `thread` sleeps, if it is in one of the tables below.
     fn call(&self, thread: i32) -> Option<Call> {
         let (number, first_argument) = parse_syscall(&self.read(thread, "syscall")?)?;
 
@@ -193,6 +199,8 @@ fn has_exec_update_lock() -> bool {
     let numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map_while(|number| number.parse::<u32>().ok());
+
+    // Compare the version number by number, as in `6.12.1` >= `5.7`.
     numbers.ge([5, 7])
 }
 
@@ -205,7 +213,7 @@ fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
     let mut registers =
         fields.map_while(|field| u64::from_str_radix(field.strip_prefix("0x")?, 16).ok());
     let first_argument = registers.next()?;
-    let stack_pointer = registers.nth(5)?;
+    let stack_pointer = registers.nth(5)?; // skips the other five arguments
 
     // A 32-bit program on a 64-bit kernel uses different system call numbers. It can be recognised
     // by its stack pointer.
@@ -278,6 +286,8 @@ mod tests {
 
     #[test]
     fn system_call_is_parsed_only_for_a_program_of_the_same_word_size() {
+        // System call 4 with the first argument 9, five more arguments, the stack pointer and the
+        // program counter.
         let parse_with_stack =
             |stack| parse_syscall(&format!("4 0x9 0x0 0x0 0x0 0x0 0x0 {stack} 0x401000\n"));
         let (native_stack, foreign_stack) = if cfg!(target_pointer_width = "64") {

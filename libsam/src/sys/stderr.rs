@@ -56,7 +56,8 @@ pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
         process::set_parent_death_signal(Some(Signal::KILL));
 
         // If the supervisor has already exited, the parent-death signal will never be sent.
-        if process::parent().is_none_or(|parent| parent == supervisor) {
+        let supervisor_has_exited = process::parent().is_some_and(|parent| parent != supervisor);
+        if !supervisor_has_exited {
             write_lines(lines, PollTimeout::NONE);
         }
     })
@@ -73,11 +74,12 @@ pub fn write_lines(lines: &OwnedFd, timeout: PollTimeout) {
     let mut has_gap = false;
     while let Ok(length @ 1..) = nix::unistd::read(lines, &mut line) {
         if has_gap {
-            has_gap = write(GAP_NOTICE, timeout).is_err();
+            let notice = write(GAP_NOTICE, timeout);
+            if notice.is_err() {
+                continue; // this line is dropped too
+            }
         }
-        if !has_gap {
-            has_gap = write(&line[..length], timeout).is_err();
-        }
+        has_gap = write(&line[..length], timeout).is_err();
     }
 }
 

@@ -93,6 +93,9 @@ impl CancellationDisabled {
     #[inline(never)]
     pub fn end(self) {
         pthread_setcancelstate(self.state, &mut 0);
+
+        // The thread was asynchronously cancellable. Act on a request that arrived meanwhile, and
+        // then restore that type.
         if self.kind != CANCEL_DEFERRED {
             pthread_testcancel();
             pthread_setcanceltype(self.kind, &mut 0);
@@ -118,6 +121,8 @@ pub fn cancellable<T: Copy>(body: impl FnOnce() -> T + Copy) -> T {
 /// The error number from pthread_create(3).
 pub fn spawn_detached(body: fn()) -> Result<(), i32> {
     let mut result = spawn_with_stack(body, PREFERRED_STACK);
+
+    // EAGAIN may mean that the stack is too large, so retry with smaller ones.
     for size in SMALLER_STACKS {
         if result == Err(libc::EAGAIN) {
             result = spawn_with_stack(body, Some(size));

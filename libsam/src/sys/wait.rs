@@ -20,7 +20,7 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
     let (pid, user, status, code) =
         unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
     if pid == 0 {
-        return None;
+        return None; // no child has changed state
     }
 
     let change = match (code, Signal::from_number(status)) {
@@ -43,6 +43,8 @@ pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
 /// `ECHILD` if no child matches.
 fn has_exited(id_type: libc::idtype_t, id: libc::id_t) -> nix::Result<bool> {
     let info = try_wait(id_type, id, libc::WNOWAIT)?;
+
+    // `si_signo` is SIGCHLD if a child has exited, and stays 0 otherwise.
     Ok(info.si_signo != 0)
 }
 

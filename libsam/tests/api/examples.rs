@@ -29,10 +29,12 @@ fn start(example: &str) -> (Program, SocketAddr) {
     (server, address)
 }
 
-/// Crashes and hangs an example, and checks that the visitor count survives. `errors` must appear
-/// in the log.
+/// Crashes and hangs an example, and checks that the visitor count survives. `accept_loops` is the
+/// number of loops in which the example accepts clients. `errors` must appear in the log.
 fn survives_crashes_and_a_hang(example: &str, accept_loops: usize, errors: &[&str]) {
     let (mut server, address) = start(example);
+
+    // Each instance counts one visitor, so instance N begins at N - 1 and greets visitor N.
     for (next, fault) in (2..).zip(["crash", "hang", "crash"]) {
         assert_eq!(ask(address, fault), "");
         let restarted = format!("instance {next} begins at {}", next - 1);
@@ -49,6 +51,7 @@ fn survives_crashes_and_a_hang(example: &str, accept_loops: usize, errors: &[&st
         }
     }
 
+    // Each "quit" stops one loop.
     for _ in 0..accept_loops {
         assert_eq!(ask(address, "quit"), "");
     }
@@ -56,14 +59,17 @@ fn survives_crashes_and_a_hang(example: &str, accept_loops: usize, errors: &[&st
 }
 
 fn server_keeps_data_and_clients_over_crashes_and_hangs() {
+    // A crash is a panic, which exits with 101. A hang ends with the default warning signal.
     survives_crashes_and_a_hang("server", 1, &["exited 101", "died of SIGTERM"]);
 }
 
 fn tokio_server_keeps_data_and_clients_over_crashes_and_hangs() {
+    // In this example, a crash is an abort, and the warning signal is SIGUSR1.
     survives_crashes_and_a_hang("tokio", 1, &["died of SIGABRT", "died of SIGUSR1"]);
 }
 
 fn worker_that_panics_or_hangs_restarts_the_server() {
+    // The example has three threads, called "server 1" to "server 3". The log names the silent one.
     survives_crashes_and_a_hang("workers", 3, &["worker \"server "]);
 }
 
@@ -82,7 +88,8 @@ fn begin_slow_request(address: SocketAddr, seconds: u32) -> BufReader<TcpStream>
     client
 }
 
-/// Injects `fault` into the tokio server while it has a long request in flight.
+/// Injects `fault` into the tokio server while it has a long request in flight. Checks that a
+/// second instance continues the count, and that the log contains `cause`.
 fn recovers_from(fault: &str, cause: &str) {
     let (mut server, address) = start("tokio");
     let _long_request = begin_slow_request(address, 3600);
@@ -128,13 +135,16 @@ fn tokio_server_serves_400_clients_that_connected_during_a_hang() {
         numbers.push(number.parse::<u32>().unwrap());
     }
     numbers.sort_unstable();
+
+    // `start` was visitor 1, and each of the 400 clients has a number of its own.
     assert_eq!(numbers, Vec::from_iter(2..=401));
     assert_eq!(server.line(), "instance 2 begins at 1");
 }
 
 fn tokio_server_drains_and_exits_0_on_sigterm() {
     let (server, address) = start("tokio");
-    // The request outlasts two intervals, so the heartbeats must continue during the drain.
+
+    // Five seconds are more than two intervals, so the heartbeats must continue during the drain.
     let request = begin_slow_request(address, 5);
 
     server.signal_supervisor(Signal::SIGTERM);

@@ -49,7 +49,7 @@ impl Program {
         let (stdout, child_stdout) = output_stream();
         let (stderr, child_stderr) = output_stream();
         let supervisor = Command::new(env::current_exe().unwrap())
-            .arg("127.0.0.1:0")
+            .arg("127.0.0.1:0") // the address on which an example listens
             .env_clear()
             .env("TEST_PROGRAM", name)
             .env("SAM_LOG", "stderr")
@@ -95,6 +95,7 @@ impl Program {
     /// Waits until `text` has appeared on standard error.
     pub fn wait_for_log(&mut self, text: &str) {
         while !self.log.contains(text) {
+            // A length of 0 means end of file, a timeout or another error.
             let length = self.stderr.read_line(&mut self.log).unwrap_or(0);
             assert_ne!(length, 0, "expected {text:?} in:\n{}", self.log);
         }
@@ -128,6 +129,7 @@ impl Program {
     /// of `errors`. Returns the exit status.
     #[track_caller]
     pub fn finish(mut self, output: &str, errors: &[&str]) -> ExitStatus {
+        // Limit the read, so that a program that restarts endlessly cannot keep the test waiting.
         let printed = io::read_to_string((&mut self.stdout).take(4096)).unwrap();
         assert_eq!(printed, output);
 
@@ -154,7 +156,8 @@ impl Drop for Program {
     }
 }
 
-/// Runs a program to completion, see [`Program::finish`].
+/// Runs the program `name` to completion, and returns its exit status. Checks that it prints
+/// exactly `output`, and that its standard error contains each of `errors`.
 #[track_caller]
 pub fn run(name: &str, output: &str, errors: &[&str]) -> ExitStatus {
     Program::start(name, &[]).finish(output, errors)

@@ -122,22 +122,29 @@ fn spawn_and_join_thread() {
 /// Fails to register for lack of descriptors, and then tries again.
 fn second_attempt() -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+
+    // Leave room for only standard input, output and error.
     setrlimit(Resource::RLIMIT_NOFILE, 3, hard).unwrap();
     println!("{:?}", start_unrestarted().unwrap_err());
     setrlimit(Resource::RLIMIT_NOFILE, soft, hard).unwrap();
 
+    // A thread that has exited must not prevent the second attempt.
     spawn_and_join_thread();
     start_unrestarted()?.end()
 }
 
+/// Hangs with two silent workers. The first has been silent the longest, and has a name that is
+/// unsafe in a log line.
 fn all_hang() -> Result<()> {
     let alive = start_unrestarted()?;
     let _workers = [alive.worker("first\n\"one\""), alive.worker("second")];
 
+    // This makes the instance's own silence the shortest.
     alive.heartbeat()?;
     hang()
 }
 
+/// Exits in a different way in each instance, after printing the data that the previous one stored.
 fn every_kind_of_exit() -> Result<()> {
     // This text is still buffered at the fork, and must not be printed by every instance.
     print!("once ");
@@ -148,6 +155,7 @@ fn every_kind_of_exit() -> Result<()> {
     match alive.id() {
         1 => Err(io::Error::other("my error").into()),
         2 => panic!("my panic"),
+        // Clear the store, and return `Ok` without calling `end`.
         3 => alive.store([]),
         _ => alive.end(),
     }
@@ -172,16 +180,19 @@ fn waits() -> Result<()> {
     let (mut peer, socket) = UnixStream::pair()?;
     let begin = Instant::now();
 
+    // One worker finishes at once. The other sleeps, and then makes the socket readable.
     let finished = alive.worker("finished");
     let sleeper = alive.worker("sleeper");
     thread::spawn(move || finished.heartbeat());
     thread::spawn(move || sleeper.sleep(4 * INTERVAL).map(|()| peer.write(b"x")));
 
+    // The first wait times out, because the sleeper has not written yet.
     assert!(!alive.wait_readable(&socket, INTERVAL * 3 / 2)?);
     alive.wait_for_workers()?;
     assert!(begin.elapsed() >= 4 * INTERVAL);
     assert!(alive.wait_readable(&socket, Duration::ZERO)?);
 
+    // A stopped instance may be silent for longer than an interval.
     let stopped = alive.stop()?;
     thread::sleep(INTERVAL * 3 / 2);
     stopped.start()?.end()
@@ -196,10 +207,11 @@ fn checks() -> Result<()> {
     let _alive = match instance.id() {
         1 => instance.start_with(|| false)?,
         2 => instance.start_with(|| panic!("my panic"))?,
+        // After `stop`, the check no longer sends heartbeats, so the hang below is noticed.
         3 => instance.start_with(|| true)?.stop()?.start()?,
         _ => {
             let alive = instance.start_with(move || called.send(()).is_ok())?;
-            // Wait for the third call.
+            // Wait for the third call. By then, only the check has kept the instance alive.
             calls.iter().nth(2);
             return alive.end();
         }
@@ -216,17 +228,20 @@ fn worker_hangs_beside_check() -> Result<()> {
     hang()
 }
 
+/// Uses a worker after `end`, and returns the resulting error from `main`.
 fn worker_after_end() -> Result<()> {
     let alive = start_unrestarted()?;
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let worker = alive.worker("late");
     alive.end()?;
 
+    // The iterator yields the error once, and then stops.
     let clients: Vec<_> = worker.incoming(&listener).collect();
     assert!(matches!(clients[..], [Err(libsam::Error::Ended)]));
     worker.store("late")
 }
 
+/// Starts a thread called "logger" that never exits.
 fn spawn_logger() -> Result<()> {
     // A thread sets its own name, so wait until it runs.
     let (started, has_started) = mpsc::channel();
@@ -251,7 +266,8 @@ fn hide_proc() -> io::Result<()> {
 /// The exit code of a program that cannot run on this host.
 pub const SKIPPED: i32 = 77;
 
-/// After a thread has existed, only the kernel knows that the process is alone again.
+/// Registers without /proc after a thread has exited. Only unshare(2) can then show that the
+/// process has a single thread again, so the test is skipped if that call is forbidden.
 fn alone_again_without_proc() -> Result<()> {
     hide_proc()?;
     spawn_and_join_thread();
@@ -298,7 +314,11 @@ fn shutdown_flag() -> Result<()> {
     assert_eq!([alive.interval(), worker.interval()], [Some(DAY); 2]);
 
     let shutdown = AtomicBool::new(false);
+
+    // While the flag is clear, a sleep runs to completion.
     assert!(alive.sleep_unless(Duration::from_millis(1), &shutdown)?);
+
+    // Setting the flag interrupts each kind of wait.
     thread::scope(|scope| {
         scope.spawn(|| assert!(!alive.sleep_unless(DAY, &shutdown).unwrap()));
         scope.spawn(|| assert!(!worker.sleep_unless(DAY, &shutdown).unwrap()));
@@ -331,6 +351,7 @@ fn check_beside_heartbeats() -> Result<()> {
     }
 }
 
+/// Sends 30 rounds of heartbeats from 10,000 workers.
 fn many_workers() -> Result<()> {
     let alive = Supervisor::without_interval()
         .recovery(Recovery::Quit)
@@ -339,7 +360,7 @@ fn many_workers() -> Result<()> {
     let workers: Vec<_> = (0..10_000).map(|n| alive.worker(n.to_string())).collect();
 
     for _ in 0..30 {
-        // Heartbeats that follow each other more closely would be skipped.
+        // A worker skips heartbeats that are less than 1 ms apart.
         thread::sleep(Duration::from_millis(2));
         for worker in &workers {
             worker.heartbeat()?;

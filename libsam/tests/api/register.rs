@@ -47,6 +47,7 @@ fn error_returned_from_main_is_a_readable_message() {
         assert_eq!(status.code(), Some(1), "{program}");
     }
 
+    // An invalid variable is reported in the same way.
     let program = Program::start("plain", &[("SAM_NOTIFY", "2")]);
     let status = program.finish("", &["Error: SAM_NOTIFY is \"2\", expected 0, 1 or ready"]);
     assert_eq!(status.code(), Some(1));
@@ -63,8 +64,12 @@ fn environment_overrides_defaults_of_the_program() {
         ("SAM_RESTART_LIMIT", "2/600"),
         ("SAM_WARN_SIGNAL", "USR2"),
     ];
+
+    // Every instance prints its id and hangs, until the restart limit is reached. The supervisor
+    // then dies of the warning signal.
     for (variables, name, instances, signal) in [
         (&variables[..], "store", "1\n2\n3\n", libc::SIGUSR2),
+        // The program's own defaults allow one restart.
         (&[], "shop", "1\n2\n", libc::SIGUSR1),
     ] {
         let mut program = Program::start("defaults", variables);
@@ -80,14 +85,17 @@ pub fn chroot_trial() -> Trial {
             return Ok(Completion::ignored_with("chroot: Operation not permitted"));
         }
 
+        // A process that never had a second thread can register, and is restarted after a panic.
         assert!(run("alone without proc", "1\n2\n", &[]).success());
 
+        // A process whose second thread has exited can register too.
         let status = run("alone again without proc", "", &[]);
         if status.code() == Some(SKIPPED) {
             return Ok(Completion::ignored_with("unshare: Operation not permitted"));
         }
         assert!(status.success());
 
+        // A process that still has a second thread is refused.
         let refusal = "Error: cannot register a process with 2 threads or more";
         assert_eq!(run("thread without proc", "", &[refusal]).code(), Some(1));
         Ok(Completion::Completed)

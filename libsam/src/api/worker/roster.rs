@@ -96,6 +96,8 @@ mod tests {
         let mut roster = Roster::new();
         let first_key = roster.add(first, at(10));
         let second_key = roster.add(second, at(10));
+
+        // In a tie, the worker that was added first counts as the slowest.
         assert_eq!(roster.slowest(), Some((at(10), &first)));
 
         roster.heartbeat(first_key, at(20));
@@ -104,6 +106,7 @@ mod tests {
         roster.remove(second_key);
         assert_eq!(roster.slowest(), Some((at(20), &first)));
 
+        // The heartbeat has changed the time in the first worker's key.
         roster.remove(Key {
             heartbeat: at(20),
             ..first_key
@@ -117,8 +120,8 @@ mod tests {
         let mut roster = Roster::new();
         let key = roster.add(first, at(10));
 
-        assert!(roster.fail(first));
-        assert!(!roster.fail(second));
+        assert!(roster.fail(first), "this is the first failure");
+        assert!(!roster.fail(second), "this is not the first failure");
         roster.remove(key);
 
         assert_eq!(roster.slowest(), Some((LONG_AGO, &first)));

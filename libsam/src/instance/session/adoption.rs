@@ -22,6 +22,7 @@ const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// application may never call us again, so this could be our last chance to arm it.
 pub(super) fn wait_until_orphaned() {
     clock::poll_until(DAEMON_EXIT_TIMEOUT, || {
+        // The exit of a parent in another PID namespace cannot be observed, so do not wait for it.
         process::parent().is_none() || fork::is_orphan()
     });
 }
@@ -32,21 +33,26 @@ pub(super) fn wait_for_adoption(instance: &InstanceStartupData) {
     let page = &instance.control_page;
     let own_pid = process::own_pid().as_raw();
     let is_decided = || page.is_adopted(own_pid) || page.supervisor_is_gone();
-    let is_vacant = || !process::exists(page.instance_pid());
+    let instance_is_gone = || !process::exists(page.instance_pid());
 
+    // Another process has stopped health checking, so the program has shut down.
     if page.was_stopped_without(own_pid) {
         return;
     }
-    clock::poll_until(DAEMON_EXIT_TIMEOUT, || is_decided() || is_vacant());
-    if is_decided() || !is_vacant() {
+
+    // Give the instance time to exit. If it keeps running, there is no place to take.
+    clock::poll_until(DAEMON_EXIT_TIMEOUT, || is_decided() || instance_is_gone());
+    if is_decided() || !instance_is_gone() {
         return;
     }
 
     page.claim_as_heir(own_pid);
-    // No heartbeats are sent during the wait.
+    // Stop health checking, because this process sends no heartbeats while it waits.
     page.stop_if_started(clock::now());
     signal_supervisor(instance);
-    clock::poll_until(ADOPTION_TIMEOUT, || is_decided() || !is_vacant());
+
+    // If there is an instance again, the supervisor has adopted another process.
+    clock::poll_until(ADOPTION_TIMEOUT, || is_decided() || !instance_is_gone());
 }
 
 impl Session {
@@ -67,6 +73,8 @@ impl Session {
     /// checking.
     pub(super) fn request_adoption_as_heir(&self, control_page: &InstanceSide) {
         self.request_adoption(control_page);
+
+        // If the request has been granted, this process no longer counts as forked.
         if fork::is_forked() && fork::is_orphan() {
             control_page.claim_as_heir(process::own_pid().as_raw());
         }
@@ -78,7 +86,8 @@ impl Session {
         let own_pid = process::own_pid().as_raw();
         let is_adopted = control_page.is_adopted(own_pid);
         if is_adopted || fork::is_orphan() {
-            // Any earlier, the signal would report the exit of the process that forked this one.
+            // Only now can the supervisor be our parent. Armed any earlier, the signal would report
+            // the exit of the process that forked this one.
             self.arm_parent_death_signal();
         }
 

@@ -46,11 +46,14 @@ pub fn run() {
         if let Some(callback) = session.callback_to_run() {
             session.run_checks(callback, seen, &mut has_sent_sigterm);
         }
+
+        // Sleep until the application changes the phase.
         changes.wait(seen, None);
     }
 }
 
 impl Session {
+    /// Returns the registered callback if health checking is started.
     fn callback_to_run(&self) -> Option<Callback> {
         let locked = self.lock().ok()?;
         if self.call_state() != CallState::Started {
@@ -71,6 +74,8 @@ impl Session {
             if has_changed {
                 break;
             }
+
+            // Call the callback once per interval, before the last heartbeat.
             if heartbeat == HEARTBEATS_PER_INTERVAL {
                 self.rearm_parent_death_signal(has_sent_sigterm);
                 let own_mask = signals::set_mask(&callback.mask);
@@ -85,12 +90,14 @@ impl Session {
             if self.heartbeat().is_err() {
                 self.rearm_parent_death_signal(has_sent_sigterm);
             }
+
+            // Keep a steady rhythm, but do not make up for heartbeats that were missed.
             due = (due + pause).max(clock::now());
         }
     }
 
     /// Reports a failed health check to the supervisor, and sends this process its warning signal.
-    /// Does nothing if health checking was stopped meanwhile.
+    /// Does nothing if the phase has changed since the event count was `seen`.
     pub(super) fn report_unhealthy(&self, seen: u32) {
         let Ok(_locked) = self.lock() else { return };
         let Ok(control_page) = self.control_page_in(&[CallState::Started]) else {
@@ -105,6 +112,7 @@ impl Session {
             signals::send_to_self(signal);
         }
     }
+
     /// Ensures that the application receives SIGTERM, once, when the supervisor exits.
     ///
     /// The kernel sends the parent-death signal of each thread, and clears it when the thread's
@@ -115,7 +123,8 @@ impl Session {
         if *has_sent_sigterm || process::parent_death_signal() == Some(Signal::TERM) {
             return;
         }
-        // The signal would report the death of a parent other than the supervisor.
+
+        // The parent of a mere child is not the supervisor, so its death must cause no signal.
         if self.is_mere_child() {
             return;
         }

@@ -27,8 +27,8 @@ impl Phase {
         (now.as_ns() << Phase::BITS) | self as u64
     }
 
-    /// Extracts the phase from a word made by [`since`](Self::since). An invalid number, which only
-    /// a hostile instance would store, counts as `Finalized`.
+    /// Extracts the phase from a word made by [`to_word`](Self::to_word). An invalid number, which
+    /// only a hostile instance would store, counts as `Finalized`.
     pub(super) fn from_word(word: u64) -> Phase {
         match word & ((1 << Phase::BITS) - 1) {
             0 => Phase::Registered,

@@ -59,6 +59,8 @@ pub fn name_in<'a>(command: impl IntoIterator<Item = &'a [u8]>) -> Option<String
             // Skip options that are complete in one word, such as `--name=value` and `-eu`.
             [b'-', b'-', option @ ..] if option.contains(&b'=') => {}
             [b'-', letters @ ..] if letters.iter().all(|letter| flags.contains(letter)) => {}
+
+            // An empty word ends the command line. Any other option might take a value.
             [] | [b'-' | b'+', ..] => return None,
             path => return Some(to_string(file_name(path))),
         }
@@ -90,6 +92,8 @@ mod tests {
         ] {
             assert!(is_interpreter(name.as_bytes()), "{name}");
         }
+
+        // It is not enough for a name to begin like that of an interpreter.
         for name in [
             "daemon",
             "shutdown",
@@ -112,6 +116,7 @@ mod tests {
             ("python3 -X dev -m http.server", Some("http.server")),
             ("perl -w ./poll.pl", Some("poll.pl")),
             ("sh -e run.sh", Some("run.sh")),
+            // After an option that may take a value, the next word need not be the script.
             ("sh -c sleep", None),
             ("bash -lc sleep", None),
             ("node --max-old-space-size=4096 app.js", Some("app.js")),
@@ -122,6 +127,7 @@ mod tests {
             ("ruby -I lib app.rb", None),
             ("bash -o pipefail run.sh", None),
             ("perl -e print", None),
+            // There is no script, or no interpreter.
             ("python3", None),
             ("feed feed.py", None),
             ("", None),

@@ -86,8 +86,11 @@ fn assert_store_is_atomic(earlier: &'static [&'static [u8]], new: &'static [u8])
 
 #[test]
 fn store_is_seen_whole_with_its_own_size_or_not_at_all() {
+    // The first store, and one that reuses a slot.
     assert_store_is_atomic(&[], &[1, 1]);
     assert_store_is_atomic(&[&[1, 1], &[2, 2]], &[3, 3]);
+
+    // Data that grows, shrinks, and is cleared.
     assert_store_is_atomic(&[&[1]], &[2, 2]);
     assert_store_is_atomic(&[&[1, 1]], &[2]);
     assert_store_is_atomic(&[&[1, 1]], &[]);
@@ -126,6 +129,9 @@ fn phase_is_seen_with_its_heartbeat_and_no_timestamp_is_in_the_future() {
 
         assert!(view.since <= now, "{view:?} at {now:?}");
         assert!(view.heartbeat <= Some(now), "{view:?} at {now:?}");
+
+        // The clock showed 1 at the start, 2 at the second heartbeat, and 3 at the stop. A phase
+        // must be seen together with the heartbeats that were sent before it.
         if view.phase != Phase::Registered {
             assert!(view.heartbeat >= Some(at(1)), "{view:?}");
         }
@@ -152,8 +158,11 @@ fn unhealthy_report_is_seen_after_last_heartbeat() {
         let first = supervisor.view();
         let second = supervisor.view();
 
+        // Timestamps never go backwards.
         assert!(second.heartbeat >= first.heartbeat, "{first:?}, {second:?}");
         assert!(second.since >= first.since, "{first:?}, {second:?}");
+
+        // Once the report has been seen, the next view has the last heartbeat before it.
         if first.unhealthy.is_some() {
             assert_eq!(second.heartbeat, Some(at(2)), "{first:?}, {second:?}");
         }
@@ -171,12 +180,12 @@ fn released_spare_takes_over_with_given_id_and_warning_signal() {
             (id, page.warn_signal())
         });
 
-        supervisor.prepare(10);
+        supervisor.prepare(libc::SIGUSR1);
         supervisor.release(7);
 
         let (id, warn_signal) = spare.join().expect("a spare");
         assert_eq!(id, 7);
-        assert_eq!(warn_signal, 10);
+        assert_eq!(warn_signal, libc::SIGUSR1);
         assert!(supervisor.wait_for_takeover(std::time::Duration::ZERO));
     });
 }

@@ -12,6 +12,7 @@ use signal_hook::consts::{SIGINT, SIGTERM, SIGUSR1, SIGUSR2};
 
 use super::{INTERVAL, supervisor};
 
+/// Handles `signals`, and returns a flag that is set when one of them arrives.
 fn flag_for(signals: &[i32]) -> Result<Arc<AtomicBool>> {
     let flag = Arc::default();
     for &signal in signals {
@@ -37,6 +38,8 @@ pub fn server(scenario: &str) -> Result<()> {
     let instance = supervisor().recovery(recovery).register()?;
     println!("{}", instance.id());
 
+    // The second instance only checks that it still has the listener, except in the scenario
+    // "always", where every instance stalls.
     if instance.id() > 1 && scenario != "always" {
         listener.local_addr().expect("the listener was released");
         return instance.end();
@@ -49,6 +52,7 @@ pub fn server(scenario: &str) -> Result<()> {
         _ => instance.start()?,
     };
 
+    // Provoke the warning, SIGTERM, and wait for it. In the scenario "idle", the test sends it.
     match scenario {
         "idle" => println!("{}", process::id()),
         "worker" => alive.worker("failing").fail(),
@@ -59,6 +63,7 @@ pub fn server(scenario: &str) -> Result<()> {
     shut_down(alive, scenario, &drained)
 }
 
+/// Finishes the shutdown in the way that `scenario` names. `drained` is set by SIGUSR2.
 fn shut_down(alive: Instance<Started>, scenario: &str, drained: &AtomicBool) -> Result<()> {
     match scenario {
         "stall, stop" => alive.stop()?.end(),
@@ -70,6 +75,7 @@ fn shut_down(alive: Instance<Started>, scenario: &str, drained: &AtomicBool) -> 
         }
         "stall, work" => {
             alive.end()?;
+            // This outlasts the deadline at which a warned instance is normally killed.
             thread::sleep(3 * INTERVAL);
             println!("done");
             Ok(())
@@ -82,6 +88,7 @@ fn shut_down(alive: Instance<Started>, scenario: &str, drained: &AtomicBool) -> 
     }
 }
 
+/// Stalls until it is warned with a signal that does not ask it to stop, and then finishes.
 pub fn job_warned_by_sigusr1() -> Result<()> {
     let instance = supervisor().warn_signal(Signal::USR1).register()?;
     println!("{}", instance.id());
