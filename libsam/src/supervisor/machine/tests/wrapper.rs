@@ -46,7 +46,7 @@ fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
         (wrapped(Recovery::Restart), 1150, 1150 + 100),
         // A request with a time in the future is forged, and is ignored.
         (wrapped(Recovery::Restart), 9999, 1101 + 100),
-        // So is a request from an instance that is not a wrapper.
+        // A request from an instance that is not a wrapper is ignored too.
         (machine(), 1150, 1101 + 100),
     ] {
         machine.tick(1101, &started(1001));
@@ -113,7 +113,7 @@ fn wrapper_that_has_seen_sigquit_decides_whether_the_exit_is_final() {
     };
 
     for (page, expected) in [
-        // The wrapper has judged the exit, and marks it as final by entering the phase Stopped.
+        // If the wrapper has judged the exit, it is final only in the phase Stopped.
         (reporting(exit_report), launch(2)),
         (judged_and_stopped, Effect::Finish(SUCCESS)),
         // Without its judgement, an exit with 0 counts as the answer to SIGQUIT.
