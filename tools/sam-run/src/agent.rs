@@ -184,7 +184,9 @@ impl Agent {
     /// Returns the hold that pauses the program's clock, if there is one.
     fn current_hold(&mut self) -> Option<Hold> {
         let settings = &self.setup.settings;
-        if self.setup.options.interval().is_none() && !settings.debug_hold {
+        // A hold matters only if heartbeats are expected, or if SAM_DEBUG_HOLD is set.
+        let hold_matters = self.setup.options.interval().is_some() || settings.debug_hold;
+        if !hold_matters {
             return None;
         }
 
@@ -283,6 +285,8 @@ impl Agent {
         self.link.page.set_evidence(&self.evidence.to_string());
     }
 
+    /// Logs the outcome of a check, records it for a hang diagnosis, and passes it to the state
+    /// machine.
     fn check_finished(&mut self, outcome: &Outcome) {
         let is_excused = self.state.excuse(self.clock.now()).is_some();
         if let Some(check) = &mut self.check {

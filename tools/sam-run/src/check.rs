@@ -284,8 +284,9 @@ impl Check {
     }
 
     /// Logs `outcome` if it differs from the previous one. A failure is not logged while the
-    /// program `may_be_starting` and has never passed, unless the check itself is broken.
-    pub fn log(&mut self, outcome: &Outcome, may_be_starting: bool, log: &mut Log) {
+    /// program may still be starting, which means that its silence `is_excused` and no check has
+    /// passed yet. A failure of the check itself is logged even then.
+    pub fn log(&mut self, outcome: &Outcome, is_excused: bool, log: &mut Log) {
         let name = self.target.name();
         let Outcome::Failed(failure) = outcome else {
             if self.logged_failure.is_some() {
@@ -295,7 +296,8 @@ impl Check {
             return;
         };
 
-        let is_expected = may_be_starting && !self.has_passed && !failure.is_broken;
+        let may_be_starting = is_excused && !self.has_passed;
+        let is_expected = may_be_starting && !failure.is_broken;
         let is_repeated = self.logged_failure.as_ref() == Some(&failure.summary);
         if is_expected || is_repeated {
             return;

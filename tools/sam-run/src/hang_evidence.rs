@@ -53,6 +53,7 @@ fn quote(text: &str) -> String {
             break;
         }
         match character {
+            // `escape_debug` would escape an apostrophe, which is needless inside double quotes.
             '\'' => quoted.push(character),
             _ => quoted.extend(character.escape_debug()),
         }
@@ -83,6 +84,8 @@ mod tests {
 
         let beginning = r#"the check exited 1: "can't \"open\"\u{1b}"; last status: "\u{1b}"#;
         assert!(text.starts_with(beginning), "{text}");
+
+        // The long status is cut off after MAX_QUOTED_BYTES, so the whole text stays short.
         assert!(text.ends_with("...\""), "{text}");
         assert!(text.len() < 200, "{text}");
     }

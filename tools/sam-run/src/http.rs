@@ -127,7 +127,8 @@ fn split_authority(authority: &str) -> Option<(&str, u16)> {
         rest.strip_prefix(':')?.parse().ok()?
     };
 
-    // A bare number is a port, and getaddrinfo(3) would take it for an address.
+    // Refuse a host that is empty or a bare number. The user means that number as a port, but
+    // getaddrinfo(3) would take it for an address.
     let is_number = host.bytes().all(|byte| byte.is_ascii_digit());
     (!is_number && port != 0).then_some((host, port))
 }
@@ -166,6 +167,7 @@ fn parse_status_line(line: &[u8]) -> Option<u16> {
     let line = String::from_utf8_lossy(line);
     let mut words = line.strip_prefix("HTTP/")?.split_ascii_whitespace();
 
+    // The first word is the version, and the second is the status code, which has three digits.
     let status = words.nth(1)?.parse().ok()?;
     (100..1000).contains(&status).then_some(status)
 }

@@ -45,6 +45,7 @@ impl Leftovers {
         may_be_daemon: bool,
         log: &mut Log,
     ) -> Leftovers {
+        // Filters get SIGTERM halfway to the kill.
         let mut leftovers = Leftovers {
             filter_deadline: Some(now + kill_deadline.saturating_sub(now) / 2),
             kill_deadline,
@@ -53,10 +54,10 @@ impl Leftovers {
         };
 
         if procfs::shows_our_pids() {
-            let mut others = descendants(check);
-            others.retain(|&pid| !is_filter(pid));
+            let mut non_filters = descendants(check);
+            non_filters.retain(|&pid| !is_filter(pid));
             let hint = if may_be_daemon { DAEMON_HINT } else { "" };
-            leftovers.send_sigterm(others, hint, log);
+            leftovers.send_sigterm(non_filters, hint, log);
         } else {
             // Without /proc, only the program's process group can be reached. The agent is a member
             // of that group, but has blocked both signals.
@@ -87,8 +88,10 @@ impl Leftovers {
         }
     }
 
+    /// Sends SIGTERM to the filters once their deadline has passed. Later calls do nothing.
     pub fn terminate_filters_if_due(&mut self, now: Time, log: &mut Log) {
-        if self.filter_deadline.is_none_or(|deadline| now < deadline) {
+        let is_due = self.filter_deadline.is_some_and(|deadline| now >= deadline);
+        if !is_due {
             return;
         }
         self.filter_deadline = None;
@@ -98,6 +101,8 @@ impl Leftovers {
         self.send_sigterm(filters, "", log);
     }
 
+    /// Sends SIGTERM to `pids`, and SIGCONT in case they are stopped. `hint` is appended to the
+    /// log line.
     fn send_sigterm(&mut self, pids: Vec<Pid>, hint: &str, log: &mut Log) {
         if pids.is_empty() {
             return;

@@ -70,7 +70,7 @@ impl MainProcess {
             return Some(Hold::Debugger);
         }
 
-        // Otherwise only a dying process is held, and only for a limited time.
+        // Otherwise only a dying process is held, and only for SAM_CORE_GRACE.
         inspection.dying?;
         let dying_since = self.dying_since.get_or_insert_with(Instant::now);
         if dying_since.elapsed() >= settings.core_grace() {
@@ -103,10 +103,13 @@ impl MainProcess {
         }
 
         let is_descendant = process::descends_from(pid, getpid());
-        if !is_descendant && !process::is_gone(pid) {
+        let may_belong_to_program = is_descendant || process::is_gone(pid);
+        if !may_belong_to_program {
             return Err("the sender is not part of the supervised program");
         }
-        if process::real_uid(self.pid()) == Some(sender.uid) || (accepts_all && is_descendant) {
+
+        let is_same_user = process::real_uid(self.pid()) == Some(sender.uid);
+        if is_same_user || (accepts_all && is_descendant) {
             return Ok(());
         }
         Err(

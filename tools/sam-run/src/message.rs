@@ -110,6 +110,7 @@ impl Notification {
             }
             (b"MAINPID", _) => {
                 let pid = i32::try_from(parse_number(value)?).ok()?;
+                // Pid 1 is init, which cannot be a process of the program.
                 (pid > 1).then_some(Notification::MainPid(pid))
             }
             _ => None,
@@ -134,6 +135,7 @@ mod tests {
         let message =
             Message::parse(b"READY=1\nSTATUS=a=b\nMAINPID=4711\nWATCHDOG=1\nX_OWN=1").unwrap();
 
+        // MAINPID moves to the front, and the unknown X_OWN is dropped.
         assert_eq!(
             message.notifications,
             [
@@ -142,6 +144,7 @@ mod tests {
                 Notification::Watchdog
             ]
         );
+        // Only the variables in RELAYED are kept for the service manager.
         assert_eq!(message.relayed, b"READY=1\nSTATUS=a=b\n");
     }
 
@@ -168,7 +171,7 @@ mod tests {
 
     #[test]
     fn line_that_is_not_understood_leaves_the_others_in_force() {
-        let others: [&[u8]; 14] = [
+        let ignored_lines: [&[u8]; 14] = [
             b"",
             b"=",
             b"READY",
@@ -178,19 +181,19 @@ mod tests {
             b"ready=1",
             b"WATCHDOG=2",
             b"WATCHDOG=1 ",
-            b"WATCHDOG_USEC=999",
+            b"WATCHDOG_USEC=999", // below MIN_INTERVAL
             b"WATCHDOG_USEC=-1",
             b"MAINPID=1",
             b"MAINPID=99999999999",
-            b"STATUS=\xe4\xf6",
+            b"STATUS=\xe4\xf6", // not UTF-8
         ];
-        for other in others {
-            let text = [other, b"READY=1"].join(&b'\n');
+        for ignored in ignored_lines {
+            let text = [ignored, b"READY=1"].join(&b'\n');
             assert_eq!(
                 notifications(&text),
                 [Notification::Ready],
                 "{}",
-                other.escape_ascii()
+                ignored.escape_ascii()
             );
         }
     }

@@ -164,8 +164,9 @@ impl Wrapper {
 
         // In a group of short options, the first that needs a value takes the rest of the word.
         let letters = option.strip_prefix('-').unwrap_or_default();
-        let value = letters.split_once(|letter| self.short_with_value.contains(letter));
-        matches!(value, Some((_, "")))
+        let around_letter = letters.split_once(|letter| self.short_with_value.contains(letter));
+        // The next word is the value only if nothing follows that letter.
+        matches!(around_letter, Some((_, "")))
     }
 
     /// Returns whether, given these options, the remaining words are not the command.
@@ -215,6 +216,7 @@ mod tests {
 
     #[test]
     fn name_is_that_of_the_wrapped_program() {
+        // A wrapper's own name is expected where the command line does not show what it runs.
         for (command, name) in [
             ("/usr/sbin/nginx -g x", "nginx"),
             ("python3 /srv/feed.py", "feed.py"),

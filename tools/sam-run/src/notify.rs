@@ -62,14 +62,16 @@ impl NotifySocket {
     /// Discards what the previous instance has sent. Returns a replacement if the socket file has
     /// vanished, for example because somebody has cleaned up /tmp.
     pub fn prepare_for_start(&self) -> io::Result<Option<NotifySocket>> {
-        let Some(vanished) = self.file.as_ref().filter(|file| !file.exists()) else {
-            self.discard_messages();
-            return Ok(None);
-        };
+        if let Some(file) = &self.file {
+            if !file.exists() {
+                let replacement = NotifySocket::open_at(file.path())
+                    .or_else(|_| NotifySocket::open_abstract())?;
+                return Ok(Some(replacement));
+            }
+        }
 
-        let replacement =
-            NotifySocket::open_at(vanished.path()).or_else(|_| NotifySocket::open_abstract())?;
-        Ok(Some(replacement))
+        self.discard_messages();
+        Ok(None)
     }
 
     fn discard_messages(&self) {

@@ -278,7 +278,8 @@ impl Options {
     /// Returns sam-run's default for this variable, if it differs from the library's.
     fn default_setting(&self, variable: &str, has_service_manager: bool) -> Option<&'static str> {
         match variable {
-            // A program that fails at once must not be started a thousand times per second.
+            // A program that fails at once must not be started a thousand times per second, so the
+            // delay grows from 1 ms to 10 s.
             "SAM_RESTART_DELAY" => Some("1..10000"),
             // With --ready, the program's own READY=1 is relayed instead of the supervisor's.
             "SAM_NOTIFY" if has_service_manager && self.ready => Some("1"),
@@ -295,6 +296,8 @@ impl Options {
         variable: impl Fn(&str) -> Option<Vec<u8>>,
         ignored: &[Signal],
     ) -> Wrapper {
+        // With --stop-signal QUIT, the program is known to shut down on SIGQUIT, so that signal is
+        // a request to stop.
         let mut end_signals = self.end_signal.clone();
         if self.stop_signal == Some(Signal::QUIT) && !ignored.contains(&Signal::QUIT) {
             end_signals.push(Signal::QUIT);
@@ -354,7 +357,7 @@ mod tests {
         options(arguments).settings(|name| environment.get(name).map(|&value| value.into()))
     }
 
-    /// Returns the first and the last restart delay.
+    /// Returns the shortest and the longest restart delay.
     fn delay_ms(arguments: &str, variables: &[&str]) -> [u128; 2] {
         let delay = settings(arguments, variables).unwrap().restart_delay;
         [delay.first.as_millis(), delay.last.as_millis()]
@@ -378,17 +381,21 @@ mod tests {
 
     #[test]
     fn default_restart_delay_applies_unless_the_variable_is_set() {
-        assert_eq!(delay_ms("x", &[]), [1, 10_000]);
-        assert_eq!(delay_ms("--restart-limit 5/60 x", &[]), [1, 10_000]);
+        let default_ms = [1, 10_000];
+
+        assert_eq!(delay_ms("x", &[]), default_ms);
+        assert_eq!(delay_ms("--restart-limit 5/60 x", &[]), default_ms);
         assert_eq!(delay_ms("x", &["SAM_RESTART_DELAY=0"]), [0, 0]);
     }
 
     #[test]
     fn option_has_precedence_over_the_variable_and_both_take_the_same_forms() {
         for text in ["100..5000", "100ms..5s"] {
+            // The option overrides the variable.
             let arguments = format!("--restart-delay {text} x");
             assert_eq!(delay_ms(&arguments, &["SAM_RESTART_DELAY=1"]), [100, 5000]);
 
+            // The variable accepts the same text.
             let variable = format!("SAM_RESTART_DELAY={text}");
             assert_eq!(delay_ms("x", &[&variable]), [100, 5000]);
         }
@@ -427,9 +434,10 @@ mod tests {
         assert_eq!(hang.signal.number(), 37); // RTMIN is 34
         assert_eq!(hang.timeout, Duration::from_secs(3));
 
+        // The options override both signals, but the grace period still comes from its variable.
         let from_options = settings("--warn-signal none --hang-signal ABRT x", &variables).unwrap();
         let hang = from_options.hang_signal.unwrap();
-        assert_eq!(from_options.warn_signal, Some(0));
+        assert_eq!(from_options.warn_signal, Some(0)); // 0 stands for "none"
         assert_eq!(hang.signal, Signal::ABRT);
         assert_eq!(hang.timeout, Duration::from_secs(3));
     }
@@ -442,8 +450,11 @@ mod tests {
         let with_ready = notify("x", &["SAM_NOTIFY=ready"]);
         let socket = "NOTIFY_SOCKET=/run/x";
 
+        // There are no notifications without a service manager, or if the variable forbids them.
         assert_eq!(notify("x", &[]), off);
         assert_eq!(notify("x", &[socket, "SAM_NOTIFY=0"]), off);
+
+        // The supervisor sends READY=1 itself, unless --ready relays the program's.
         assert_eq!(notify("x", &[socket]), with_ready);
         assert_eq!(notify("--ready x", &[socket]), without_ready);
     }
@@ -495,7 +506,11 @@ mod tests {
         let alias = |arguments, sam_name: &str| options(arguments).alias(|_| Some(sam_name.into()));
 
         assert_eq!(alias("/usr/bin/env A=b server", "").as_deref(), Some("env"));
+
+        // SAM_NAME has chosen a name.
         assert_eq!(alias("env A=b server", "web"), None);
+
+        // Either there is no wrapper, or --name has chosen a name.
         for arguments in ["server", "python3 feed.py", "--name web env server"] {
             assert_eq!(alias(arguments, ""), None, "{arguments}");
         }

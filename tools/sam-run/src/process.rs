@@ -83,7 +83,7 @@ pub fn descends_from(process: Pid, ancestor: Pid) -> bool {
 
 /// Returns `true` if the process has exited and been reaped.
 pub fn is_gone(pid: Pid) -> bool {
-    // 0 stands for a process outside this PID namespace.
+    // Pid 0 stands for a process outside this PID namespace, which may well be alive.
     pid.as_raw() > 0 && !exists(pid)
 }
 

@@ -105,6 +105,7 @@ fn prepare_child(setup: &Setup, agent: Pid, notify_socket: &OsStr) -> io::Result
 
     // The parent-death signal is the last resort if all processes of sam-run are killed at once.
     prctl::set_pdeathsig(Signal::SIGKILL)?;
+    // That signal never comes if the agent has died before it was set.
     if getppid() != agent {
         return Err(io::ErrorKind::BrokenPipe.into());
     }

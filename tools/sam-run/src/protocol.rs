@@ -107,6 +107,7 @@ mod tests {
             Request::SetProgram(i32::MAX),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
+        // Every combination of the five flags of a report.
         requests.extend((0..32).map(|bits| Request::Report(ExitReport::from_bits(bits))));
 
         for request in requests {
@@ -127,9 +128,12 @@ mod tests {
 
     #[test]
     fn unknown_packet_is_not_a_message() {
+        // Kinds 0 and 8 do not exist. The others have a value that does not fit their kind.
         for packet in [[0, 0], [1, 1], [6, 99], [7, -1], [8, 0]] {
             assert_eq!(Request::decode(packet), None);
         }
+
+        // Kinds 0 and 4 do not exist. The others have a number that is not a signal.
         for packet in [[0, 0], [2, 0], [3, 999], [4, 15]] {
             assert_eq!(Notice::decode(packet), None);
         }

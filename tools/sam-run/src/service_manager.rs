@@ -47,6 +47,7 @@ impl ServiceManager {
             if sent.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
                 return;
             }
+            // The message has been sent, or has failed for a reason that waiting does not fix.
             self.unsent.pop_front();
         }
     }

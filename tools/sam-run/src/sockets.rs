@@ -69,11 +69,11 @@ impl Sockets {
         Ok(sockets)
     }
 
-    /// Opens a socket for `address` in `slot`. `all` lists every address of `--listen`.
+    /// Opens a socket for `address` in `slot`. `all_addresses` are those of `--listen`.
     fn listen_on(
         &mut self,
         address: &Address,
-        all: &[Listen],
+        all_addresses: &[Listen],
         mode: u32,
         slot: Slot,
     ) -> io::Result<()> {
@@ -83,8 +83,8 @@ impl Sockets {
                 self.unix_listeners.push(listener);
                 return Ok(());
             }
-            Address::Tcp(address) => open_tcp(address, all)?,
-            Address::Port(port) => open_wildcard_tcp(port, all)?,
+            Address::Tcp(address) => open_tcp(address, all_addresses)?,
+            Address::Port(port) => open_wildcard_tcp(port, all_addresses)?,
         };
         Ok(slot.replace(socket)?)
     }
@@ -111,6 +111,8 @@ impl Sockets {
                 ));
             }
         }
+
+        // Calling listen(2) again restores the length of the queue.
         for slot in self.own() {
             let _ = listen(slot, Backlog::MAXCONN);
         }
@@ -204,15 +206,15 @@ fn fd_names(inherited: usize, addresses: &[Listen]) -> Option<String> {
 }
 
 /// Opens a TCP socket on all addresses. Falls back to IPv4 if the kernel has no IPv6.
-fn open_wildcard_tcp(port: u16, all: &[Listen]) -> nix::Result<OwnedFd> {
-    match open_tcp((Ipv6Addr::UNSPECIFIED, port).into(), all) {
-        Err(Errno::EAFNOSUPPORT) => open_tcp((Ipv4Addr::UNSPECIFIED, port).into(), all),
+fn open_wildcard_tcp(port: u16, all_addresses: &[Listen]) -> nix::Result<OwnedFd> {
+    match open_tcp((Ipv6Addr::UNSPECIFIED, port).into(), all_addresses) {
+        Err(Errno::EAFNOSUPPORT) => open_tcp((Ipv4Addr::UNSPECIFIED, port).into(), all_addresses),
         result => result,
     }
 }
 
-/// Opens a TCP socket. `all` lists every address of `--listen`.
-fn open_tcp(address: SocketAddr, all: &[Listen]) -> nix::Result<OwnedFd> {
+/// Opens a TCP socket. `all_addresses` are those of `--listen`.
+fn open_tcp(address: SocketAddr, all_addresses: &[Listen]) -> nix::Result<OwnedFd> {
     let family = if address.is_ipv4() {
         AddressFamily::Inet
     } else {
@@ -222,7 +224,7 @@ fn open_tcp(address: SocketAddr, all: &[Listen]) -> nix::Result<OwnedFd> {
     setsockopt(&socket, sockopt::ReuseAddr, &true)?;
 
     // An IPv6 socket would otherwise take the port for IPv4 as well.
-    if address.is_ipv6() && has_ipv4_socket(all, address.port()) {
+    if address.is_ipv6() && has_ipv4_socket(all_addresses, address.port()) {
         setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
     }
     bind(socket.as_raw_fd(), &SockaddrStorage::from(address))?;
@@ -232,14 +234,14 @@ fn open_tcp(address: SocketAddr, all: &[Listen]) -> nix::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Returns `true` if one of `all` is an IPv4 address with this port.
-fn has_ipv4_socket(all: &[Listen], port: u16) -> bool {
+/// Returns `true` if one of `all_addresses` is an IPv4 address with this port.
+fn has_ipv4_socket(all_addresses: &[Listen], port: u16) -> bool {
     // With port 0, the kernel picks a free port for each socket.
     if port == 0 {
         return false;
     }
 
-    all.iter().any(|listen| match listen.address {
+    all_addresses.iter().any(|listen| match listen.address {
         Address::Tcp(SocketAddr::V4(address)) => address.port() == port,
         _ => false,
     })

@@ -232,13 +232,15 @@ impl State {
         mem::take(&mut self.effects)
     }
 
+    /// Returns `false` for an event that has to be ignored in the current state.
     fn is_relevant(&self, event: Event) -> bool {
         match event {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
             Event::Exited(_) | Event::Held(_) => !self.has_exited(),
-            // The health of a program no longer matters once it has to exit.
+            // The health of a program no longer matters once it has to exit, or has exited.
             Event::Notified(_) | Event::CheckPassed { .. } | Event::CheckFailed | Event::Warned => {
-                !self.has_exited() && !self.is_stop_requested && !self.is_killed()
+                let has_to_exit = self.is_stop_requested || self.is_killed();
+                !has_to_exit && !self.has_exited()
             }
         }
     }
@@ -263,10 +265,12 @@ impl State {
     }
 
     /// Returns `true` if `hold` stops the clock.
-    ///
-    /// [`Hold::Exiting`] does not after a warning or a kill, because that would hide the hang.
     pub fn pauses_clock(&self, hold: Hold) -> bool {
-        hold != Hold::Exiting || (self.warning == Warning::None && !self.is_killed())
+        match hold {
+            Hold::Debugger | Hold::CoreDump => true,
+            // After a warning or a kill, a pause for a slow exit would hide the hang.
+            Hold::Exiting => self.warning == Warning::None && !self.is_killed(),
+        }
     }
 
     /// Returns `true` if the program was told to stop, so that no restart follows.

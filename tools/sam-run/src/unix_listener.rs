@@ -57,6 +57,7 @@ impl UnixListener {
 
     /// Puts a usable socket into the slot of the calling process.
     pub fn prepare_for_start(&self) -> io::Result<()> {
+        // An earlier instance may have replaced the original socket already.
         let replacement = self.unpark(MsgFlags::MSG_PEEK);
         let mut file = &self.original;
         if let Some(replacement) = &replacement {
@@ -66,10 +67,12 @@ impl UnixListener {
             }
         }
 
-        if !file.is_deleted() && !is_shut_down(self.slot) {
+        let is_usable = !file.is_deleted() && !is_shut_down(self.slot);
+        if is_usable {
             return Ok(());
         }
 
+        // Open a new socket, and park it for the instances that follow.
         file.remove();
         disconnect_waiting_clients(self.slot)?;
         let (socket, file) = listen_at(self.path(), self.mode, self.slot)?;

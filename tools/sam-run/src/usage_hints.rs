@@ -47,7 +47,7 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
         return error;
     }
 
-    // clap suggests passing the option as the name of the program.
+    // Drop clap's own tip, which is to pass the option as the name of the program.
     error.remove(ContextKind::Suggested);
 
     let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string);
@@ -83,7 +83,8 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
     };
 
     // A word is suspect only if the `--` that should precede the program comes after it.
-    if last == "--" || !command.iter().any(|word| word == "--") {
+    let is_before_separator = last != "--" && command.iter().any(|word| word == "--");
+    if !is_before_separator {
         return None;
     }
 
@@ -95,6 +96,8 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
             "{last} takes no value: remove {program:?}"
         )));
     }
+
+    // The word directly follows the value of --check, which may be a command that lacks quotes.
     if before_last == "--check" || last.starts_with("--check=") {
         return Some(StrayWord::Warning(format!(
             "running {program:?} as the program. If it is part of the --check command, put \

@@ -55,7 +55,7 @@ impl fmt::Display for Address {
 pub fn address(text: &OsStr) -> Result<Address, String> {
     let bytes = text.as_bytes();
     let path = match bytes.strip_prefix(b"unix:") {
-        // unix:///run/x is Docker's spelling.
+        // unix:///run/x is Docker's spelling. Only the last of the three slashes starts the path.
         Some(path) if path.starts_with(b"///") => &path[2..],
         Some(path) if !path.starts_with(b"/") => {
             return Err("expected an absolute path after unix:".to_owned());
@@ -191,6 +191,10 @@ mod tests {
 
     use super::*;
 
+    // The values of the second argument of `check_words`.
+    const HAS_SHELL: bool = true;
+    const NO_SHELL: bool = false;
+
     #[test]
     fn time_is_formatted_as_it_is_parsed() {
         for text in ["1ms", "1500ms", "10s"] {
@@ -257,6 +261,7 @@ mod tests {
 
         assert_eq!(listen("http=0.0.0.0:80"), named(Some("http"), "0.0.0.0:80"));
         assert_eq!(listen("a=unix:/run/a=b"), named(Some("a"), "unix:/run/a=b"));
+        // An equals sign inside the path does not introduce a name.
         assert_eq!(listen("unix:/run/a=b"), named(None, "unix:/run/a=b"));
     }
 
@@ -289,7 +294,7 @@ mod tests {
 
     #[test]
     fn check_need_not_be_utf_8() {
-        let words = check_words(&os_string(b"test -d '\xe9 x'"), false).unwrap();
+        let words = check_words(&os_string(b"test -d '\xe9 x'"), NO_SHELL).unwrap();
 
         assert_eq!(words[2], os_string(b"\xe9 x"));
     }
@@ -315,7 +320,7 @@ mod tests {
 
     #[test]
     fn check_without_a_shell_is_split_as_a_shell_would_split_it() {
-        let words = check_words("probe --name 'a b' \"c\"".as_ref(), false).unwrap();
+        let words = check_words("probe --name 'a b' \"c\"".as_ref(), NO_SHELL).unwrap();
 
         assert_eq!(words, ["probe", "--name", "a b", "c"]);
     }
@@ -323,13 +328,16 @@ mod tests {
     #[test]
     fn check_that_needs_a_missing_shell_is_refused() {
         for command in ["", "a | b", "a; b", "a && b", "a $HOME", "a >b", "a 'b"] {
-            assert!(check_words(command.as_ref(), false).is_err(), "{command}");
+            assert!(
+                check_words(command.as_ref(), NO_SHELL).is_err(),
+                "{command}"
+            );
         }
     }
 
     #[test]
     fn check_is_passed_to_the_shell_if_there_is_one() {
-        let words = check_words("a | b".as_ref(), true).unwrap();
+        let words = check_words("a | b".as_ref(), HAS_SHELL).unwrap();
 
         assert_eq!(words, ["/bin/sh", "-c", "a | b"]);
     }

@@ -278,7 +278,9 @@ mod tests {
 
     #[test]
     fn word_after_watch_is_the_pause_only_if_it_is_a_number() {
-        assert_eq!(parsed(&["--watch"]), watch(Table, 2000, &[]));
+        let default_ms = 2000;
+
+        assert_eq!(parsed(&["--watch"]), watch(Table, default_ms, &[]));
         assert_eq!(parsed(&["--watch", "3"]), watch(Table, 3000, &[]));
         assert_eq!(
             parsed(&["--watch", "3", "daemon"]),
@@ -286,9 +288,9 @@ mod tests {
         );
         assert_eq!(
             parsed(&["--watch", "daemon"]),
-            watch(Table, 2000, &["daemon"])
+            watch(Table, default_ms, &["daemon"])
         );
-        assert_eq!(parsed(&["--watch", "--json"]), watch(Json, 2000, &[]));
+        assert_eq!(parsed(&["--watch", "--json"]), watch(Json, default_ms, &[]));
     }
 
     #[test]
@@ -300,6 +302,7 @@ mod tests {
 
     #[test]
     fn invalid_pause_is_refused() {
+        // A pause has to be a time from 100 ms to 24 h.
         for pause in ["0", "99ms", "nan", "1e9", "-1", "x"] {
             let result = parsed(&[&format!("--watch={pause}")]);
 
@@ -323,6 +326,7 @@ mod tests {
 
     #[test]
     fn user_is_given_by_name_or_number() {
+        // A numeric UID need not belong to an existing user.
         for (user, uid) in [("root", 0), ("0", 0), ("4000000001", 4_000_000_001)] {
             let result = parsed(&["--user", user, "--pid", "daemon"]);
 
@@ -333,6 +337,7 @@ mod tests {
 
     #[test]
     fn invalid_user_is_refused() {
+        // 4294967296 is 2^32, which is too large for a UID.
         for user in ["nobody-has-this-name", "-1", "4294967296", ""] {
             let result = parsed(&[&format!("--user={user}")]);
 
@@ -399,6 +404,7 @@ mod tests {
             let visible = visible_options(&mut command);
             let tool = command.get_name();
 
+            // A long option is written as `--name` for zsh, and as `-l name` for fish.
             let zsh = completed_options(tool, &format!("_{tool}"), "--");
             assert_eq!(zsh, visible, "{tool} in zsh");
 

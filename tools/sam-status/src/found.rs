@@ -83,12 +83,14 @@ impl Reader {
             seen_at,
         } = self.snapshot(&page, fd_dir)?;
 
-        // A child of the supervisor may inherit the descriptor, but never the mapping.
+        // The process must have the page mapped. A child of the supervisor may inherit the
+        // descriptor, but never the mapping.
         let mappings = process.mappings();
         if !may_have_mapped(&mappings, is_status_page_path) {
             return None;
         }
-        // A set-user-ID program may have inherited a page that its caller has forged.
+        // The page must belong to the process's user. A set-user-ID program may have inherited a
+        // page that its caller has forged.
         let user = process.user()?;
         if page.metadata().ok()?.uid() != user.as_raw() {
             return None;
@@ -130,8 +132,9 @@ impl Reader {
             let seen_at = Now::read();
             let after = read_page(page)?;
 
-            // A supervisor that was stopped in the middle of a write will not finish it. A partly
-            // outdated status is better than none.
+            // Accept the status if no write was in progress. After MAX_READS, accept it anyway: a
+            // supervisor that was stopped in the middle of a write will not finish it, and a
+            // partly outdated status is better than none.
             if status_page::is_settled(&before, &after) || reads == MAX_READS {
                 return Some(Snapshot {
                     status,
@@ -162,6 +165,7 @@ impl Reader {
     }
 }
 
+/// Returns the contents of a status page, or `None` if nothing has been written to it yet.
 fn read_page(file: &File) -> Option<Vec<u8>> {
     let mut page = vec![0; MAX_PAGE_BYTES];
     let length = file.read_at(&mut page, 0).ok()?;

@@ -72,6 +72,8 @@ impl Listing {
         self.notes.iter().chain(&self.incomplete).cloned().collect()
     }
 
+    /// Keeps the wanted reports, adds notes about missing or unreadable programs, and decides the
+    /// verdict.
     fn select(mut reports: Vec<Report>, wanted: &Wanted, caller: Uid) -> Listing {
         let mut notes = Vec::new();
         if wanted.programs.is_empty() {
@@ -91,6 +93,7 @@ impl Listing {
             reports.retain(|report| supervisors.contains(&report.supervisor));
         }
 
+        // So far, every note is about something that was not found.
         let verdict = if !notes.is_empty() {
             Verdict::Missing
         } else if reports.iter().all(|report| report.is_healthy) {
@@ -159,7 +162,8 @@ fn incomplete_search_warning(
     caller: Uid,
 ) -> Option<String> {
     let wants_all = wanted.programs.is_empty();
-    // Processes that were named by pid are always searched completely.
+    // Only a name can be affected, because a process that was named by pid is always searched
+    // completely.
     let wants_names = wanted.pids().len() < wanted.programs.len();
     let owner = wanted.user.unwrap_or(caller);
 
@@ -304,6 +308,7 @@ mod tests {
 
     #[test]
     fn verdict_is_that_of_the_wanted_programs() {
+        // Two programs are running: "daemon" is healthy, and "sick" is not.
         for (programs, count, verdict) in [
             (vec![], 2, Verdict::NeedsAttention),
             (vec!["daemon"], 1, Verdict::Healthy),
@@ -354,6 +359,7 @@ mod tests {
 
     #[test]
     fn name_refers_to_programs_of_the_caller_or_of_the_chosen_user() {
+        // Supervisors 1 and 3 belong to WEB, and supervisor 2 belongs to ROOT.
         assert_eq!(select_as(ROOT, None, &["daemon"]), [2]);
         assert_eq!(select_as(WEB, None, &["daemon"]), [1, 3]);
         assert_eq!(select_as(ROOT, Some(WEB), &["daemon"]), [1, 3]);
@@ -361,12 +367,14 @@ mod tests {
 
     #[test]
     fn list_without_names_covers_all_users_unless_one_is_chosen() {
+        // Supervisors 1 and 3 belong to WEB, and supervisor 2 belongs to ROOT.
         assert_eq!(select_as(ROOT, None, &[]), [1, 2, 3]);
         assert_eq!(select_as(ROOT, Some(WEB), &[]), [1, 3]);
     }
 
     #[test]
     fn pid_refers_to_a_program_of_any_user_unless_one_is_chosen() {
+        // Supervisor 3 belongs to WEB.
         assert_eq!(select_as(ROOT, None, &["3"]), [3]);
         assert!(select_as(WEB, Some(ROOT), &["3"]).is_empty());
     }
@@ -408,6 +416,7 @@ mod tests {
             ..Report::example()
         }];
 
+        // The example is named "daemon". Its supervisor has pid 123, and its instance has pid 456.
         for (word, beginning) in [
             ("deamon", "Did you mean \"daemon\"? If it"),
             (
@@ -445,6 +454,7 @@ mod tests {
             ..daemon_of(uid, 2)
         };
 
+        // WEB asks for "env", which is the alias of supervisor 1 and the name of supervisor 2.
         assert_eq!(resolved(&[aliased_by(WEB), named_by(ROOT)], "env"), [1]);
         assert_eq!(resolved(&[aliased_by(WEB), named_by(WEB)], "env"), [2]);
         assert!(resolved(&[aliased_by(ROOT)], "env").is_empty());
@@ -458,7 +468,9 @@ mod tests {
             ..Report::example()
         };
 
+        // The quotes are removed, so the word finds "daemon", whose supervisor is 123.
         assert_eq!(resolved(&[Report::example()], "'daemon'"), [123]);
+        // A program whose name really includes the quotes takes precedence.
         assert_eq!(resolved(&[Report::example(), quoted], "'daemon'"), [1]);
     }
 
@@ -473,6 +485,7 @@ mod tests {
             incomplete_search_warning(&unfinished, &Wanted::new(user, programs), ROOT)
         };
 
+        // The caller is ROOT. The process could be missing from the full list, or be WEB's daemon.
         let text = warning(None, &[]).unwrap();
         assert!(
             text.contains("1 process has too many open files (pid 7)"),
@@ -480,6 +493,7 @@ mod tests {
         );
         assert!(warning(Some(WEB), &["daemon"]).is_some());
 
+        // It cannot be one of ROOT's programs, or a supervisor that was named by its pid.
         assert_eq!(warning(None, &["daemon"]), None);
         assert_eq!(warning(Some(ROOT), &[]), None);
         assert_eq!(warning(Some(WEB), &["123"]), None);

@@ -90,6 +90,8 @@ fn list_once(format: OutputFormat, timeout: Duration, wanted: &Wanted) -> Result
 
     warn_all(&listing.messages());
     let mut text = render(&listing.reports, format, &Screen::new(&io::stdout()));
+
+    // If programs were named, the diagnosis of their latest hang follows the table.
     let is_table = matches!(format, OutputFormat::Table | OutputFormat::Wide);
     if is_table && !wanted.programs.is_empty() {
         for line in listing.reports.iter().filter_map(table::diagnosis_line) {
@@ -118,6 +120,8 @@ fn list_repeatedly(
         let screen = Screen::new(&io::stdout());
         let mut text = render(&listing.reports, format, &screen);
 
+        // On a terminal, the table and the messages are redrawn in place. Otherwise the messages
+        // go to standard error, and only when they change.
         if format != OutputFormat::Json && screen.is_terminal() {
             let unhealthy = listing
                 .reports

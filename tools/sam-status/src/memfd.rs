@@ -68,6 +68,7 @@ impl MemfdOpener {
 /// Unlike fstat(2), reading fdinfo does not involve the file system, which might never answer.
 fn mount_id(own_fdinfo: &OwnedFd, file: &OwnedFd) -> Option<u64> {
     let fdinfo = open(own_fdinfo, DecInt::from_fd(file), OFlags::empty()).ok()?;
+    // mnt_id is on the third line, so the beginning of the file is enough.
     let mut buffer = [0; 256];
     let length = rustix::io::read(fdinfo, &mut buffer).ok()?;
 

@@ -134,7 +134,8 @@ fn restart_counter(groups: &Groups, format: Format) -> String {
             let Some(restarts) = report.restarts else {
                 continue;
             };
-            // A sum would drop when one supervisor exits, which Prometheus would take for a reset.
+            // Programs with equal labels get one sample per supervisor. A sum would drop when one
+            // supervisor exits, which Prometheus would take for a reset.
             let supervisor_label = match group.len() {
                 1 => String::new(),
                 _ => format!(",supervisor=\"{}\"", report.supervisor),
@@ -220,6 +221,8 @@ mod tests {
         };
         let reports = [Report::example(), delayed, other_name, other_user];
 
+        // The example and `delayed` share their labels. Both have 3 restarts, of which 1 is recent,
+        // and the times are those of the example.
         let labels = r#"program="daemon",user="web",service="daemon.service""#;
         let of_both = [
             format!("sam_programs{{{labels},state=\"running\"}} 1"),
@@ -238,6 +241,7 @@ mod tests {
         ];
         assert_has_lines(&reports, &of_both);
 
+        // Another user's program is counted separately, and so needs no supervisor label.
         let labels = r#"program="daemon",user="mallory",service="daemon.service""#;
         let of_other_user = [
             format!("sam_failing{{{labels}}} 1"),
@@ -245,6 +249,7 @@ mod tests {
         ];
         assert_has_lines(&reports, &of_other_user);
 
+        // So is a program with another name, whose quote is escaped.
         let labels = r#"program="a\"b",user="web",service="""#;
         assert_has_lines(&reports, &[format!("sam_needs_attention{{{labels}}} 0")]);
     }

@@ -9,8 +9,9 @@ pub fn printable(text: impl Display) -> String {
 }
 
 fn is_printable(c: char) -> bool {
-    // `escape_debug` knows the Unicode tables. It also escapes a combining mark at the start of a
-    // string, hence the leading letter.
+    // `escape_debug` knows the Unicode tables, and leaves a printable character as it is. It also
+    // escapes a combining mark at the start of a string, so a letter is put first. Both characters
+    // are unchanged if the result has a length of two.
     matches!(c, ' '..='~') || format!("a{c}").escape_debug().count() == 2
 }
 
@@ -21,10 +22,15 @@ mod tests {
     #[test]
     fn control_and_invisible_characters_are_replaced() {
         for (text, shown) in [
+            // Control characters.
             ("a\x1b[2Jb\nc\u{85}", "a?[2Jb?c?"),
+            // A zero-width space.
             ("ht\u{200b}tpd", "ht?tpd"),
+            // Changes of the text direction.
             ("\u{202e}dptth\u{2066}", "?dptth?"),
+            // Line and paragraph separators, a soft hyphen, a byte order mark and a tag.
             ("a\u{2028}b\u{2029}c\u{ad}\u{feff}\u{e0041}", "a?b?c???"),
+            // Visible characters outside ASCII stay, including a combining accent.
             (
                 "fourteen-bytesä 程序 e\u{301} 🙂",
                 "fourteen-bytesä 程序 e\u{301} 🙂",

@@ -109,7 +109,8 @@ impl Process {
 
     /// Returns the offsets of the process's clocks from the initial time namespace.
     fn clock_offsets(&self) -> Option<ClockOffsets> {
-        // timens_offsets describes the namespace of future children, which may be a different one.
+        // timens_offsets describes the namespace of future children, so it is useless if the
+        // process itself is in a different one.
         if self.read_link("ns/time")? != self.read_link("ns/time_for_children")? {
             return None;
         }
@@ -329,6 +330,7 @@ mod tests {
 
     #[test]
     fn user_is_the_owner_of_new_files() {
+        // The filesystem user ID is the last of the four.
         assert_eq!(
             filesystem_uid("Name:\tx\nUid:\t1000\t0\t0\t0\n"),
             Some(Uid::from_raw(0))
@@ -343,9 +345,10 @@ mod tests {
     #[test]
     fn clock_offsets_are_read_in_ns() {
         let text = "monotonic      100000         5\nboottime           -1 999999999\n";
+        let second_ns = 1_000_000_000;
         let offsets = ClockOffsets {
-            monotonic: 100_000_000_000_005,
-            boottime: -1,
+            monotonic: 100_000 * second_ns + 5,
+            boottime: -second_ns + 999_999_999,
         };
 
         assert_eq!(parse_clock_offsets(text), Some(offsets));
@@ -353,6 +356,7 @@ mod tests {
 
     #[test]
     fn clock_offsets_that_overflow_or_are_missing_are_unknown() {
+        // i64::MAX seconds do not fit into an i64 of nanoseconds.
         assert_eq!(
             parse_clock_offsets("monotonic 9223372036854775807 0\nboottime 0 0\n"),
             None

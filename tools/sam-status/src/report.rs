@@ -139,15 +139,19 @@ impl Report {
             .map(MonotonicTime::as_ns)
             .filter(|&heartbeat_ns| heartbeat_ns <= now.monotonic);
 
-        // While a program starts or stops, sam-run sends the heartbeats on its behalf.
-        let is_excused = found.view.is_some_and(|view| view.stopping || view.held);
-        if self.state != State::Starting && !is_excused {
+        // While a program starts, stops or is held, sam-run sends the heartbeats on its behalf, so
+        // their age says nothing about the program.
+        let is_excused = self.state == State::Starting
+            || found.view.is_some_and(|view| view.stopping || view.held);
+        if !is_excused {
             self.heartbeat_age_ms = heartbeat_ns.map(|sent| ns_to_ms(now.monotonic - sent));
         }
 
         let Some(deadline_ns) = deadline_ns(found, heartbeat_ns) else {
             return;
         };
+
+        // A supervisor that is far past its deadline must be stopped or frozen.
         let tolerance_ms = self
             .interval_ms
             .unwrap_or(0)
@@ -155,6 +159,7 @@ impl Report {
         if now.monotonic > deadline_ns.saturating_add(ms_to_ns(tolerance_ms)) {
             self.state = State::Unwatched;
         }
+
         // The supervisor's deadline says nothing about how long sam-run lets a program stop.
         if self.state != State::Stopping {
             self.time_left_ms = Some(ns_to_ms(deadline_ns.saturating_sub(now.monotonic)));

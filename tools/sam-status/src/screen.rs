@@ -76,6 +76,7 @@ impl Screen {
         let rows = self.size.map_or(u16::MAX, |size| size.rows);
         let height = usize::from(rows.saturating_sub(1));
         if lines.len() > height {
+            // Make room for the line that counts the hidden ones.
             let hidden = lines.split_off(height.saturating_sub(1));
             lines.push(format!("({} more)", hidden.len()));
         }
@@ -122,10 +123,13 @@ mod tests {
         let notes = ["note".to_owned()];
         let table = "HEAD\na\nb\nc\n";
 
+        // The six lines need seven rows, because the last row stays free.
         assert_eq!(
             shown(&screen(7).frame("sum", &notes, table)),
             ["sum", "note", "HEAD", "a", "b", "c"]
         );
+
+        // With fewer rows, the last line counts the hidden ones.
         assert_eq!(
             shown(&screen(6).frame("sum", &notes, table)),
             ["sum", "note", "HEAD", "a", "(2 more)"]
@@ -135,8 +139,10 @@ mod tests {
 
     #[test]
     fn wide_table_has_no_limit() {
-        assert_eq!(screen(9).table_style(false).width, Some(80));
-        assert_eq!(screen(9).table_style(true).width, None);
+        // The screen has 80 columns.
+        for (wide, width) in [(false, Some(80)), (true, None)] {
+            assert_eq!(screen(9).table_style(wide).width, width);
+        }
     }
 
     #[test]

@@ -132,7 +132,8 @@ fn first_pass(reader: &Reader, pid: u32) -> Option<Outcome> {
         Continue(()) => return None,
     }
 
-    // A supervisor has its status page mapped. This rules out servers with many connections.
+    // Only a process that has a status page mapped needs a second pass. This rules out ordinary
+    // servers with many connections.
     if !may_have_mapped(&scan.process.mappings(), is_status_page_path) {
         return None;
     }
@@ -187,6 +188,13 @@ enum Stop {
     LimitReached,
 }
 
+/// The state of a descriptor that is not the status page.
+#[derive(PartialEq)]
+enum Descriptor {
+    Open,
+    Closed,
+}
+
 /// A limited scan of the descriptors of one process.
 struct Scan<'a> {
     reader: &'a Reader,
@@ -225,18 +233,18 @@ impl<'a> Scan<'a> {
     fn find_end_of_run(&self) -> ControlFlow<Stop, u32> {
         let mut open = 0;
         let mut closed = FIRST_PASS_DESCRIPTORS as u32;
-        // Descriptors are below 2^31, so this cannot overflow.
-        while self.examine(DecInt::new(closed))? {
+        // Double the upper bound until it is closed. Descriptors are below 2^31, so this cannot
+        // overflow.
+        while self.examine(DecInt::new(closed))? == Descriptor::Open {
             open = closed;
             closed *= 2;
         }
 
         while closed - open > 1 {
             let middle = open + (closed - open) / 2;
-            if self.examine(DecInt::new(middle))? {
-                open = middle;
-            } else {
-                closed = middle;
+            match self.examine(DecInt::new(middle))? {
+                Descriptor::Open => open = middle,
+                Descriptor::Closed => closed = middle,
             }
         }
         Continue(closed)
@@ -256,22 +264,24 @@ impl<'a> Scan<'a> {
         Continue(())
     }
 
-    /// Checks whether a descriptor is the status page. If it is not, returns whether it is open.
-    fn examine(&self, fd: impl Arg + Clone) -> ControlFlow<Stop, bool> {
+    /// Examines one descriptor. Stops the scan if it is the status page, or if a limit is reached.
+    fn examine(&self, fd: impl Arg + Clone) -> ControlFlow<Stop, Descriptor> {
         take_one(&self.descriptors_left)?;
-        // A longer path is truncated, and then differs from that of a status page all the same.
+
+        // The path of a status page fits into this buffer, so a path that is cut off cannot match.
         let mut path = [0; 64];
         let Ok(length) = readlinkat_raw(&self.fd_dir, fd.clone(), &mut path) else {
-            return Continue(false);
+            return Continue(Descriptor::Closed);
         };
         if !is_status_page_path(&path[..length]) {
-            return Continue(true);
+            return Continue(Descriptor::Open);
         }
 
+        // The name is right, but any process can create a memfd with that name.
         take_one(&self.candidates_left)?;
         match self.reader.read_supervisor(&self.process, &self.fd_dir, fd) {
             Some(found) => Break(Stop::Found(Box::new(found))),
-            None => Continue(true),
+            None => Continue(Descriptor::Open),
         }
     }
 }
@@ -304,6 +314,7 @@ fn in_parallel<T: Sync, R: Send>(items: &[T], visit: impl Fn(&T) -> Option<R> + 
 
     thread::scope(|scope| {
         let mut helpers = Vec::new();
+        // The calling thread is one of the `threads`.
         for _ in 1..threads {
             // If no thread can be created, this one does all the work.
             if let Ok(helper) = thread::Builder::new().spawn_scoped(scope, work) {
@@ -325,9 +336,11 @@ mod tests {
 
     #[test]
     fn parallel_search_visits_each_item_once() {
+        // Only the last count is large enough for more than one thread.
         for count in [0, 1, 10 * PROCESSES_PER_THREAD] {
             let items: Vec<usize> = (0..count).collect();
 
+            // Keep every third item, so that `None` results are covered too.
             let mut found = in_parallel(&items, |&item| (item % 3 == 0).then_some(item));
 
             found.sort_unstable();
@@ -343,6 +356,7 @@ mod tests {
             wanted.min(share)
         });
 
+        // The first item uses only 10 of its 90 / 3, so the other two share the remaining 80.
         assert_eq!(offers, [30, 40, 40]);
         assert_eq!(spent, 90);
     }

@@ -124,6 +124,7 @@ impl State {
             Activity::Watched => view.map_or(State::Starting, State::from_control_page),
         };
 
+        // A stop request replaces only a healthy state or "stopping". Every other state says more.
         let stop_was_requested = status.end_is_final == Some(true);
         if stop_was_requested && (state.urgency() == Urgency::None || state == State::Stopping) {
             return State::ToldToEnd;

@@ -91,6 +91,7 @@ pub struct Style {
 /// Returns the heading, followed by one line per report.
 pub fn lines(reports: &[Report], style: Style) -> Vec<String> {
     let mut reports: Vec<&Report> = reports.iter().collect();
+    // `false` sorts first, so failing programs lead among those of equal urgency.
     reports.sort_by_key(|report| {
         (
             report.urgency(),
@@ -351,7 +352,7 @@ mod tests {
         lines(&[report], Style { width, color: true })
     }
 
-    /// Returns a program that runs, one that fails and one that waits for its restart.
+    /// Returns a program that runs, one that waits for its restart, and one that is failing.
     fn example_reports() -> [Report; 3] {
         let failing = Report {
             program: "/long/name/of/a/program".to_owned(),
@@ -402,6 +403,8 @@ PROGRAM                  STATE    SUPERVISOR  PID  USER
 d                        delayed           9    -  web
 daemon                   running         123  456  web"
         );
+
+        // With 80 columns, truncating the program's name makes room for a part of LAST.
         assert_eq!(
             plain(&example_reports(), Some(80)),
             "\
@@ -439,6 +442,7 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
         let lines = colored(report, None);
 
+        // Line 0 is the heading. The escape sequences are red and reset.
         let beginning = "daemon   \x1b[31mfailing\x1b[0m, registered  ";
         assert!(lines[1].starts_with(beginning), "{lines:?}");
     }
@@ -456,13 +460,17 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
         let text = plain(&[other], None);
 
+        // UPTIME, RECENT, HEARTBEAT and LEFT depend on the clocks.
         assert_eq!(text.matches("other clock").count(), 4, "{text}");
+
+        // The example's interval and the age of its last event are shown as usual.
         assert!(text.contains(" 2000 ms "), "{text}");
         assert!(text.contains("  61 s ago: "), "{text}");
     }
 
     #[test]
     fn no_line_is_wider_than_the_terminal() {
+        // Make the PROGRAM, USER and STATE columns unusually wide.
         let mut reports = example_reports().to_vec();
         reports[0].program = "程序".repeat(20);
         reports[1].user = "a-user-of-a-directory@example.org".to_owned();
@@ -485,6 +493,7 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
         let lines = colored(report, Some(110));
 
+        // The heading is bold, and only the third "running", which is the state, is green.
         assert!(lines[0].starts_with("\x1b[1mPROGRAM"), "{lines:?}");
         assert!(
             lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "),
@@ -513,6 +522,7 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
     #[test]
     fn age_is_formatted_with_the_largest_suitable_unit() {
+        // Seconds are used from 1 s on, but minutes, hours and days only from two of them on.
         for (ms, text) in [
             (999, "999 ms"),
             (1000, "1 s"),

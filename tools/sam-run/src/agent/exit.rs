@@ -95,6 +95,7 @@ impl Agent {
         }
     }
 
+    /// Handles the exit of a child other than the main process. Only the exit of a check matters.
     fn other_child_exited(&mut self, pid: Pid, status: ExitStatus) {
         let Some(check) = &mut self.check else {
             return;
@@ -104,6 +105,9 @@ impl Agent {
         }
     }
 
+    /// Handles the exit of the main process, whose name was `name`. After an unexpected exit with
+    /// status 0, a child of the same name may be about to become a daemon, so the agent waits for
+    /// that before it cleans up.
     fn main_exited(&mut self, status: ExitStatus, name: Option<String>) {
         self.main.status = Some(status);
 

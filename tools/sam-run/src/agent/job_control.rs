@@ -34,6 +34,7 @@ impl Agent {
             _ => return,
         };
         let terminal = &self.setup.terminal;
+        // SIGTTIN and SIGTTOU stop a process that uses the terminal from the background.
         let wants_terminal = signal != SIGTSTP;
 
         // A shell sends no signal when it brings a running job to the foreground, so the job may
@@ -50,7 +51,8 @@ impl Agent {
         if has_stopped_job {
             self.stop_guard();
         } else if !wants_terminal {
-            // The kernel, too, ignores SIGTSTP in a process group that no shell could continue.
+            // No shell could continue the job, so undo the SIGTSTP. The kernel, too, ignores that
+            // signal in such a process group.
             continue_group();
         }
     }

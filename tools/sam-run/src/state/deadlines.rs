@@ -99,7 +99,9 @@ impl State {
         }
     }
 
+    /// Kills a program that is still running at its stop deadline.
     fn on_stop_timeout(&mut self, now: Time) {
+        // Without --stop-timeout, the deadline is --start-timeout, counted from STOPPING=1.
         if self.rules.stop_timeout.is_none() {
             let reason = "program did not exit in time after STOPPING=1";
             self.kill(now, Fault::Silent, reason);
@@ -109,6 +111,8 @@ impl State {
         // --stop-timeout is a hard limit, so there is no time for the hang signal.
         let reason = "program did not exit within --stop-timeout, sending SIGKILL";
         self.effects.push(Effect::Log(reason));
+
+        // Only a shutdown that nobody has requested counts as a fault.
         if self.is_stop_requested {
             self.send_sigkill(None);
         } else {

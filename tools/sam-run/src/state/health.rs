@@ -86,6 +86,7 @@ impl State {
         if self.has_outlived_announced_shutdown(now) {
             self.stopping = None;
         }
+        // Extra time from EXTEND_TIMEOUT_USEC survives a heartbeat only during a shutdown.
         if self.stopping.is_none() {
             self.extension = None;
         }
@@ -117,12 +118,15 @@ impl State {
     /// Records the supervisor's warning, and sends the warning signal to the program.
     pub(super) fn on_warning(&mut self, now: Time) {
         let is_excused = self.excuse(now).is_some();
+        // A warning during an excuse does not replace an earlier one that is still unanswered.
         if !is_excused {
             self.warning = Warning::Unanswered;
         } else if self.warning == Warning::None {
             self.warning = Warning::WhileExcused;
         }
 
+        // A SIGQUIT that awaits its probe is forwarded without an excuse, and the next exit no
+        // longer counts as the response to SIGQUIT.
         self.finish_probe(now, Probe::Failed);
         self.quit.note_warning();
 
@@ -138,12 +142,14 @@ impl State {
             return;
         };
 
+        // Remember a signal that asks for a shutdown, so that a clean exit is attributed to it.
         if signal == Signal::TERM || signal == self.rules.wrapper.stop_signal {
             self.terminated_at = Some(now);
         }
         self.effects.push(Effect::Send(signal));
     }
 
+    /// Records the current hold, and keeps the supervisor from acting while it lasts.
     pub(super) fn on_hold(&mut self, hold: Option<Hold>) {
         self.hold = hold.filter(|&hold| self.pauses_clock(hold));
         if self.hold.is_some() && self.expects_heartbeats() {

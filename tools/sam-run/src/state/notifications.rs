@@ -68,7 +68,8 @@ impl State {
 
     /// Handles STOPPING=1.
     fn on_stopping(&mut self, now: Time) {
-        // The program has taken SIGQUIT as a request to stop.
+        // If STOPPING=1 promptly follows SIGQUIT and there was no warning, the program has taken
+        // that signal as a request to stop.
         if self.warning == Warning::None && self.quit.is_recent(now) {
             self.finish_probe(now, Probe::NoAnswer);
             self.request_stop(now);
@@ -82,12 +83,14 @@ impl State {
             self.stopping = Some(Stopping { until, excuse });
             self.extend_start_deadline(until);
         } else if self.stopping.is_none() {
+            // Record the shutdown even though it excuses nothing.
             self.stopping = Some(Stopping {
                 until,
                 excuse: None,
             });
         }
 
+        // A repeated STOPPING=1 does not move the deadline.
         if self.stop_deadline.is_none() {
             self.stop_deadline = self.rules.stopping_limit().map(|limit| now + limit);
         }
@@ -100,7 +103,7 @@ impl State {
         };
         self.extend_start_deadline(until);
 
-        // --stop-timeout is a hard limit.
+        // The stop deadline moves too, unless it comes from --stop-timeout, which is a hard limit.
         if self.rules.stop_timeout.is_none() {
             self.stop_deadline = self.stop_deadline.map(|deadline| deadline.max(until));
         }

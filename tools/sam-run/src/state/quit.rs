@@ -104,6 +104,7 @@ impl State {
         self.finish_probe(now, Probe::NoAnswer);
 
         self.note_quit(now);
+        // Delay the signal for a probe if checks are running and the program has not been warned.
         if self.wants_checks() && self.warning == Warning::None {
             self.quit.probe_deadline = Some(now + PROBE_TIMEOUT);
             self.effects.push(Effect::CheckAt(now));

@@ -71,6 +71,11 @@ impl Rules {
         let default_timeout = interval.unwrap_or_default() / 2;
         let extra_timeout = times.timeout.saturating_sub(default_timeout);
 
+        // Only the first instance can run unsupervised until READY=1. With --quorum it cannot,
+        // because beginning supervision is the step that waits for quorum.
+        let is_first = instance == 1;
+        let supervision_awaits_ready = is_first && options.ready && !options.quorum;
+
         Rules {
             watchdog: options.watchdog,
             check: options.has_check(),
@@ -80,8 +85,8 @@ impl Rules {
             check_start: options.check_start + extra_timeout,
             start_timeout: options.start_timeout,
             stop_timeout: options.stop_timeout,
-            is_first: instance == 1,
-            is_supervised_from_start: !options.ready || options.quorum || instance != 1,
+            is_first,
+            is_supervised_from_start: !supervision_awaits_ready,
             restart: options.restart,
             final_codes: options.no_restart_on.clone(),
             quit_is_ambiguous: !ignored.contains(&Signal::QUIT)

@@ -92,15 +92,18 @@ impl State {
             .flatten()
     }
 
+    /// Returns the excuse of `--check-start`, which applies until the first heartbeat.
     fn first_check_excuse(&self) -> Option<Excuse> {
         if !self.rules.check || self.health.has_sent_heartbeat {
             return None;
         }
 
+        // Before the first heartbeat, `last_heartbeat` is the time when startup completed.
         let until = self.health.last_heartbeat + self.rules.check_start;
         Some(Excuse::new(Reason::FirstCheck, until))
     }
 
+    /// Returns an excuse if the program may be silent for longer than the supervisor's interval.
     fn long_interval_excuse(&self) -> Option<Excuse> {
         let interval = self.rules.interval?;
         let allowed = self.allowed_silence();
@@ -120,6 +123,8 @@ impl State {
         let interval = self.rules.interval.max(self.watchdog_interval);
         let interval = interval.unwrap_or_default();
 
+        // The timing of the check counts only after the first heartbeat. Until then, --check-start
+        // applies instead.
         if self.health.has_sent_heartbeat {
             interval.max(self.rules.check_period)
         } else {

@@ -24,6 +24,7 @@ impl Slot {
     /// Must be called before sam-run opens a descriptor other than `file` that could have this
     /// number.
     pub fn reserve(number: RawFd, file: OwnedFd) -> nix::Result<Slot> {
+        // `file` may itself have this number, so move it to a higher one first.
         let copy = fcntl(&file, FcntlArg::F_DUPFD_CLOEXEC(number + 1))?;
         // SAFETY: fcntl has just made this descriptor.
         let copy = unsafe { OwnedFd::from_raw_fd(copy) };

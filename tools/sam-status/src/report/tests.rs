@@ -15,8 +15,20 @@ const NOW: Now = Now {
     realtime: 1_005_000 * MS,
 };
 
-/// The time of a heartbeat that is 300 ms old.
-const RECENT_HEARTBEAT: u64 = 9_700 * MS;
+/// The time of a heartbeat that is well within the interval.
+const RECENT_HEARTBEAT: u64 = NOW.monotonic - HEARTBEAT_AGE_MS * MS;
+
+/// The age of [`RECENT_HEARTBEAT`].
+const HEARTBEAT_AGE_MS: u64 = 300;
+
+/// The interval in [`PAGE`].
+const INTERVAL_MS: u64 = 2000;
+
+/// The time from [`NOW`] to `until_ns` in [`PAGE`], when the supervisor takes its next step.
+const NEXT_STEP_IN_MS: u64 = 700;
+
+/// The time from `born_ns` in [`PAGE`] to [`NOW`].
+const UPTIME_MS: u64 = 7500;
 
 /// The phases in which an instance needs no attention.
 const HEALTHY_PHASES: [Phase; 4] = [
@@ -26,7 +38,7 @@ const HEALTHY_PHASES: [Phase; 4] = [
     Phase::Finalized,
 ];
 
-/// A status page without the activity of the supervisor. Its deadline is 700 ms after [`NOW`].
+/// A status page without the activity of the supervisor.
 const PAGE: &str = concat!(
     "written\n",
     concat!("library ", env!("CARGO_PKG_VERSION"), "\n"),
@@ -97,13 +109,16 @@ fn restarted(restarts: u64) -> Found {
 
 #[test]
 fn time_left_is_the_time_until_the_next_action() {
+    let until_warning = Some(INTERVAL_MS - HEARTBEAT_AGE_MS);
+    let until_next_step = Some(NEXT_STEP_IN_MS);
+
     for (activity, phase, expected) in [
-        (Activity::Watched, Phase::Started, Some(1700)),
+        (Activity::Watched, Phase::Started, until_warning),
         (Activity::Watched, Phase::Registered, None),
         (Activity::Watched, Phase::Stopped, None),
-        (Activity::Warned, Phase::Started, Some(700)),
-        (Activity::Ending, Phase::Started, Some(700)),
-        (Activity::Pausing, Phase::Registered, Some(700)),
+        (Activity::Warned, Phase::Started, until_next_step),
+        (Activity::Ending, Phase::Started, until_next_step),
+        (Activity::Pausing, Phase::Registered, until_next_step),
         (Activity::Held, Phase::Started, None),
     ] {
         let report = report(activity, view(phase, RECENT_HEARTBEAT));
@@ -114,16 +129,20 @@ fn time_left_is_the_time_until_the_next_action() {
 
 #[test]
 fn overdue_heartbeat_leaves_no_time() {
-    let report = report(Activity::Watched, view(Phase::Started, 1000 * MS));
+    let silent_ms = 9000;
+    let heartbeat = NOW.monotonic - silent_ms * MS;
+
+    let report = report(Activity::Watched, view(Phase::Started, heartbeat));
 
     assert_eq!(report.time_left_ms, Some(0));
-    assert_eq!(report.heartbeat_age_ms, Some(9000));
+    assert_eq!(report.heartbeat_age_ms, Some(silent_ms));
 }
 
 #[test]
 fn heartbeat_from_the_future_is_ignored() {
     let report = report(Activity::Watched, view(Phase::Started, u64::MAX));
 
+    // The report is the same as without any heartbeat, so the warning is overdue.
     assert_eq!(report.time_left_ms, Some(0));
     assert_eq!(report.heartbeat_age_ms, None);
 }
@@ -170,7 +189,8 @@ fn program_that_was_asked_to_stop_is_unhealthy() {
 
 #[test]
 fn program_whose_supervisor_does_not_act_on_silence_is_not_watched() {
-    // The warning is due after 2000 ms, and may be late by that interval and one second.
+    // The warning is due after 2000 ms, and may be late by that interval and one second, which
+    // makes 5000 ms.
     for (silent_ms, state, is_healthy) in [
         (2500, State::Running, true),
         (4900, State::Running, true),
@@ -187,14 +207,16 @@ fn program_whose_supervisor_does_not_act_on_silence_is_not_watched() {
 
 #[test]
 fn program_whose_supervisor_misses_its_next_step_is_not_watched() {
-    // The next step is due at 10,700 ms, and may be late by the interval and one second.
+    // The next step may be late by the interval and one second.
+    let latest_ns = NOW.monotonic + (NEXT_STEP_IN_MS + INTERVAL_MS + 1000) * MS;
+
     for activity in [Activity::Warned, Activity::Ending, Activity::Pausing] {
         let mut found = supervisor(activity, view(Phase::Started, 0));
 
-        found.seen_at.monotonic = 13_600 * MS;
+        found.seen_at.monotonic = latest_ns - 100 * MS;
         assert_ne!(Report::new(&found).state, State::Unwatched, "{activity:?}");
 
-        found.seen_at.monotonic = 13_800 * MS;
+        found.seen_at.monotonic = latest_ns + 100 * MS;
         assert_eq!(Report::new(&found).state, State::Unwatched, "{activity:?}");
     }
 }
@@ -214,7 +236,8 @@ fn running_program_is_failing_from_the_third_recent_restart() {
 #[test]
 fn restarts_no_longer_count_after_five_minutes() {
     let mut found = restarted(3);
-    found.seen_at.monotonic += 300_000 * MS;
+    // Five minutes later, the program has just sent a heartbeat.
+    found.seen_at.monotonic += 5 * 60_000 * MS;
     found.view = view(Phase::Started, found.seen_at.monotonic);
 
     let report = Report::new(&found);
@@ -261,6 +284,7 @@ fn restarts_that_are_not_failures_do_not_make_a_program_failing() {
     let mut found = restarted(5);
     let mut failures = RecentRestarts::default();
 
+    // Each round counts one more of the five restarts as a failure. It takes three to be failing.
     for failure_count in 0..=3 {
         found.status.recent_failures = Some(failures);
 
@@ -277,9 +301,9 @@ fn restarts_that_are_not_failures_do_not_make_a_program_failing() {
 fn times_are_measured_from_when_the_pages_were_read() {
     let report = Report::new(&running());
 
-    assert_eq!(report.heartbeat_age_ms, Some(300));
-    assert_eq!(report.time_left_ms, Some(1700));
-    assert_eq!(report.uptime_ms, Some(7500));
+    assert_eq!(report.heartbeat_age_ms, Some(HEARTBEAT_AGE_MS));
+    assert_eq!(report.time_left_ms, Some(INTERVAL_MS - HEARTBEAT_AGE_MS));
+    assert_eq!(report.uptime_ms, Some(UPTIME_MS));
     assert_eq!(report.recent_restarts, Some(0));
 }
 
@@ -293,9 +317,13 @@ fn times_in_another_time_namespace_use_the_clocks_of_the_program() {
 
     let report = Report::new(&found);
 
-    assert_eq!(report.heartbeat_age_ms, Some(350));
-    assert_eq!(report.time_left_ms, Some(1650));
-    assert_eq!(report.uptime_ms, Some(7430));
+    // Heartbeats are measured on the monotonic clock, and the uptime on the boot clock.
+    assert_eq!(report.heartbeat_age_ms, Some(HEARTBEAT_AGE_MS + 50));
+    assert_eq!(
+        report.time_left_ms,
+        Some(INTERVAL_MS - HEARTBEAT_AGE_MS - 50)
+    );
+    assert_eq!(report.uptime_ms, Some(UPTIME_MS - 70));
     assert_eq!(report.recent_restarts, Some(0));
 }
 
@@ -312,6 +340,7 @@ fn times_are_unknown_if_the_clock_offsets_are() {
     assert_eq!(report.uptime_ms, None);
     assert_eq!(report.recent_restarts, None);
 
+    // What does not depend on the clocks is still reported.
     assert!(report.is_healthy);
     assert!(report.last.is_some());
 }
@@ -320,6 +349,7 @@ fn times_are_unknown_if_the_clock_offsets_are() {
 fn control_and_invisible_characters_are_replaced_in_all_texts() {
     let keys = ["library", "policy", "end_reason", "end_signal", "last"];
     let mut page = PAGE.to_owned();
+    // Override the value of each key with three characters that have to be replaced.
     for key in keys {
         page += &format!("{key} \x1b\u{202e}\u{85}\n");
     }
@@ -341,6 +371,7 @@ fn control_and_invisible_characters_are_replaced_in_all_texts() {
 fn uptime_and_last_exit_come_from_the_status_page() {
     let report = report(Activity::Watched, view(Phase::Started, 1));
 
+    // In PAGE, `end_at_ns` is 5 s before NOW, whose Unix time is 1005.
     let last_end = LastEnd {
         instance: 3,
         pid: Some(455),
@@ -351,7 +382,7 @@ fn uptime_and_last_exit_come_from_the_status_page() {
         at: Some(1000.0),
         age_ms: Some(5000),
     };
-    assert_eq!(report.uptime_ms, Some(7500));
+    assert_eq!(report.uptime_ms, Some(UPTIME_MS));
     assert_eq!(report.last_end, Some(last_end));
 }
 
@@ -366,6 +397,7 @@ fn library_is_old_if_its_file_was_replaced() {
 
 #[test]
 fn library_is_old_if_its_version_is_lower() {
+    // Versions are compared number by number with that of sam-status, so 0.10.0 is newer.
     for (version, is_old) in [
         ("0.0.9", true),
         ("0.1.10", true),
@@ -408,12 +440,13 @@ fn stopping_program_needs_attention_and_has_no_heartbeat() {
     assert_eq!(report.heartbeat_age_ms, None);
     assert_eq!(report.time_left_ms, None);
 
-    // A stop request takes precedence, and a warning takes precedence over both.
+    // A stop request takes precedence.
     found.status.end_is_final = Some(true);
     let report = Report::new(&found);
     assert_eq!(report.state, State::ToldToEnd);
     assert_eq!(report.heartbeat_age_ms, None);
 
+    // A warning takes precedence over both.
     found.status.activity = Some(Activity::Warned);
     assert_eq!(Report::new(&found).state, State::Warned);
 }

@@ -28,6 +28,9 @@ const INTERVAL: Duration = ms(40_000);
 /// The longest of the excuses: `--start-timeout`, STOPPING=1 and SIGQUIT.
 const GRACE: Duration = ms(90_000);
 
+/// The time after SIGQUIT in which STOPPING=1 turns that signal into a stop request.
+const QUIT_ANSWER_TIME: Duration = ms(10_000);
+
 /// One step of a sequence: something that the program or its environment does.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Action {
@@ -43,14 +46,17 @@ enum Action {
 }
 
 const ACTIONS: &[Action] = &[
+    // Past the second that a program has to react to SIGQUIT.
     Action::Wait(ms(1500)),
-    // Past the warning, and past every excuse.
+    // Past the warning, which is due after INTERVAL.
     Action::Wait(ms(45_000)),
+    // Past the excuses that last for GRACE.
     Action::Wait(ms(95_000)),
     Action::Notify(Notification::Ready),
     Action::Notify(Notification::Stopping),
     Action::Notify(Notification::Watchdog),
     Action::Notify(Notification::Extend(ms(60_000))),
+    // One WATCHDOG_USEC is shorter than INTERVAL, and one is longer.
     Action::Notify(Notification::Interval(ms(20_000))),
     Action::Notify(Notification::Interval(ms(80_000))),
     Action::PassCheck,
@@ -101,6 +107,8 @@ impl World {
         }
     }
 
+    /// Performs `action`, and asserts that only a sign of health or a stop request cancels a
+    /// warning.
     fn apply(&mut self, action: Action) {
         let was_warned = self.warned_at.is_some();
         match action {
@@ -131,7 +139,7 @@ impl World {
 
         let follows_quit = self
             .last_quit
-            .is_some_and(|at| self.now <= at + 10 * SECOND);
+            .is_some_and(|at| self.now <= at + QUIT_ANSWER_TIME);
         if notification == Notification::Stopping && follows_quit && self.warned_at.is_none() {
             self.is_stop_requested = true;
         }
@@ -153,6 +161,7 @@ impl World {
         }
 
         let effects = self.handle(Event::CheckPassed { started: self.now });
+        // If the agent forwards SIGQUIT now, this check was the probe, and the program may drain.
         if effects.contains(&Effect::Send(Signal::QUIT)) {
             self.draining_since = Some(self.now);
         }
@@ -172,6 +181,7 @@ impl World {
         self.last_activity = self.now;
     }
 
+    /// Sends `signal` by means of `event`. In `ACTIONS`, any signal but SIGQUIT is a stop request.
     fn signal(&mut self, signal: Signal, event: Event) {
         if signal == Signal::QUIT {
             self.last_quit = Some(self.now);
@@ -257,6 +267,7 @@ impl World {
         self.condition == Condition::Running && self.warned_at.is_none()
     }
 
+    /// Asserts that sam-status does not report the program as healthy after too long a silence.
     fn check_report(&self) {
         // The agent's heartbeats for a long interval are a quarter of the interval apart.
         let deadline = self.last_activity + self.allowed_silence + INTERVAL / 4;
@@ -274,8 +285,9 @@ impl World {
         // SIGQUIT may wait a second for its probe. The warning and the kill take an interval each.
         self.wait_until(self.now + SECOND + longest_excuse + 2 * INTERVAL);
 
-        let has_no_limit = self.is_stop_requested || self.draining_since.is_some();
-        let is_exempt = has_no_limit && self.state.rules.stop_timeout.is_none();
+        // A requested stop or a drain may take any time, unless --stop-timeout limits it.
+        let is_shutting_down = self.is_stop_requested || self.draining_since.is_some();
+        let is_exempt = is_shutting_down && self.state.rules.stop_timeout.is_none();
         assert!(self.is_killed || is_exempt, "{SILENT_IS_KILLED}");
     }
 
@@ -294,7 +306,8 @@ impl World {
             self.apply(Action::Notify(Notification::Ready));
         }
 
-        // Outlast the excuses, in steps just below the shortest WATCHDOG_USEC in `ACTIONS`.
+        // Each step is just below the shortest WATCHDOG_USEC in `ACTIONS`, which is 20 s. Seven
+        // steps take 133 s, which outlasts GRACE and one more INTERVAL.
         for _ in 0..7 {
             self.show_health();
             self.apply(Action::Wait(ms(19_000)));
@@ -304,6 +317,7 @@ impl World {
             );
         }
 
+        // The program is reported as healthy again, and is entitled to a new shutdown.
         if !self.is_stop_requested {
             self.show_health();
             assert!(
@@ -380,6 +394,7 @@ fn no_sequence_of_acts_breaks_a_promise() {
         .and_then(|depth| depth.parse().ok())
         .unwrap_or(default_depth);
 
+    // Instance 1 is the first start of the program, and instance 2 is a restart.
     for (id, arguments) in [
         (1, "--watchdog"),
         (1, "--check true"),
