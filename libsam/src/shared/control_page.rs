@@ -197,7 +197,7 @@ impl InstanceSide {
     }
 
     /// Waits until the supervisor has acknowledged the phase that the instance entered at `since`,
-    /// or a later one, see [`SupervisorSide::ack_published`].
+    /// or a later one, see [`SupervisorSide::acknowledge`].
     ///
     /// Returns `false` if `timeout` expires or a signal arrives first.
     pub fn wait_for_ack(&self, since: MonotonicTime, timeout: Duration) -> bool {
@@ -341,7 +341,7 @@ impl SupervisorSide {
 
     /// Tells the instance that cmap shows the phase entered at `since`. Calls such as `sam_stop`
     /// wait for that.
-    pub fn ack_published(&self, since: MonotonicTime) {
+    pub fn acknowledge(&self, since: MonotonicTime) {
         self.answer(Word::Published, since);
     }
 
@@ -576,7 +576,7 @@ mod tests {
 
         let since = 5;
         for (acked, is_answered) in [(since - 1, false), (since, true), (since + 1, true)] {
-            supervisor.ack_published(at(acked));
+            supervisor.acknowledge(at(acked));
             assert_eq!(instance.wait_for_ack(at(since), timeout), is_answered);
         }
     }

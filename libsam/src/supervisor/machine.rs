@@ -124,8 +124,9 @@ pub enum Effect {
     Suspend(Signal),
     /// Let the `sam_start` call that began to wait at this time return, because there is quorum.
     GrantStart(MonotonicTime),
-    /// Acknowledge the phase that the instance entered at this time, because cmap now shows it.
-    AckPublished(MonotonicTime),
+    /// Let the call that began a phase at this time return, because the supervisor has acted on it,
+    /// for example by updating cmap.
+    Acknowledge(MonotonicTime),
     /// Have the cluster helper write this state of the program to cmap.
     Publish(CmapRecord),
     Log(LogEvent),

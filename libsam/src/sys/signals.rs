@@ -98,7 +98,7 @@ pub struct SignalQueue {
     /// SIGCHLD, and SIGABRT, which the service manager's watchdog sends.
     pub urgent: OwnedFd,
     /// All other signals, which stay pending until an instance is ready for them.
-    pub others: OwnedFd,
+    pub deferred: OwnedFd,
     /// The signals of [`Signal::TERMINATION`] that the program ignored when it called
     /// `sam_register`.
     ignored: [Option<Signal>; Signal::TERMINATION.len()],
@@ -116,12 +116,12 @@ impl SignalQueue {
             SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let numbers = always_urgent.iter().map(|signal| signal as i32);
         let numbers = numbers.chain(end_signals.iter().map(|signal| signal.number()));
-        let (urgent, others) = partition(numbers);
+        let (urgent, deferred) = partition(numbers);
 
         let ignored = Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal));
         Ok(SignalQueue {
             urgent: open_signalfd(&urgent)?,
-            others: open_signalfd(&others)?,
+            deferred: open_signalfd(&deferred)?,
             ignored,
             end_signals,
             shielded: shielded_signals(program_mask),
@@ -166,17 +166,17 @@ impl SignalQueue {
 /// add a real-time signal to a set.
 fn partition(numbers: impl Iterator<Item = i32>) -> (SigSet, SigSet) {
     let mut chosen = *SigSet::empty().as_ref();
-    let mut others = *SigSet::all().as_ref();
+    let mut deferred = *SigSet::all().as_ref();
 
     // SAFETY: both sets are initialised, and the functions refuse an invalid number.
     unsafe {
         for number in numbers {
             libc::sigaddset(&mut chosen, number);
-            libc::sigdelset(&mut others, number);
+            libc::sigdelset(&mut deferred, number);
         }
         (
             SigSet::from_sigset_t_unchecked(chosen),
-            SigSet::from_sigset_t_unchecked(others),
+            SigSet::from_sigset_t_unchecked(deferred),
         )
     }
 }

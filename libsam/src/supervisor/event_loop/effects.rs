@@ -49,7 +49,7 @@ impl Supervisor {
             Effect::Inspect => self.inspect(events),
             Effect::CleanUp(id) => self.clean_up(id),
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
-            Effect::AckPublished(since) => self.control_page()?.ack_published(since),
+            Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
             Effect::NoteDelivered(signal) => self.notify_wrapper(signal),
             Effect::Suspend(signal) => signals::stop_self(signal),
             Effect::Publish(record) => self.publish(record, events),
@@ -227,7 +227,7 @@ impl Supervisor {
     /// Prepares for the exit of the supervisor.
     fn finish(&mut self) {
         // The instance may have exited before the supervisor read its own copy of the same signal.
-        for queue in [&self.signals.urgent, &self.signals.others] {
+        for queue in [&self.signals.urgent, &self.signals.deferred] {
             for received in self.signals.read(queue).take(BATCH) {
                 self.machine.note_fatal_signal(received, clock::now());
             }

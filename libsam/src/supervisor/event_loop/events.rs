@@ -78,7 +78,7 @@ impl Supervisor {
 
         let takes_signals = takes_signals_from.is_some_and(|from| from <= now);
         let urgent_signals = self.signals.urgent.as_fd();
-        let other_signals = takes_signals.then_some(self.signals.others.as_fd());
+        let other_signals = takes_signals.then_some(self.signals.deferred.as_fd());
         let helper = self.helper.as_ref().map(ClusterHelper::notifier);
         let exit = self.children.living().and_then(Child::exit_notifier);
         let finalize = self.finalize_notifier();
@@ -123,7 +123,7 @@ impl Supervisor {
         // The other signals stay pending in the kernel until an instance is ready for them.
         let ready_at = self.takes_signals_from();
         if ready_at.is_some_and(|at| at <= clock::now()) {
-            for received in self.signals.read(&self.signals.others).take(BATCH) {
+            for received in self.signals.read(&self.signals.deferred).take(BATCH) {
                 events.push_back(self.signal_event(received));
             }
         }

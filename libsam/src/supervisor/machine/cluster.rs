@@ -95,7 +95,7 @@ impl Machine {
         let since = cx.view.since;
         if may_return && self.acknowledged != since {
             self.acknowledged = since;
-            cx.effects.push(Effect::AckPublished(since));
+            cx.effects.push(Effect::Acknowledge(since));
         }
     }
 

@@ -51,7 +51,7 @@ fn each_phase_is_published_and_acknowledged_once() {
 
         // Only the first report that cmap shows it leads to an acknowledgement.
         let effects = machine.step(now, cmap_shows(Some(state)), &page);
-        assert_eq!(effects, [Effect::AckPublished(at(now))], "{phase:?}");
+        assert_eq!(effects, [Effect::Acknowledge(at(now))], "{phase:?}");
         assert_eq!(machine.step(now, cmap_shows(Some(state)), &page), []);
     }
 }

@@ -91,7 +91,7 @@ fn end_is_acknowledged_but_keeps_the_listeners() {
     let effects = machine.step_unfiltered(1160, Event::Tick, &ended(1160));
 
     // There is no ReleaseListeners and no ReleaseAll.
-    assert_eq!(actions(effects), [Effect::AckPublished(at(1160))]);
+    assert_eq!(actions(effects), [Effect::Acknowledge(at(1160))]);
 }
 
 #[test]

@@ -476,7 +476,7 @@ impl World {
                 self.publish(record);
                 events.extend(self.cluster_report());
             }
-            Effect::AckPublished(since) => {
+            Effect::Acknowledge(since) => {
                 assert_eq!(self.page.since, since, "{CMAP}: wrong phase");
                 assert_eq!(
                     self.cmap_requested, self.cmap_shown,
