@@ -8,8 +8,9 @@ use crate::log::{LogId, Priority, text_of_panic};
 
 /// Installs a panic hook that logs the first panic, and ignores later ones.
 ///
-/// The default hook would write to the application's standard error. A hook belongs to one copy of
-/// the standard library, so the panics of a Rust application do not reach the hook of libsam.so.4.
+/// The default hook would write to the application's standard error. The hook does not affect a
+/// Rust application that loads libsam.so.4, because the library has its own copy of the standard
+/// library.
 pub fn log_panics() {
     static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 

@@ -54,7 +54,8 @@ impl Observations {
             snapshot: first.snapshot,
             age: last.at.saturating_since(first.at),
         });
-        // A supervisor that was late may have taken both snapshots in quick succession.
+        // A supervisor that was late may have taken both snapshots in quick succession. Some
+        // lateness is normal, so accept a baseline that has half the intended age.
         let baseline = baseline.filter(|baseline| baseline.age >= MIN_BASELINE_AGE / 2);
         diagnosis::describe(&last.snapshot, baseline.as_ref())
     }

@@ -32,7 +32,7 @@ const SECOND_PASS_DESCRIPTORS: usize = 50_000;
 /// a hostile process can have any number.
 const MAX_CANDIDATES: usize = 8;
 
-/// How far the status page is expected to be from the end of a run of open descriptors.
+/// How far the status page is expected to be from the end of the consecutive open descriptors.
 const NEARBY_DESCRIPTORS: u32 = 16;
 
 /// Starting another thread pays off only for this many processes.
@@ -220,8 +220,9 @@ impl<'a> Scan<'a> {
     /// Examines the descriptors where the status page is most likely to be, and then all of them.
     fn likeliest_first(&self) -> ControlFlow<Stop> {
         // A new file gets the lowest free descriptor. So the status page usually comes right after
-        // the files that the program had opened before `sam_register`.
-        let end = self.find_end_of_run()?;
+        // the files that the program had opened before `sam_register`, near the end of the
+        // consecutive open descriptors. Search that area from the top down.
+        let end = self.find_end_of_consecutive_descriptors()?;
         for fd in (end.saturating_sub(NEARBY_DESCRIPTORS)..end + NEARBY_DESCRIPTORS).rev() {
             self.examine(DecInt::new(fd))?;
         }
@@ -230,7 +231,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Finds a closed descriptor that follows an open one, by binary search.
-    fn find_end_of_run(&self) -> ControlFlow<Stop, u32> {
+    fn find_end_of_consecutive_descriptors(&self) -> ControlFlow<Stop, u32> {
         let mut open = 0;
         let mut closed = FIRST_PASS_DESCRIPTORS as u32;
         // Double the upper bound until it is closed. Descriptors are below 2^31, so this cannot

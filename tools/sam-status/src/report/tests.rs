@@ -178,6 +178,7 @@ fn program_is_unhealthy_while_its_supervisor_does_anything_but_watch() {
 fn program_that_was_asked_to_stop_is_unhealthy() {
     for phase in HEALTHY_PHASES {
         let mut found = supervisor(Activity::Watched, view(phase, RECENT_HEARTBEAT));
+        // The supervisor publishes this once it has received a stop request.
         found.status.end_is_final = Some(true);
 
         let report = Report::new(&found);
