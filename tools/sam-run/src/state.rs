@@ -28,9 +28,10 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport};
 
-use self::health::{Health, Warning};
+use self::health::Health;
 use self::quit::{Probe, Quit};
 pub use self::rules::Rules;
+use self::silence::Warning;
 pub use self::silence::{Excuse, NEVER, Reason};
 use crate::message::Notification;
 

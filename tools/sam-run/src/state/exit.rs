@@ -5,7 +5,7 @@ use std::time::Duration;
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::{ExitReport, SHUTDOWN_TIME};
 
-use super::health::Warning;
+use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
 use crate::options::Restart;
 

@@ -10,6 +10,7 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
 use super::quit::Probe;
+use super::silence::Warning;
 use super::{Effect, Hold, Phase, State, Time};
 
 pub(super) const NO_WATCHDOG: &str = "program has never sent WATCHDOG=1, which --watchdog expects. \
@@ -28,16 +29,6 @@ pub(super) struct Health {
     has_sent_watchdog: bool,
     pub has_sent_ready: bool,
     has_passed_check: bool,
-}
-
-/// The supervisor's latest warning. The program's next heartbeat clears it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Warning {
-    None,
-    /// Silence was excused at the time, so quorum was lost or the agent itself was delayed.
-    WhileExcused,
-    /// The program was silent, and the supervisor is going to kill it.
-    Unanswered,
 }
 
 impl State {

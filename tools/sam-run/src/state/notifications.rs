@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use super::health::Warning;
 use super::quit::Probe;
-use super::silence::{Excuse, Reason};
+use super::silence::{Excuse, Reason, Warning};
 use super::{Effect, Fault, Phase, State, Stopping, Time};
 use crate::message::Notification;
 

@@ -10,8 +10,7 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME, is_answer_to_quit};
 
-use super::health::Warning;
-use super::silence::{Excuse, NEVER, Reason};
+use super::silence::{Excuse, NEVER, Reason, Warning};
 use super::{Effect, Phase, State, Time};
 
 /// The longest time for which the probe delays SIGQUIT.

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use super::health::Warning;
 use super::{Phase, State, Time};
 
 /// A reason for which the program need not send heartbeats at the moment.
@@ -49,6 +48,16 @@ pub enum Reason {
     Extended,
     /// The program has exited, and the processes that it left behind are being terminated.
     Cleanup,
+}
+
+/// The supervisor's latest warning. The program's next heartbeat clears it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Warning {
+    None,
+    /// Silence was excused at the time, so quorum was lost or the agent itself was delayed.
+    WhileExcused,
+    /// The program was silent, and the supervisor is going to kill it.
+    Unanswered,
 }
 
 impl State {
