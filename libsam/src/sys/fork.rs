@@ -13,7 +13,7 @@ use super::{priority, thread};
 use crate::error::{Error, Result};
 use crate::signal::Pid;
 
-// Every fork writes to the next five statics. Their initial values are non-zero on purpose: that
+// Every fork writes to the next five variables. Their initial values are non-zero on purpose: that
 // puts them in .data, on a page that is written after a fork anyway, so no extra page has to be
 // copied.
 
