@@ -23,9 +23,13 @@ use self::stderr_writer::{FLUSH_TIMEOUT, StderrWriter};
 use crate::settings::{LogTarget, on_demand};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
+use crate::time::MonotonicTime;
 
 const SYSLOG: &str = "/dev/log";
 const JOURNAL: &str = "/run/systemd/journal/socket";
+
+/// How soon the log looks for the socket [`SYSLOG`] again after it was missing.
+const SYSLOG_RECHECK_TIME: Duration = Duration::from_millis(1);
 
 /// The syslog facility of every line, see syslog(3).
 const LOG_DAEMON: u8 = 3;
@@ -70,6 +74,8 @@ pub struct Log {
     socket: Option<UnixDatagram>,
     /// The connection to a syslog daemon that listens on a stream socket.
     stream: Option<Stream>,
+    /// Until this time, the syslog daemon is assumed to be still absent.
+    syslog_absent_until: MonotonicTime,
     /// `true` in a supervisor, which leaves writing to standard error to `writer`.
     uses_writer: bool,
     pub writer: StderrWriter,
@@ -230,10 +236,10 @@ impl Log {
     }
 
     fn write_to_syslog(&mut self, entry: &Entry) -> io::Result<()> {
-        if self.stream.is_none() {
-            // Check for a daemon first, because formatting the local date dirties two pages of the
-            // C library.
-            nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK)?;
+        // Check for a daemon first, because formatting the local date dirties two pages of the C
+        // library.
+        if self.stream.is_none() && !self.syslog_socket_exists() {
+            return Err(io::ErrorKind::NotFound.into());
         }
 
         // The facility and the severity share one number, see section 4.1.1 of RFC 3164.
@@ -244,6 +250,21 @@ impl Log {
             self.program, self.pid, entry.text
         );
         self.send_to_syslog(record.as_bytes())
+    }
+
+    /// Returns whether the syslog daemon's socket exists. Lines come in bursts, and looking up a
+    /// missing file is slow, so a negative answer is reused for [`SYSLOG_RECHECK_TIME`].
+    fn syslog_socket_exists(&mut self) -> bool {
+        let now = clock::now();
+        if now < self.syslog_absent_until {
+            return false;
+        }
+
+        let exists = nix::unistd::access(SYSLOG, nix::unistd::AccessFlags::F_OK).is_ok();
+        if !exists {
+            self.syslog_absent_until = now + SYSLOG_RECHECK_TIME;
+        }
+        exists
     }
 
     /// Sends one record to the syslog daemon. `record` ends with a NUL byte, which is left out in a

@@ -87,6 +87,24 @@ pub fn lines_for_syslog_have_date_name_and_priority() {
     assert_eq!(records, expected);
 }
 
+pub fn syslog_daemon_that_starts_after_the_program_receives_the_later_lines() {
+    let root = Scratch::new("late-syslog");
+    // The sleep is longer than the time for which the log remembers that there is no daemon.
+    let program = supervised(0, &["exit 3", "hang", "sleep 10; stop"]);
+    let running = chrooted(&root, program).start();
+    let supervisor = running.pid();
+    // A line on standard error shows that the supervisor has looked for a daemon in vain.
+    running.wait_for_log_event("lost");
+
+    let syslog = syslog_in(&root);
+    signal(running.wait_for_instance(2), SIGKILL);
+    running.expect_instances(3);
+
+    let last_record = syslog.unread().pop().expect("a line in syslog");
+    let expected = (LOG_INFO, "stopped");
+    assert_eq!(parse_syslog(&last_record, supervisor), expected);
+}
+
 /// Returns the MESSAGE_ID that docs/log.md gives for a log event.
 fn documented_message_id(event: &str) -> &'static str {
     const ID_LENGTH: usize = 32;

@@ -39,6 +39,7 @@ crate::common::runner::tests![
     hang::debug_hold_suspends_health_checks_of_traced_instance,
     hang::traced_hung_instance_is_killed_without_debug_hold,
     log::lines_for_syslog_have_date_name_and_priority,
+    log::syslog_daemon_that_starts_after_the_program_receives_the_later_lines,
     log::lines_in_the_journal_have_fields,
     log::absent_log_daemon_is_harmless_and_stderr_gets_only_failures,
     log::closed_reader_of_stderr_does_not_disturb_supervision,
