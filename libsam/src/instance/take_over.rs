@@ -25,9 +25,13 @@ pub fn take_over(forked: &InstanceStartupData) -> u32 {
         forked.control_page.report_fork_started_threads();
     }
 
-    forked
-        .control_page
-        .confirm_takeover(process::own_pid().as_raw());
+    let pid = process::own_pid().as_raw();
+    let was_spare = forked.id.is_none();
+    if was_spare {
+        forked.control_page.confirm_takeover(pid);
+    } else {
+        forked.control_page.record_takeover(pid);
+    }
     id
 }
 

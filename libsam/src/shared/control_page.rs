@@ -178,12 +178,17 @@ impl InstanceSide {
         load(&self.0, Word::Id) as u32
     }
 
-    /// Confirms to the supervisor that this process is now the instance. `pid` is the caller's pid
-    /// in its own PID namespace.
+    /// Records that this process is now the instance. `pid` is the caller's pid in its own PID
+    /// namespace.
+    pub fn record_takeover(&self, pid: i32) {
+        self.0.futexes()[TAKEN_OVER].store(pid as u32, Ordering::Release);
+    }
+
+    /// Like [`record_takeover`](Self::record_takeover), but also wakes the supervisor, which waits
+    /// for this after it has released a spare.
     pub fn confirm_takeover(&self, pid: i32) {
-        let taken_over = &self.0.futexes()[TAKEN_OVER];
-        taken_over.store(pid as u32, Ordering::Release);
-        futex::wake_all(taken_over);
+        self.record_takeover(pid);
+        futex::wake_all(&self.0.futexes()[TAKEN_OVER]);
     }
 
     /// Waits until the supervisor allows `sam_start` to return because there is quorum. `since` is

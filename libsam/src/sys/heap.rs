@@ -10,22 +10,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 
-/// The block size of each arena, in bytes. An allocation takes consecutive blocks in the first
-/// arena that has room for it.
-const BLOCK_SIZES: [usize; 4] = [64, 256, 1024, 4096];
+/// The number of arenas. An allocation takes consecutive blocks in the first one that has room.
+const ARENAS: usize = 4;
 
 /// An arena's bitmap is a single word.
 const BLOCKS_PER_ARENA: usize = u64::BITS as usize;
 
 const TOTAL_SIZE: usize =
-    BLOCKS_PER_ARENA * (BLOCK_SIZES[0] + BLOCK_SIZES[1] + BLOCK_SIZES[2] + BLOCK_SIZES[3]);
+    BLOCKS_PER_ARENA * (block_size(0) + block_size(1) + block_size(2) + block_size(3));
+
+/// Returns the block size of an arena: 64, 256, 1024 or 4096 bytes. Reading it from a table would
+/// cost every new instance a page fault.
+const fn block_size(arena: usize) -> usize {
+    64 << (2 * arena)
+}
 
 /// The allocator. It packs allocations closely, because every page that is written after a fork has
 /// to be copied.
 #[repr(C)]
 pub struct Heap {
     /// For each arena, a bitmap of the blocks that are in use.
-    used: [AtomicU64; BLOCK_SIZES.len()],
+    used: [AtomicU64; ARENAS],
     memory: Memory,
 }
 
@@ -40,7 +45,7 @@ unsafe impl Sync for Heap {}
 impl Heap {
     pub const fn new() -> Heap {
         Heap {
-            used: [const { AtomicU64::new(0) }; BLOCK_SIZES.len()],
+            used: [const { AtomicU64::new(0) }; ARENAS],
             memory: Memory(UnsafeCell::new([0; TOTAL_SIZE])),
         }
     }
@@ -52,7 +57,8 @@ impl Heap {
     /// Takes enough blocks for `size` bytes, and returns their offset in `memory`.
     fn take_blocks(&self, size: usize) -> Option<usize> {
         let mut arena_offset = 0;
-        for (block_size, used) in BLOCK_SIZES.into_iter().zip(&self.used) {
+        for (arena, used) in self.used.iter().enumerate() {
+            let block_size = block_size(arena);
             if let Some(first) = take_run(used, size.div_ceil(block_size)) {
                 return Some(arena_offset + first * block_size);
             }
@@ -63,7 +69,8 @@ impl Heap {
 
     /// Frees the blocks that `take_blocks(size)` returned at `offset`.
     fn free_blocks(&self, mut offset: usize, size: usize) {
-        for (block_size, used) in BLOCK_SIZES.into_iter().zip(&self.used) {
+        for (arena, used) in self.used.iter().enumerate() {
+            let block_size = block_size(arena);
             let arena_size = BLOCKS_PER_ARENA * block_size;
             if offset < arena_size {
                 let run = run_mask(offset / block_size, size.div_ceil(block_size));
