@@ -16,8 +16,16 @@ const ARENAS: usize = 4;
 /// An arena's bitmap is a single word.
 const BLOCKS_PER_ARENA: usize = u64::BITS as usize;
 
-const TOTAL_SIZE: usize =
-    BLOCKS_PER_ARENA * (block_size(0) + block_size(1) + block_size(2) + block_size(3));
+/// The size of all arenas together.
+const TOTAL_SIZE: usize = {
+    let mut total = 0;
+    let mut arena = 0;
+    while arena < ARENAS {
+        total += BLOCKS_PER_ARENA * block_size(arena);
+        arena += 1;
+    }
+    total
+};
 
 /// Returns the block size of an arena: 64, 256, 1024 or 4096 bytes. Reading it from a table would
 /// cost every new instance a page fault.
