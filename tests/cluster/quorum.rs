@@ -147,6 +147,21 @@ pub fn instance_waiting_for_quorum_handles_signals_and_can_be_terminated() {
     program.expect_exit(KilledBy(SIGTERM));
 }
 
+pub fn instance_that_dies_while_it_waits_for_quorum_is_restarted() {
+    let node = Node::without_quorum();
+    let mut program = node.register(1000, RESTART | QUORUM | CMAP);
+    let first = program.execute("silence").pid;
+    program.send("start");
+    node.wait_for_state(&program, "waiting for quorum");
+
+    node.namespace.signal(first, SIGKILL);
+
+    program.wait_for_report("register");
+    program.send("start");
+    let start = program.expect_start_only_with_quorum(&node, 1000);
+    assert_ne!(start.pid, first);
+}
+
 pub fn death_of_corosync_counts_as_quorum_loss_until_it_is_restarted() {
     const INTERVAL_MS: u64 = 2000;
     let mut node = Node::alone();

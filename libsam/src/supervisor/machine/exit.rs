@@ -190,8 +190,9 @@ impl Machine {
         }
 
         match exit.phase {
-            Phase::Started => true,
-            Phase::Registered | Phase::Waiting => {
+            // An instance that waits for quorum has called sam_start, so it has asked for recovery.
+            Phase::Started | Phase::Waiting => true,
+            Phase::Registered => {
                 // If the very first instance dies during startup, it is probably misconfigured.
                 let is_first_instance = self.lost_at.is_none();
                 self.rules.settings.restart_early && !is_first_instance

@@ -157,6 +157,8 @@ fn exit_before_sam_start_is_final_unless_restart_early_applies() {
         // SAM_RESTART_EARLY never applies to the first instance.
         (true, 1, Phase::Registered, Effect::Finish(CRASHED)),
         (true, 2, Phase::Registered, launch(3)),
+        // An instance that waits for quorum has called sam_start, and needs no setting.
+        (false, 1, Phase::Waiting, launch(2)),
         (true, 2, Phase::Waiting, launch(3)),
         // Nor does it apply after sam_stop.
         (true, 2, Phase::Stopped, Effect::Finish(CRASHED)),
@@ -185,12 +187,7 @@ fn phase_entered_after_the_decision_to_kill_does_not_prevent_the_restart() {
     after_sigkill.tick(1100, &started(1000));
     after_sigkill.tick(1200, &started(1000));
     let after_hang_signal = machine_after_hang_signal(default_rules());
-    let phases = [
-        Phase::Stopped,
-        Phase::Finalized,
-        Phase::Waiting,
-        Phase::Registered,
-    ];
+    let final_phases = [Phase::Stopped, Phase::Finalized, Phase::Registered];
     let marked_failed = View {
         marked_failed: true,
         ..started(1000)
@@ -203,8 +200,10 @@ fn phase_entered_after_the_decision_to_kill_does_not_prevent_the_restart() {
             let finish = [Effect::Finish(status)];
 
             // A phase counts if it began by the time of the decision, but not 1 ms later.
-            for phase in phases {
+            for phase in final_phases.into_iter().chain([Phase::Waiting]) {
                 assert_eq!(exit_with(view(phase, 1201, 1000)), [launch(2)], "{phase:?}");
+            }
+            for phase in final_phases {
                 assert_eq!(exit_with(view(phase, 1200, 1000)), finish, "{phase:?}");
             }
             // sam_mark_failed cannot be used to dodge the kill, so it always counts.

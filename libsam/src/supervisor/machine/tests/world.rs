@@ -662,7 +662,7 @@ impl World {
 
     fn expects_restart(&self) -> bool {
         self.machine.rules.policy.recovery == Recovery::Restart
-            && self.counts_as_started()
+            && (self.counts_as_started() || self.page.phase == Phase::Waiting)
             && !self.stop_requested
             && !self.page.marked_failed
     }
