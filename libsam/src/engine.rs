@@ -75,7 +75,7 @@ pub mod procfs {
 /// The socket of the service manager, see sd_notify(3).
 pub mod service_manager {
     pub use crate::log::datagram_socket;
-    pub use crate::supervisor::service_manager::notify_address;
+    pub use crate::supervisor::reporting::service_manager::notify_address;
 }
 
 /// The calls of the library, and the state that they share.

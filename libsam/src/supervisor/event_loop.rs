@@ -14,11 +14,11 @@ use nix::sys::signal::SigSet;
 
 use super::children::Children;
 use super::cluster_helper::ClusterHelper;
-use super::hang_observer::HangObserver;
+use super::diagnosis::observer::HangObserver;
 use super::log_event::{LogEvent, LogKind};
 use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::outcome::{InstanceStartupData, RegisterOutcome};
-use super::reporter::Reporter;
+use super::reporting::Reporter;
 use crate::error::{Error, Result};
 use crate::settings::Rules;
 use crate::shared::control_page::InstanceSide;

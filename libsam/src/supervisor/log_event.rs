@@ -1,16 +1,9 @@
 //! The events that the supervisor logs, such as the exit of an instance.
 //!
-//! `text.rs` formats each event, and `fields.rs` assigns its priority, id and journal fields.
-
-mod fields;
-mod notices;
-mod text;
+//! The state machine produces them, and [`reporting`](super::reporting) turns them into log lines.
 
 use std::time::Duration;
 
-pub use self::fields::instance_fields;
-pub use self::notices::{diagnosis, started, threads_left};
-pub use self::text::InstanceLabel;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::{Phase, View, WorkerName};
 use crate::signal::{ExitStatus, Pid, Signal};

@@ -12,6 +12,7 @@ mod cmap;
 mod daemonized;
 mod exit;
 mod health;
+mod quorum;
 mod signal_forwarding;
 mod spare;
 mod warned_end;

@@ -10,7 +10,8 @@ use super::children::ForkResult;
 use super::event_loop::Supervisor;
 use super::outcome::RegisterOutcome;
 use super::priority::{PriorityKeeper, Warning};
-use super::{log_event, upgrade};
+use super::reporting::notices;
+use super::upgrade;
 use crate::error::{Error, Result};
 use crate::log::{self, LogId, Priority};
 use crate::settings::Rules;
@@ -97,7 +98,7 @@ fn log_start(
     let reporter = &mut supervisor.reporter;
     reporter.log_start(&supervisor.machine.rules, first);
     if threads > 1 {
-        reporter.log.write(&log_event::threads_left(threads - 1));
+        reporter.log.write(&notices::threads_left(threads - 1));
     }
     for warning in warnings.into_iter().flatten() {
         reporter.log.write(&warning.entry());

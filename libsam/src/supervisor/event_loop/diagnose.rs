@@ -1,9 +1,9 @@
-//! Connects the [`HangObserver`](crate::supervisor::hang_observer::HangObserver) to the event loop.
+//! Connects the [`HangObserver`](crate::supervisor::diagnosis::observer::HangObserver) to the event loop.
 
 use super::Supervisor;
 use crate::shared::control_page::View;
 use crate::signal::Pid;
-use crate::supervisor::hang_observer;
+use crate::supervisor::diagnosis::observer;
 use crate::sys::clock;
 use crate::time::MonotonicTime;
 
@@ -11,7 +11,7 @@ impl Supervisor {
     /// Returns when the observer needs to take its first snapshot of a silent program.
     pub(super) fn baseline_due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let warning = self.machine.pending_warning(&self.children.view(), now)?;
-        hang_observer::baseline_due(warning).filter(|&due| due > now)
+        observer::baseline_due(warning).filter(|&due| due > now)
     }
 
     /// Lets the observer take a snapshot of the program if its warning is near.

@@ -1,4 +1,4 @@
-//! The decisions that depend on corosync: on quorum, and on the state that cmap shows.
+//! The exchange with the cluster helper: its reports, and the state that cmap shows.
 
 use super::{Effect, EventContext, Health, Machine, State};
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
@@ -8,12 +8,6 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::time::MonotonicTime;
 
 impl Machine {
-    /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is
-    /// no quorum.
-    pub(super) fn lacks_quorum(&self) -> bool {
-        self.rules.policy.quorum && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
-    }
-
     /// Handles a report of the cluster helper about quorum and cmap. A supervisor that was only
     /// waiting for cmap to show the program's final state exits now.
     pub(super) fn handle_cluster_report(&mut self, report: ClusterReport, cx: &mut EventContext) {
@@ -97,21 +91,6 @@ impl Machine {
             self.acknowledged = since;
             cx.effects.push(Effect::Acknowledge(since));
         }
-    }
-
-    /// Lets a `sam_start` call that is waiting for quorum return.
-    fn grant_start(&mut self, cx: &mut EventContext) {
-        let since = cx.view.since;
-        let is_already_granted = self.granted == since;
-        if is_already_granted {
-            return;
-        }
-        self.granted = since;
-
-        // Withdraw a warning for the loss of quorum now, because by the next check the instance may
-        // have started again.
-        self.catch_up(cx);
-        cx.effects.push(Effect::GrantStart(since));
     }
 
     /// Returns the time that cmap should show as the last heartbeat, or `None` if corosync's

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use super::health::{Health, QUORUM_GRACE, past};
+use super::health::{Health, past};
+use super::quorum::QUORUM_GRACE;
 use super::signal_forwarding::NEW_INSTANCE_AGE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;

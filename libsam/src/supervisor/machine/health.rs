@@ -1,4 +1,4 @@
-//! Decides when to warn a running instance and when to kill it, for silence or a loss of quorum.
+//! Decides when to warn a silent instance, and kills a warned instance when its time is up.
 
 use std::time::Duration;
 
@@ -9,10 +9,6 @@ use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
-
-/// The time between a loss of quorum and SIGKILL if there is no interval. If there is one, the
-/// interval is used.
-pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
 
 /// The shortest and the longest pause between two checks for a debugger. Each check reads a file in
 /// /proc.
@@ -162,7 +158,7 @@ impl WatchedInstance {
         }
     }
 
-    fn warn(&mut self, health: Health, reason: WarnReason) {
+    pub(super) fn warn(&mut self, health: Health, reason: WarnReason) {
         self.health = health;
         self.reason = Some(reason);
         if let Health::Warned { at, .. } | Health::QuorumLost { at } = health {
@@ -179,10 +175,6 @@ impl WatchedInstance {
 impl Machine {
     pub(super) fn one_interval_after(&self, time: MonotonicTime) -> Option<MonotonicTime> {
         self.rules.interval.map(|interval| time + interval)
-    }
-
-    pub(super) fn quorum_grace(&self) -> Duration {
-        self.rules.interval.unwrap_or(QUORUM_GRACE)
     }
 
     /// Returns the signal for an instance that stays silent after its warning.
@@ -490,19 +482,6 @@ impl Machine {
         self.watch.last_unhealthy = self.watch.last_unhealthy.max(Some(at));
     }
 
-    fn warn_for_quorum(&mut self, cx: &mut EventContext) {
-        self.update_warn_signal(cx.view);
-        self.watch
-            .warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
-
-        let kind = LogKind::QuorumWarning {
-            signal: self.warn_signal,
-            after: self.quorum_grace(),
-        };
-        self.log(kind, cx);
-        cx.effects.extend(self.warn_signal.map(Effect::Send));
-    }
-
     /// Warns an instance that has been silent for one interval, and kills it after another one.
     fn check_silence(&mut self, lateness: Duration, cx: &mut EventContext) {
         let Some(interval) = self.rules.interval else {
@@ -618,12 +597,7 @@ impl Machine {
     /// hang signal while a debugger is attached.
     fn adjust_grace(&mut self, now: MonotonicTime) {
         if self.lacks_quorum() {
-            let latest = now + self.quorum_grace();
-            if let Health::HangSignalSent { until } | Health::Dying { until } =
-                &mut self.watch.health
-            {
-                *until = latest.min(*until);
-            }
+            self.shorten_grace_for_quorum(now);
         } else if self.watch.traced && matches!(self.watch.health, Health::HangSignalSent { .. }) {
             self.watch.health = self.hang_signal_sent(now);
         }

@@ -1,35 +1,18 @@
-//! The state that cmap shows, and the loss of quorum.
+//! The state that cmap shows.
 
 use super::fixtures::*;
 use crate::cluster::mailbox::QuorumState;
+use crate::cluster::record::CmapState;
 use crate::cluster::record::CmapState::{Failed, Gone, Running, Stopped, Waiting};
-use crate::cluster::record::{CmapRecord, CmapState};
-use crate::policy::Recovery::{self, Quit, Restart};
-use crate::settings::{RestartLimit, Rules, Settings};
+use crate::policy::Recovery::{Quit, Restart};
+use crate::settings::{RestartLimit, Rules};
 use crate::shared::control_page::{Phase, View};
-use crate::shared::status_page::Activity;
 use crate::signal::Signal;
-use crate::supervisor::log_event::LogKind;
 use crate::supervisor::machine::{Effect, Event};
-
-/// Returns the rules of a program with QUORUM and CMAP.
-fn clustered(recovery: Recovery) -> Rules {
-    let mut rules = rules(recovery, Settings::default());
-    rules.policy.quorum = true;
-    rules.policy.cmap = true;
-    rules
-}
 
 /// Returns the cluster helper's report that cmap shows `state`.
 fn cmap_shows(state: Option<CmapState>) -> Event {
     cluster_report(QuorumState::Unknown, state)
-}
-
-fn publish(state: CmapState, last_updated_ms: Option<u64>) -> Effect {
-    Effect::Publish(CmapRecord {
-        state,
-        last_updated: last_updated_ms.map(at),
-    })
 }
 
 #[test]
@@ -213,63 +196,5 @@ fn impossible_launch_is_published_as_a_failure_unless_a_stop_was_requested() {
         let effects = machine.step(1051, Event::LaunchImpossible, &View::NO_INSTANCE);
 
         assert_eq!(actions(effects), [expected]);
-    }
-}
-
-#[test]
-fn instance_that_stops_for_quorum_and_starts_again_is_not_killed() {
-    let lost = cluster_report(QuorumState::No, None);
-    let regained = cluster_report(QuorumState::Yes, None);
-    let mut machine = machine_of(clustered(Restart));
-    // Quorum is lost and regained at once. The instance is warned, and its kill is due at 1150 ms.
-    machine.step(1050, lost, &started(1001));
-    machine.step(1050, regained, &started(1001));
-
-    // Just before that, it has called sam_stop and waits in sam_start.
-    let effects = machine.step(1149, regained, &view(Phase::Waiting, 1148, 1001));
-    assert!(effects.contains(&Effect::GrantStart(at(1148))));
-
-    // The kill would have been due now.
-    let effects = machine.tick(1150, &started(1149));
-    assert_eq!(actions(effects), [publish(Running, Some(1149))]);
-}
-
-#[test]
-fn instance_is_warned_at_the_loss_of_quorum_and_killed_an_interval_later() {
-    let mut machine = machine_of(clustered(Restart));
-    machine.tick(1040, &started(1040));
-
-    let lost = cluster_report(QuorumState::No, Some(Running));
-    let effects = machine.step(1050, lost, &started(1050));
-    let warned = LogKind::QuorumWarning {
-        signal: Some(Signal::TERM),
-        after: INTERVAL,
-    };
-    // The first effect, which is skipped here, logs the loss of quorum itself.
-    assert_eq!(effects[1..3], [log(warned), Effect::Send(Signal::TERM)]);
-    assert_eq!(machine.activity(), (Activity::Warned, Some(at(1150))));
-
-    // A fresh heartbeat does not prevent the kill.
-    let effects = machine.tick(1150, &started(1149));
-    let killed = LogKind::KilledForQuorum {
-        warned_by: Some(Signal::TERM),
-        after: INTERVAL,
-    };
-    assert_eq!(effects[..2], [log(killed), Effect::Send(Signal::KILL)]);
-}
-
-#[test]
-fn loss_of_quorum_shortens_the_timeout_of_the_hang_signal_even_under_a_debugger() {
-    for debug_hold in [false, true] {
-        let mut machine = machine_after_hang_signal(clustered(Restart));
-        machine.rules.settings.debug_hold = debug_hold;
-
-        // SIGKILL was due at 1900 ms, and is now due an interval after the loss of quorum.
-        let lost = cluster_report(QuorumState::No, Some(Running));
-        machine.step(1300, lost, &started(1000));
-        assert_eq!(machine.activity(), (Activity::Ending, Some(at(1400))));
-
-        let effects = machine.tick_traced(1400, &started(1000));
-        assert!(effects.contains(&Effect::Send(Signal::KILL)));
     }
 }

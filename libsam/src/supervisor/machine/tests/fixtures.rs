@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
-use crate::cluster::record::CmapState;
+use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::{Policy, Recovery};
 use crate::settings::{HangSignal, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
@@ -269,4 +269,19 @@ impl Machine {
     pub fn wake_at_ms(&self) -> Option<u64> {
         self.wake_at().map(|at| at.as_ns() / 1_000_000)
     }
+}
+
+/// Returns the rules of a program with QUORUM and CMAP.
+pub fn clustered(recovery: Recovery) -> Rules {
+    let mut rules = rules(recovery, Settings::default());
+    rules.policy.quorum = true;
+    rules.policy.cmap = true;
+    rules
+}
+
+pub fn publish(state: CmapState, last_updated_ms: Option<u64>) -> Effect {
+    Effect::Publish(CmapRecord {
+        state,
+        last_updated: last_updated_ms.map(at),
+    })
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::crash_loop::SHORTEST_JOB;
-use super::log_event::{InstanceLabel, LogEvent, LogKind};
+use super::log_text::InstanceLabel;
 use crate::shared::status_page::RecentRestarts;
 use crate::signal::ExitStatus;
+use crate::supervisor::crash_loop::SHORTEST_JOB;
+use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::time::MonotonicTime;
 
 /// The latest events of each kind, with their times since boot.

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use super::diagnosis::{self, Baseline};
-use super::machine::{INSPECTION_LEAD, PendingWarning};
+use super::text::{self, Baseline};
 use crate::signal::Pid;
+use crate::supervisor::machine::{INSPECTION_LEAD, PendingWarning};
 use crate::sys::clock;
 use crate::sys::snapshot::{self, Snapshot};
 use crate::time::{self, MonotonicTime};
@@ -57,7 +57,7 @@ impl Observations {
         // A supervisor that was late may have taken both snapshots in quick succession. Some
         // lateness is normal, so accept a baseline that has half the intended age.
         let baseline = baseline.filter(|baseline| baseline.age >= MIN_BASELINE_AGE / 2);
-        diagnosis::describe(&last.snapshot, baseline.as_ref())
+        text::describe(&last.snapshot, baseline.as_ref())
     }
 }
 

@@ -1,16 +1,24 @@
 //! Reports what the supervisor does: to the log, to the service manager, and on the status page for
 //! sam-status.
 
+mod history;
+mod log_fields;
+mod log_text;
+pub mod notices;
+pub mod service_manager;
+mod start_log_line;
+
 use std::fmt::Display;
 use std::mem;
 use std::time::Duration;
 
+use self::history::EventHistory;
+use self::log_text::InstanceLabel;
+use self::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
+use self::start_log_line::StartLine;
 use super::children::{Child, Children};
-use super::history::EventHistory;
-use super::log_event::{self, InstanceLabel, LogEvent, LogKind};
+use super::log_event::{LogEvent, LogKind};
 use super::machine::Machine;
-use super::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
-use super::start_log_line::StartLine;
 use crate::error::Result;
 use crate::log::Log;
 use crate::settings::{Rules, on_demand};
@@ -99,7 +107,7 @@ impl Reporter {
 
     /// Logs that supervision has begun with the instance `first`.
     pub fn log_start(&mut self, rules: &Rules, first: Pid) {
-        let entry = log_event::started(rules, first);
+        let entry = notices::started(rules, first);
         if self.is_wrapped {
             let first_id = 1;
             self.start_line = Some(Box::new(StartLine::new(
@@ -126,7 +134,7 @@ impl Reporter {
     /// Logs the diagnosis of a hang after the warning, and keeps it for sam-status.
     pub fn note_diagnosis(&mut self, instance: u32, pid: Option<Pid>, text: String) {
         self.write_log();
-        self.log.write(&log_event::diagnosis(instance, pid, &text));
+        self.log.write(&notices::diagnosis(instance, pid, &text));
 
         let at = clock::since_boot();
         self.diagnosis = Some(Box::new(Diagnosis { instance, at, text }));

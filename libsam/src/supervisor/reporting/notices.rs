@@ -1,7 +1,7 @@
 //! The log entries that do not come from the state machine.
 
-use super::fields::instance_fields;
-use super::text::{InstanceLabel, Millis, describe_limit};
+use super::log_fields::instance_fields;
+use super::log_text::{InstanceLabel, Millis, describe_limit};
 use crate::log::{Entry, LogId, Priority};
 use crate::policy::Recovery;
 use crate::settings::{Rules, Settings};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::log_event::instance_fields;
+use super::log_fields::instance_fields;
 use crate::log::{Entry, Log, LogId, Priority};
 use crate::signal::Pid;
 use crate::time::MonotonicTime;

@@ -3,11 +3,11 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use super::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 use crate::error::describe;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::Phase;
 use crate::signal::{Pid, Signal};
+use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 
 /// An instance's id and pid, shown as `instance 4 (pid 456)`.
 pub struct InstanceLabel(pub Option<u32>, pub Option<Pid>);

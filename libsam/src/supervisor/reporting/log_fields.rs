@@ -1,9 +1,9 @@
 //! The priority, the id and the journal fields of each log event. They are a stable interface,
 //! which docs/log.md describes.
 
-use super::{LogEvent, LogKind, WarnReason};
 use crate::log::{Entry, LogId, Priority};
 use crate::signal::{ExitStatus, Pid, Signal};
+use crate::supervisor::log_event::{LogEvent, LogKind, WarnReason};
 
 impl LogEvent {
     /// Returns the event as a log entry.

@@ -1,0 +1,64 @@
+//! The rule for quorum: an instance starts only with it, and is warned at once when it is lost.
+//!
+//! The instance is then killed after [`Machine::quorum_grace`], even if it sends heartbeats.
+
+use std::time::Duration;
+
+use super::health::Health;
+use super::{Effect, EventContext, Machine};
+use crate::cluster::mailbox::QuorumState;
+use crate::supervisor::log_event::{LogKind, WarnReason};
+use crate::time::MonotonicTime;
+
+/// The time between a loss of quorum and SIGKILL if there is no interval. If there is one, the
+/// interval is used.
+pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
+
+impl Machine {
+    /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is
+    /// no quorum.
+    pub(super) fn lacks_quorum(&self) -> bool {
+        self.rules.policy.quorum && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
+    }
+
+    pub(super) fn quorum_grace(&self) -> Duration {
+        self.rules.interval.unwrap_or(QUORUM_GRACE)
+    }
+
+    /// Warns the instance of the loss of quorum. [`Health::QuorumLost`] then leads to its kill.
+    pub(super) fn warn_for_quorum(&mut self, cx: &mut EventContext) {
+        self.update_warn_signal(cx.view);
+        self.watch
+            .warn(Health::QuorumLost { at: cx.now }, WarnReason::NoQuorum);
+
+        let kind = LogKind::QuorumWarning {
+            signal: self.warn_signal,
+            after: self.quorum_grace(),
+        };
+        self.log(kind, cx);
+        cx.effects.extend(self.warn_signal.map(Effect::Send));
+    }
+
+    /// Shortens the time for a core dump or the hang signal, so that they do not outlast quorum.
+    pub(super) fn shorten_grace_for_quorum(&mut self, now: MonotonicTime) {
+        let latest = now + self.quorum_grace();
+        if let Health::HangSignalSent { until } | Health::Dying { until } = &mut self.watch.health {
+            *until = latest.min(*until);
+        }
+    }
+
+    /// Lets a `sam_start` call that is waiting for quorum return.
+    pub(super) fn grant_start(&mut self, cx: &mut EventContext) {
+        let since = cx.view.since;
+        let is_already_granted = self.granted == since;
+        if is_already_granted {
+            return;
+        }
+        self.granted = since;
+
+        // Withdraw a warning for the loss of quorum now, because by the next check the instance may
+        // have started again.
+        self.catch_up(cx);
+        cx.effects.push(Effect::GrantStart(since));
+    }
+}
