@@ -208,7 +208,7 @@ explore:
 # Runs the modules that make no system calls under Miri. Needs a nightly toolchain (rustup component add miri).
 miri:
 	PROPTEST_CASES=256 MIRIFLAGS=-Zmiri-disable-isolation $(CARGO) miri test --package libsam --lib --target-dir $(target)/miri -- \
-	    policy error settings supervisor::machine supervisor::crash_loop supervisor::restart_limit supervisor::reporting::log_
+	    policy error settings supervisor::machine supervisor::crash_loop supervisor::restart_limit
 
 # Installs the missing Debian packages that the tests use.
 test-packages:

@@ -6,7 +6,10 @@
 mod clock;
 mod exit;
 mod job_control;
+mod leftovers;
+mod main_process;
 mod notifications;
+pub mod start;
 
 use std::os::fd::AsFd;
 use std::time::Duration;
@@ -18,22 +21,22 @@ use libsam::engine::signal::Signal;
 use nix::sys::prctl;
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
-use sam_run::hang_evidence::{Evidence, FailedCheck};
-use sam_run::options::Restart;
-use sam_run::protocol::{Notice, Request};
-use sam_run::state::{Effect, Event, Hold, Rules, State, Time};
 
 use self::clock::Clock;
 use self::exit::Stage;
+use self::main_process::MainProcess;
+use self::start::StartError;
+use crate::channel::protocol::{Notice, Request};
 use crate::channel::{AgentEnd, Closed};
+use crate::check::evidence::{Evidence, FailedCheck};
 use crate::check::{Check, Outcome};
+use crate::cli::options::Restart;
 use crate::log::Log;
-use crate::main_process::MainProcess;
-use crate::notify::NotifySocket;
-use crate::process;
-use crate::program::{self, StartError};
-use crate::service_manager::ServiceManager;
+use crate::notify::relay::ServiceManager;
+use crate::notify::socket::NotifySocket;
 use crate::setup::Setup;
+use crate::state::{Effect, Event, Hold, Rules, State, Time};
+use crate::sys::process;
 
 /// The pause before a message is sent again after the service manager's queue was full.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -68,7 +71,7 @@ struct Agent {
 pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static NotifySocket) -> ! {
     let _ = prctl::set_name(c"sam-agent");
 
-    // These come first, because they read environment variables that `program::start` removes.
+    // These come first, because they read environment variables that `start::start` removes.
     let mut log = setup.log();
     let service_manager = ServiceManager::from_environment();
 
@@ -109,7 +112,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
 fn start_program(setup: &'static Setup, notify: &'static NotifySocket) -> Result<Pid, StartError> {
     prctl::set_child_subreaper(true)
         .map_err(|error| StartError::cannot("become a subreaper", error))?;
-    let pid = program::start(setup, &notify.name)?;
+    let pid = start::start(setup, &notify.name)?;
 
     if setup.options.restart == Restart::Never {
         setup.sockets.release();

@@ -1,11 +1,14 @@
 //! The socket pair between the guard and the agent.
 
+pub mod protocol;
+
 use std::marker::PhantomData;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, send, socketpair};
-use sam_run::protocol::{Encode, Notice, Request};
+
+use self::protocol::{Encode, Notice, Request};
 
 /// One end of the channel, which sends messages of type `Out` and receives those of type `In`.
 #[derive(Debug)]

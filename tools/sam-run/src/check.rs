@@ -3,7 +3,9 @@
 //! Each check runs in a process of its own, so that it can never block the agent.
 
 mod command;
+pub mod evidence;
 mod http;
+pub mod http_response;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -15,15 +17,15 @@ use nix::fcntl::OFlag;
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{AccessFlags, ForkResult, Pid, access, pipe2};
-use sam_run::http::Url;
-use sam_run::options::{CheckTimes, Options};
-use sam_run::state::Time;
-use sam_run::values::{self, format_time};
 
-use crate::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
+use crate::cli::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
+use crate::cli::options::{CheckTimes, Options};
+use crate::cli::url::Url;
+use crate::cli::values::{self, format_time};
+use crate::inherited::signals::InheritedSignals;
 use crate::log::Log;
-use crate::signals::InheritedSignals;
-use crate::{process, sys};
+use crate::state::Time;
+use crate::sys::{self, process};
 
 /// The longest pause between checks until one has passed, so that a long `--check-every` does not
 /// miss the start.

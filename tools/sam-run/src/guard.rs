@@ -20,14 +20,15 @@ use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet, kill};
 use nix::sys::signalfd::{SignalFd, siginfo};
 use nix::unistd::{ForkResult, Pid, getpid, getppid};
-use sam_run::options::Restart;
-use sam_run::protocol::{Notice, Request};
-use sam_run::state::{Rules, State};
 
+use crate::agent;
+use crate::agent::start::StartError;
+use crate::channel::protocol::{Notice, Request};
 use crate::channel::{self, GuardEnd};
-use crate::program::StartError;
+use crate::cli::options::Restart;
 use crate::setup::Setup;
-use crate::{agent, process, sys};
+use crate::state::{Rules, State};
+use crate::sys::{self, process};
 
 /// The time that the program has to exit after the supervisor was killed. The next supervisor may
 /// be started at once, and needs the program's ports.

@@ -1,14 +1,108 @@
-//! The decisions of sam-run: what the options and notifications mean, and what follows from each
-//! event in the life of the program. Nothing here makes a system call.
+//! Supervises a program that does not use libsam, see sam-run(1).
+//!
+//! ```text
+//! supervisor ──▶ guard ──▶ agent ──▶ program
+//! ```
+//!
+//! The process that the user starts opens what all instances share, and then becomes the
+//! supervisor. Each instance is a [`guard`], whose child, the [`agent`], runs the program.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
-pub mod hang_evidence;
-pub mod http;
-pub mod message;
-pub mod name;
-pub mod options;
-pub mod protocol;
-pub mod state;
-pub mod usage_hints;
-pub mod values;
+mod agent;
+mod channel;
+pub mod check;
+pub mod cli;
+mod guard;
+mod inherited;
+mod listen;
+mod log;
+pub mod notify;
+mod setup;
+mod state;
+#[allow(unsafe_code)]
+mod sys;
+
+use std::convert::Infallible;
+use std::ffi::OsString;
+
+use clap::Parser;
+use libsam::engine::policy::{Policy, Recovery};
+use libsam::engine::settings::{Rules, Settings};
+use libsam::engine::{self, wrapper};
+
+use crate::cli::exit_code::FAILED;
+use crate::cli::options::{Options, Restart};
+use crate::cli::usage_hints::{StrayWord, find_stray_word, with_tip};
+use crate::setup::Setup;
+
+/// Runs sam-run. Returns an exit code only if no supervisor was started.
+///
+/// The calling process must have only one thread.
+pub fn start(arguments: &[OsString]) -> i32 {
+    let options = match Options::try_parse_from(arguments).map_err(with_tip) {
+        Ok(options) => options,
+        Err(error) => {
+            let _ = error.print();
+            return if error.use_stderr() { FAILED } else { 0 };
+        }
+    };
+
+    // `supervise` returns only if it fails.
+    let Err(error) = validate(&options, arguments).and_then(|()| supervise(options));
+    eprintln!("sam-run: {error}");
+    FAILED
+}
+
+fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
+    match find_stray_word(arguments, &options.command) {
+        Some(StrayWord::Error(text)) => return Err(text),
+        Some(StrayWord::Warning(text)) => eprintln!("sam-run: warning: {text}"),
+        None => {}
+    }
+
+    if cfg!(target_feature = "crt-static") && (options.quorum || options.cmap) {
+        return Err(
+            "--quorum and --cmap need the sam-run that is not static: this one cannot load \
+             corosync's client libraries"
+                .to_owned(),
+        );
+    }
+    options.validate()
+}
+
+/// Becomes the supervisor, and runs a guard in each instance.
+fn supervise(options: Options) -> Result<Infallible, String> {
+    let setup: &'static Setup = Box::leak(Box::new(Setup::open(options)?));
+    let options = &setup.options;
+
+    let recovery = match options.restart {
+        Restart::Always | Restart::OnFailure => Recovery::Restart,
+        Restart::Never => Recovery::Quit,
+    };
+    let rules = Rules {
+        policy: Policy {
+            recovery,
+            quorum: options.quorum,
+            cmap: options.cmap,
+        },
+        interval: options.interval(),
+        settings: Settings {
+            // The agent sends the user's warning signal to the program.
+            warn_signal: Some(wrapper::warning_signal()),
+            wrapper: Some(&setup.wrapper),
+            ..setup.settings
+        },
+    };
+
+    match sys::register(rules, &|| setup.remove_files()) {
+        Ok((session, instance)) => {
+            engine::log::log_panics();
+            guard::run(setup, session, instance)
+        }
+        Err(error) => {
+            setup.remove_files();
+            Err(format!("{error:?}"))
+        }
+    }
+}

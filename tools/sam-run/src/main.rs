@@ -1,119 +1,26 @@
-//! Supervises a program that does not use libsam, see sam-run(1).
-//!
-//! ```text
-//! supervisor ──▶ guard ──▶ agent ──▶ program
-//! ```
-//!
-//! The process that the user starts opens what all instances share, and then becomes the
-//! supervisor. Each instance is a [`guard`], whose child, the [`agent`], runs the program.
+//! The entry point. It bypasses the start-up code of the standard library, which would change what
+//! the program inherits: that code ignores SIGPIPE, and opens standard descriptors that are closed.
 
-#![no_main] // see sys/entry.rs
-#![deny(unsafe_code)]
+#![no_main]
 
-mod agent;
-mod channel;
-mod check;
-mod exit_code;
-mod first_start;
-mod guard;
-mod leftovers;
-mod log;
-mod main_process;
-mod notify;
-mod process;
-mod program;
-mod service_manager;
-mod setup;
-mod signals;
-mod socket_file;
-mod sockets;
-#[allow(unsafe_code)]
-mod sys;
-mod terminal;
-mod unix_listener;
+use std::ffi::{CStr, OsStr, c_char, c_int};
+use std::os::unix::ffi::OsStrExt;
 
-use std::convert::Infallible;
-use std::ffi::OsString;
-
-use clap::Parser;
 use libsam::engine::heap::Heap;
-use libsam::engine::policy::{Policy, Recovery};
-use libsam::engine::settings::{Rules, Settings};
-use libsam::engine::{self, wrapper};
-use sam_run::options::{Options, Restart};
-use sam_run::usage_hints::{StrayWord, find_stray_word, with_tip};
-
-use crate::exit_code::FAILED;
-use crate::setup::Setup;
 
 #[global_allocator]
 static HEAP: Heap = Heap::new();
 
-/// Runs sam-run. Returns an exit code only if no supervisor was started.
-fn start(arguments: &[OsString]) -> i32 {
-    let options = match Options::try_parse_from(arguments).map_err(with_tip) {
-        Ok(options) => options,
-        Err(error) => {
-            let _ = error.print();
-            return if error.use_stderr() { FAILED } else { 0 };
-        }
-    };
-
-    // `supervise` returns only if it fails.
-    let Err(error) = validate(&options, arguments).and_then(|()| supervise(options));
-    eprintln!("sam-run: {error}");
-    FAILED
-}
-
-fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
-    match find_stray_word(arguments, &options.command) {
-        Some(StrayWord::Error(text)) => return Err(text),
-        Some(StrayWord::Warning(text)) => eprintln!("sam-run: warning: {text}"),
-        None => {}
+/// # Safety
+/// `argv` points to `argc` C strings.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn main(argc: c_int, argv: *const *const c_char) -> c_int {
+    // Without that start-up code, `std::env::args` works only with glibc.
+    let mut arguments = Vec::new();
+    for index in 0..usize::try_from(argc).unwrap_or(0) {
+        // SAFETY: the index is below `argc`.
+        let argument = unsafe { CStr::from_ptr(*argv.add(index)) };
+        arguments.push(OsStr::from_bytes(argument.to_bytes()).to_owned());
     }
-
-    if cfg!(target_feature = "crt-static") && (options.quorum || options.cmap) {
-        return Err(
-            "--quorum and --cmap need the sam-run that is not static: this one cannot load \
-             corosync's client libraries"
-                .to_owned(),
-        );
-    }
-    options.validate()
-}
-
-/// Becomes the supervisor, and runs a guard in each instance.
-fn supervise(options: Options) -> Result<Infallible, String> {
-    let setup: &'static Setup = Box::leak(Box::new(Setup::open(options)?));
-    let options = &setup.options;
-
-    let recovery = match options.restart {
-        Restart::Always | Restart::OnFailure => Recovery::Restart,
-        Restart::Never => Recovery::Quit,
-    };
-    let rules = Rules {
-        policy: Policy {
-            recovery,
-            quorum: options.quorum,
-            cmap: options.cmap,
-        },
-        interval: options.interval(),
-        settings: Settings {
-            // The agent sends the user's warning signal to the program.
-            warn_signal: Some(wrapper::warning_signal()),
-            wrapper: Some(&setup.wrapper),
-            ..setup.settings
-        },
-    };
-
-    match sys::register(rules, &|| setup.remove_files()) {
-        Ok((session, instance)) => {
-            engine::log::log_panics();
-            guard::run(setup, session, instance)
-        }
-        Err(error) => {
-            setup.remove_files();
-            Err(format!("{error:?}"))
-        }
-    }
+    sam_run::start(&arguments)
 }

@@ -7,16 +7,16 @@ use libsam::engine::process::pidfd;
 use libsam::engine::settings::Settings;
 use libsam::engine::wrapper::Wrapper;
 use nix::unistd::{Pid, getpid};
-use sam_run::options::Options;
 
 use crate::check::Target;
-use crate::first_start::{self, FirstStart};
+use crate::cli::options::Options;
+use crate::inherited::descriptors::{self, FirstStart};
+use crate::inherited::signals::InheritedSignals;
+use crate::inherited::terminal::Terminal;
+use crate::listen::Sockets;
 use crate::log::Log;
-use crate::notify::NotifySocket;
-use crate::signals::InheritedSignals;
-use crate::sockets::Sockets;
-use crate::terminal::Terminal;
-use crate::{process, sys};
+use crate::notify::socket::NotifySocket;
+use crate::sys::{self, process};
 
 #[derive(Debug)]
 pub struct Setup {
@@ -41,7 +41,7 @@ impl Setup {
     /// # Errors
     /// A message for the user. No file is left behind.
     pub fn open(options: Options) -> Result<Setup, String> {
-        let standard = first_start::occupy_standard_descriptors()
+        let standard = descriptors::occupy_standard_descriptors()
             .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
         let signals = InheritedSignals::current()
             .map_err(|error| format!("cannot read the signal mask: {error}"))?;

@@ -31,9 +31,8 @@ use libsam::engine::wrapper::{Condition, ExitReport};
 use self::health::Health;
 use self::quit::{Probe, Quit};
 pub use self::rules::Rules;
-use self::silence::Warning;
-pub use self::silence::{Excuse, NEVER, Reason};
-use crate::message::Notification;
+use self::silence::{Excuse, Warning};
+use crate::notify::message::Notification;
 
 /// The time since the program was started. It stands still while the agent is suspended, and
 /// during a [`Hold`].

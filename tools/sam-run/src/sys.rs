@@ -1,10 +1,10 @@
 //! Safe wrappers around the system calls that neither the standard library nor nix makes safe.
 //!
-//! All `unsafe` code of sam-run is in this module. Much of it is sound only because **no process of
-//! sam-run ever starts a thread**.
+//! Apart from the entry point, all `unsafe` code of sam-run is in this module. Much of it is sound
+//! only because **no process of sam-run ever starts a thread**.
 
-mod entry;
-pub mod message;
+pub mod datagram;
+pub mod process;
 pub mod slot;
 
 use std::ffi::{CString, OsStr};

@@ -400,7 +400,10 @@ mod tests {
     /// The scripts for bash need no test, because they take the options from `--help`.
     #[test]
     fn completions_of_sam_status_and_sam_run_have_the_visible_options() {
-        for mut command in [Options::command(), sam_run::options::Options::command()] {
+        for mut command in [
+            Options::command(),
+            sam_run::cli::options::Options::command(),
+        ] {
             let visible = visible_options(&mut command);
             let tool = command.get_name();
 

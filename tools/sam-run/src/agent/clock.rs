@@ -3,9 +3,8 @@
 use std::os::fd::BorrowedFd;
 use std::time::{Duration, Instant};
 
-use sam_run::state::Time;
-
-use crate::process;
+use crate::state::Time;
+use crate::sys::process;
 
 /// The longest sleep while a timer is set. If a sleep overruns by more than this, the agent was
 /// suspended: by a signal, by the freezer of its control group, or with the whole machine.

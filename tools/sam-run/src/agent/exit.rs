@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
 use nix::unistd::Pid;
-use sam_run::protocol::Request;
-use sam_run::state::{Event, Time};
 
 use super::Agent;
+use super::leftovers::{self, Leftovers};
+use super::main_process::{self, MainProcess};
+use crate::channel::protocol::Request;
 use crate::check::Check;
-use crate::leftovers::{self, Leftovers};
-use crate::main_process::{self, MainProcess};
-use crate::{exit_code, process};
+use crate::cli::exit_code;
+use crate::state::{Event, Time};
+use crate::sys::process;
 
 /// The longest wait for a leftover process to turn into a daemon. daemon(3) needs about 100 µs
 /// from the exit of the parent to setsid(2).

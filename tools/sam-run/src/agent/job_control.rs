@@ -4,7 +4,8 @@
 use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
 use nix::unistd::{getpgid, getpgrp, getppid};
-use sam_run::state::Event;
+
+use crate::state::Event;
 
 use super::Agent;
 

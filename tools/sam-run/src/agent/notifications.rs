@@ -1,12 +1,12 @@
 //! The notifications of the program, see sd_notify(3).
 
 use nix::unistd::Pid;
-use sam_run::message::{Message, Notification};
-use sam_run::options::Restart;
-use sam_run::state::Event;
 
 use super::Agent;
-use crate::sys::message::Received;
+use crate::cli::options::Restart;
+use crate::notify::message::{Message, Notification};
+use crate::state::Event;
+use crate::sys::datagram::Received;
 
 /// The number of messages that are read before signals and timers get their turn.
 const MAX_BATCH: usize = 64;

@@ -15,9 +15,9 @@ use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, pipe2};
 
-use crate::exit_code::exec_failure_code;
-use crate::process;
-use crate::signals::InheritedSignals;
+use crate::cli::exit_code::exec_failure_code;
+use crate::inherited::signals::InheritedSignals;
+use crate::sys::process;
 
 /// Only this many bytes at the end of the output are kept.
 const TAIL_BYTES: usize = 4096;

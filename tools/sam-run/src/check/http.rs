@@ -6,7 +6,8 @@ use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use sam_run::http::{Url, is_success, read_status};
+use super::http_response::{is_success, read_status};
+use crate::cli::url::Url;
 
 /// The longest time for which the rest of the response is read after its status line.
 const DRAIN_TIME: Duration = Duration::from_millis(20);

@@ -7,7 +7,7 @@ use libsam::engine::wrapper::{ExitReport, SHUTDOWN_TIME};
 
 use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
-use crate::options::Restart;
+use crate::cli::options::Restart;
 
 /// The time from SIGTERM to SIGKILL for the processes that the program leaves behind.
 const CLEANUP_TIME: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::quit::Probe;
 use super::silence::{Excuse, Reason, Warning};
 use super::{Effect, Fault, Phase, State, Stopping, Time};
-use crate::message::Notification;
+use crate::notify::message::Notification;
 
 impl State {
     pub(super) fn on_notification(&mut self, now: Time, notification: Notification) {

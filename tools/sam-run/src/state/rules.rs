@@ -6,7 +6,7 @@ use libsam::engine::settings::Settings;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{SHUTDOWN_TIME, Wrapper};
 
-use crate::options::{DEFAULT_START_TIMEOUT, Options, Restart};
+use crate::cli::options::{DEFAULT_START_TIMEOUT, Options, Restart};
 
 #[derive(Debug, Clone, Hash)]
 pub struct Rules {

@@ -19,7 +19,7 @@ use clap::Parser;
 use libsam::engine::signal::Signal;
 
 use super::{Rules, State};
-use crate::options::Options;
+use crate::cli::options::Options;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -7,7 +7,7 @@ use libsam::engine::wrapper::Condition;
 
 use super::fixtures::{CRASH, ONE_DAY_MS, Program, TERM};
 use super::ms;
-use crate::message::Notification::{Extend, Interval, Stopping, Watchdog};
+use crate::notify::message::Notification::{Extend, Interval, Stopping, Watchdog};
 use crate::state::Effect::{Continue, Log, Send};
 use crate::state::Event;
 

@@ -4,9 +4,10 @@ use libsam::engine::process::ExitStatus;
 
 use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS, TERM};
 use super::ms;
-use crate::message::Notification::{Trigger, Watchdog};
+use crate::notify::message::Notification::{Trigger, Watchdog};
 use crate::state::Effect::{ExplainHowToStop, Heartbeat, Stop};
-use crate::state::{Event, Reason};
+use crate::state::Event;
+use crate::state::silence::Reason;
 
 #[test]
 fn clean_exit_is_not_final_by_default() {

@@ -8,8 +8,9 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport};
 
 use super::{ms, new_state};
-use crate::message::Notification;
-use crate::state::{Effect, Event, Reason, State};
+use crate::notify::message::Notification;
+use crate::state::silence::Reason;
+use crate::state::{Effect, Event, State};
 
 pub const SUCCESS: ExitStatus = ExitStatus::Exited(0);
 pub const CRASH: ExitStatus = ExitStatus::Killed {

@@ -5,7 +5,7 @@ use libsam::engine::wrapper::Condition;
 
 use super::fixtures::{DEFAULT_INTERVAL_MS, Program};
 use super::ms;
-use crate::message::Notification::{Extend, Ready, Stopping, Watchdog};
+use crate::notify::message::Notification::{Extend, Ready, Stopping, Watchdog};
 use crate::state::Effect::{Heartbeat, Log, Postpone, Send};
 use crate::state::health::NO_WATCHDOG;
 use crate::state::{Event, Hold};

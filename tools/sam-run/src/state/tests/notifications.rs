@@ -5,9 +5,10 @@ use libsam::engine::wrapper::Condition;
 
 use super::fixtures::{DEFAULT_INTERVAL_MS, Program, SHUTDOWN_MS};
 use super::ms;
-use crate::message::Notification::{Interval, Ready, Stopping, Watchdog};
+use crate::notify::message::Notification::{Interval, Ready, Stopping, Watchdog};
 use crate::state::Effect::{CheckAt, Heartbeat, Send, Start};
-use crate::state::{Event, Reason};
+use crate::state::Event;
+use crate::state::silence::Reason;
 
 #[test]
 fn supervision_of_first_instance_begins_with_ready() {

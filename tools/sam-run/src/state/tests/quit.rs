@@ -6,9 +6,10 @@ use libsam::engine::wrapper::Condition;
 
 use super::fixtures::{CRASH, DEFAULT_INTERVAL_MS, Program, QUIT, SHUTDOWN_MS, SUCCESS};
 use super::ms;
-use crate::message::Notification::{Stopping, Watchdog};
+use crate::notify::message::Notification::{Stopping, Watchdog};
 use crate::state::Effect::{CheckAt, Continue, ExplainHowToStop, Heartbeat, Send, Stop};
-use crate::state::{Event, NEVER, Reason};
+use crate::state::Event;
+use crate::state::silence::{NEVER, Reason};
 
 /// The time at which SIGQUIT arrives in the tests of the probe.
 const QUIT_MS: u64 = 5000;

@@ -14,7 +14,7 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
 use super::{ms, new_state};
-use crate::message::Notification;
+use crate::notify::message::Notification;
 use crate::state::{Effect, Event, Hold, State, Time};
 
 const SILENT_IS_KILLED: &str = "a program that falls silent is killed within a bounded time";

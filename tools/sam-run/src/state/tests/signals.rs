@@ -4,7 +4,7 @@ use libsam::engine::signal::Signal;
 
 use super::fixtures::{HUP, ONE_DAY_MS, Program, QUIT, TERM};
 use super::ms;
-use crate::message::Notification::{Ready, Stopping, Trigger};
+use crate::notify::message::Notification::{Ready, Stopping, Trigger};
 use crate::state::Effect::{Continue, Heartbeat, Send, Stop};
 use crate::state::Event;
 

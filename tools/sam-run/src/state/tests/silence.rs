@@ -2,9 +2,9 @@
 
 use super::fixtures::Program;
 use super::ms;
-use crate::message::Notification::{Ready, Watchdog};
+use crate::notify::message::Notification::{Ready, Watchdog};
 use crate::state::Effect::Heartbeat;
-use crate::state::Reason;
+use crate::state::silence::Reason;
 
 #[test]
 fn later_instance_is_excused_until_it_is_ready() {

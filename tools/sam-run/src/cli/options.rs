@@ -15,9 +15,9 @@ use libsam::engine::settings::values::{
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Wrapper;
 
-use crate::http::Url;
-use crate::name::name_of;
-use crate::values::{self, Listen, checked_by};
+use super::program_name::name_of;
+use super::url::Url;
+use super::values::{self, Listen, checked_by};
 
 /// The default of `--interval`. Few programs need to send WATCHDOG=1 more often than every 15 s.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);

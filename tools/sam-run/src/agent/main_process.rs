@@ -10,11 +10,11 @@ use libsam::engine::procfs;
 use libsam::engine::settings::Settings;
 use libsam::engine::signal::Signal;
 use nix::unistd::{Pid, getpid};
-use sam_run::options::NotifyAccess;
-use sam_run::state::Hold;
 
-use crate::process;
-use crate::sys::message::Sender;
+use crate::cli::options::NotifyAccess;
+use crate::state::Hold;
+use crate::sys::datagram::Sender;
+use crate::sys::process;
 
 pub struct MainProcess {
     handle: ProcessHandle,

@@ -1,5 +1,8 @@
 //! The sockets that every instance inherits from descriptor 3 on, see sd_listen_fds(3).
 
+pub mod socket_file;
+mod unix;
+
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::{env, io};
@@ -11,11 +14,10 @@ use nix::sys::socket::{
     sockopt,
 };
 use nix::unistd::getpid;
-use sam_run::values::{Address, Listen};
 
-use crate::socket_file;
+use self::unix::UnixListener;
+use crate::cli::values::{Address, Listen};
 use crate::sys::{self, slot::Slot};
-use crate::unix_listener::UnixListener;
 
 /// The first descriptor that is passed to the program (SD_LISTEN_FDS_START).
 const FIRST_FD: RawFd = 3;

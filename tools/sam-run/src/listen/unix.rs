@@ -16,7 +16,7 @@ use nix::sys::socket::{
     AddressFamily, Backlog, ControlMessage, MsgFlags, SockFlag, SockType, listen, sendmsg, socket,
 };
 
-use crate::socket_file::{self, SocketFile};
+use super::socket_file::{self, SocketFile};
 use crate::sys::{self, slot::Slot};
 
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl UnixListener {
 
     /// Returns the parked replacement. With `MSG_PEEK`, it also stays parked.
     fn unpark(&self, flags: MsgFlags) -> Option<Replacement> {
-        let message = sys::message::receive(&self.parking_receiver, 1, flags)?;
+        let message = sys::datagram::receive(&self.parking_receiver, 1, flags)?;
 
         let mut fds = message.fds.into_iter();
         let file = SocketFile::from_handle(self.path(), fds.next()?);

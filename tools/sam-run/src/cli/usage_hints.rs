@@ -112,7 +112,7 @@ mod tests {
     use clap::{CommandFactory, Parser};
 
     use super::*;
-    use crate::options::Options;
+    use crate::cli::options::Options;
 
     #[test]
     fn unknown_option_is_not_a_program_and_gets_a_tip() {

@@ -13,10 +13,10 @@ use libsam::engine::signal::Signal;
 use libsam::engine::{orphans, procfs};
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, getpgrp, getpid};
-use sam_run::state::Time;
 
 use crate::log::Log;
-use crate::process;
+use crate::state::Time;
+use crate::sys::process;
 
 /// The most processes that a log line names.
 const MAX_NAMED: usize = 5;

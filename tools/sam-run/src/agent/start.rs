@@ -9,12 +9,12 @@ use libsam::engine::settings::variable_names;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
-use sam_run::state::Rules;
 
-use crate::exit_code::{FAILED, exec_failure_code};
+use crate::cli::exit_code::{FAILED, exec_failure_code};
 use crate::log::Log;
 use crate::setup::Setup;
-use crate::{process, sys};
+use crate::state::Rules;
+use crate::sys::{self, process};
 
 /// The variables that a service manager sets for the process that it starts.
 const SERVICE_MANAGER_VARIABLES: [&str; 7] = [
