@@ -158,10 +158,10 @@ demo:
 	    -L'$(demo)' -lsam -Wl,-rpath,'$(abspath $(demo))'
 	@'$(demo)/demo' '$(demo)/counter'
 
-# Runs every behaviour test with both libraries, and prints the outcomes as a table. `make check` runs corosync's libsam
+# Runs every supervision test with both libraries, and prints the outcomes as a table. `make check` runs corosync's libsam
 # only where it differs.
 faults: test-packages stage
-	SAM_COMPARE=all SAM_TESTS=behaviour SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
+	SAM_COMPARE=all SAM_TESTS=supervision SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
 # Compares both libraries on random combinations of a daemon's habits. DROP_IN_SEED=n chooses other combinations.
 DROP_IN_COUNT ?= 2000
@@ -190,7 +190,7 @@ check: try-test-packages
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
-	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/sam_status tests/drop_in))
+	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/sam_status tests/diagnosis tests/drop_in))
 
 # Runs the Rust tests. TESTS holds arguments for cargo test.
 test: stage

@@ -4,17 +4,27 @@
 mod common;
 
 mod abi;
-mod behaviour;
 mod cluster;
 mod docs;
-mod operations;
+mod namespaces;
+mod reporting;
 mod robustness;
+mod sam_status;
 mod selftest;
+mod settings;
+mod supervision;
 
 use std::{env, process::ExitCode};
 
 fn main() -> ExitCode {
-    let mut modules = vec![behaviour::tests(), cluster::tests(), operations::tests()];
+    let mut modules = vec![
+        supervision::tests(),
+        cluster::tests(),
+        settings::tests(),
+        reporting::tests(),
+        namespaces::tests(),
+        sam_status::tests(),
+    ];
     modules.extend(abi::modules());
     modules.extend(docs::modules());
     modules.extend(robustness::modules());

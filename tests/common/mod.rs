@@ -5,6 +5,7 @@
 //! behind is killed when the test finishes.
 
 pub mod canary;
+pub mod chroot;
 mod compile;
 pub mod constants;
 pub mod daemon;
@@ -20,6 +21,7 @@ pub mod rows;
 pub mod runner;
 mod running;
 pub mod shell;
+pub mod supervised;
 pub mod tools;
 mod transcript;
 mod util;

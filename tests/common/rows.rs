@@ -1,4 +1,4 @@
-//! The rows of `tests/behaviour`. A row is a program and what it must do with each library.
+//! The rows of `tests/supervision`. A row is a program and what it must do with each library.
 //!
 //! ```text
 //! row("a crash leads to a restart")
@@ -56,7 +56,7 @@ enum Corosync {
     Unchecked,
 }
 
-/// A test case of `tests/behaviour`.
+/// A test case of `tests/supervision`.
 #[derive(Clone)]
 pub struct Row {
     pub name: String,

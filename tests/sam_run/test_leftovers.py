@@ -1,48 +1,80 @@
-"""No process of the program outlives its supervision."""
+"""The processes that the program leaves behind get SIGTERM and a moment before they are killed."""
 
 import os
-import signal
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
-from harness.basics import capture, require, sh
+from harness.basics import read, sh, wait_for
 from harness.paths import SAM_RUN
-from harness.processes import children, send, wait_for_end
-from harness.run import (
-    AGENT,
-    GUARD,
-    SLEEP,
-    SUPERVISOR,
-    Run,
-    public_copy,
-    run_as,
-    sam_run_in_pid_namespace,
-    trapping,
-)
-from harness.servers import AS_USER, NOBODY
+from harness.processes import children, is_alive, wait_for_end
+from harness.run import IDLE, SLEEP, Run, public_copy, run_as
+from harness.servers import NOBODY
+
+SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 
 
-@pytest.mark.parametrize("killed", [GUARD, AGENT])
-def test_end_of_the_guard_or_of_the_agent_is_the_end_of_the_program(killed: int) -> None:
-    run = Run("", [*AS_USER, *sh("setsid sleep 1000 & sleep 1000")])
-    first = run.processes(sleeping=2)
-    assert len(first) <= 5, first
-    os.kill(run.chain()[killed], SIGKILL)
-    run.logged("restarted as instance 2")
-    wait_for_end(*first)
+@pytest.mark.parametrize("prefix", ["", "setsid"])
+def test_server_under_a_shell_saves_its_data_at_a_stop(prefix: str) -> None:
+    run = Run("", sh(f'{prefix} sh -c "$1"; echo over', SERVER))
+    run.says("ready")
+    assert run.end_by(SIGTERM) == -SIGTERM
+    run.says("saved")
+    run.logged("sent SIGTERM to what the program left behind: sh (pid ")
 
 
-@pytest.mark.parametrize("command", [
-    [*SLEEP],
-    ["setsid", "--wait", *SLEEP],
-    [*AS_USER, "env", "--ignore-signal=TERM", "--ignore-signal=HUP", *SLEEP],
-])
-def test_program_ends_with_its_supervisor(command: list[str]) -> None:
-    for killed in [[SUPERVISOR], [SUPERVISOR, GUARD], [SUPERVISOR, AGENT]]:
-        run = Run("", command)
-        everyone, chain = run.processes(sleeping=1), run.chain()
-        send(SIGKILL, [chain[index] for index in killed])
-        wait_for_end(*everyone)
+def test_stopped_leftover_is_continued_so_that_it_can_save_its_data() -> None:
+    run = Run("", sh('sh -c "echo \\$\\$; $1" & wait', SERVER))
+    server = int(run.line())
+    run.says("ready")
+    os.kill(server, SIGSTOP)
+    run.end_by(SIGTERM)
+    run.says("saved")
+
+
+def test_filter_writes_the_last_lines_of_the_program() -> None:
+    # The filter is still busy when the program exits, and SIGTERM would kill it.
+    script = "exec > >(while read -r line; do sleep 0.1; echo $line; done >log); trap 'echo reason; exit 1' TERM; echo >&2 up"
+    run = Run("", ["bash", "-c", f"{script}; while :; do sleep 0.05; done"])
+    wait_for("its trap", lambda: "up" in run.log().splitlines())
+    assert run.end_by(SIGTERM) == 1
+    assert read("log") == "reason\n"
+
+
+def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:
+    run = Run("--restart never", sh('true | sh -c "$1" & wait', f"trap 'exit' TERM; {IDLE}"))
+    run.says("ready")
+    os.kill(run.program(), SIGKILL)
+    run.ends(-SIGKILL, "sent SIGTERM to what the program left behind: sh (pid ")
+
+
+def test_leftover_that_ignores_sigterm_is_killed_and_the_wait_is_not_silence() -> None:
+    script = "trap '' TERM; sleep 1000 & echo $!; wait"
+    run = Run("--check true -i 900ms", sh(script))
+    leftover = int(run.line())
+    run.shown(state="running")
+    os.kill(run.program(), SIGKILL)
+    run.logged(f"has not exited in time: sleep (pid {leftover})", "died of SIGKILL and is restarted")
+    assert not is_alive(leftover)
+
+
+def test_start_command_that_daemonizes_a_server_of_another_name_is_explained() -> None:
+    run = Run("", sh("setsid sleep 1000 & until [ $(cat /proc/$!/comm) = sleep ]; do :; done"))
+    run.logged("left behind: sleep (pid ", "stay in the foreground")
+
+
+@pytest.mark.parametrize("options", ["", "--watchdog -i 1s --warn-signal none"])
+def test_orphan_that_does_not_descend_from_the_program_survives_a_restart(options: str) -> None:
+    # A job from before `exec sam-run` leaves an orphan, which the supervisor adopts.
+    job = "(until [ -e started ]; do sleep 0.05; done; sleep 1000 & echo $!) &"
+    run = Run(options, sh("touch started; exec sleep 1000"), sam_run=sh(f'{job} exec "$@"', SAM_RUN))
+    stranger = int(run.line())
+    wait_for("the adoption", lambda: stranger in children(run.pid))
+
+    instance = wait_for("a program", lambda: (status := run.status())["pid"] and status)
+    if not options:
+        os.kill(instance["pid"], SIGKILL)
+    run.logged(f"restarted as instance {instance['instance'] + 1}")
+    assert is_alive(stranger)
 
 
 def test_children_of_the_program_end_with_it_before_the_guard_acts() -> None:
@@ -53,37 +85,8 @@ def test_children_of_the_program_end_with_it_before_the_guard_acts() -> None:
     wait_for_end(*others)
 
 
-def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:
-    path = public_copy("sleep")
-    require(capture("env", "setcap", "cap_net_raw+ep", path).returncode == 0, "setcap cannot give a capability")
-    test_program_ends_with_its_supervisor([*NOBODY, path, "1000"])
-
-
 def test_leftover_that_cannot_be_killed_delays_no_restart_for_ever() -> None:
     # Becomes root's altogether: a process that only runs with root's rights may be signalled by its user.
     script = '"$1" --reuid=0 --regid=0 --clear-groups sleep 1000 & while kill -0 $!; do sleep 0.05; done; exit 4'
     run = run_as(NOBODY, "", sh(script, public_copy("setpriv", 0o4755)))
     run.logged("could not kill pid ", "restarted as instance 3")
-
-
-def test_supervisor_below_a_supervisor_ends_with_all_that_it_runs() -> None:
-    run = Run("", [SAM_RUN, "--", *sh("setsid sleep 1000 & sleep 1000")])
-    for sign in [SIGKILL, SIGTERM]:
-        everyone = run.processes(sleeping=2)
-        assert len([pid for pid in everyone if children(pid)]) <= 6, everyone
-        # The guard, the agent, and then the supervisor below.
-        os.kill(everyone[2] if sign == SIGKILL else run.pid, sign)
-        wait_for_end(*everyone)
-    run.ends(-SIGTERM)
-
-
-@pytest.mark.parametrize("options", ["", "--check true"])
-def test_process_1_reaps_orphans_passes_signals_on_and_ends_with_the_code_of_the_program(options: str) -> None:
-    init = sam_run_in_pid_namespace("--fork", "--mount-proc")
-    # The program is ready when 20 orphans have ended and no zombie is left.
-    script = ("trap 'exit 9' TERM; for i in $(seq 20); do (sleep 0.1 &); done | cat; "
-              "while grep -qs '^State:.Z' /proc/[0-9]*/status; do [ $((round += 1)) -le 20 ] || exit; sleep 0.05; done")
-    run = trapping(script, options, sam_run=init)
-    os.kill(children(run.pid)[0], SIGTERM)
-    run.ends(9)
-    Run(f"{options} --restart=never", sh("kill -SEGV $$"), sam_run=init).ends(128 + signal.SIGSEGV)

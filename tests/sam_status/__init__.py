@@ -1,1 +1,1 @@
-"""Tests of sam-status. Those that need C programs are in tests/operations/status.rs."""
+"""Tests of sam-status. The Rust files beside these have those that need C programs."""

@@ -6,8 +6,8 @@ use std::{fs, thread};
 
 use nix::sys::signal::Signal::SIGUSR1;
 
-use super::programs::{ONE_HANG_EVENTS, supervised};
 use crate::common::host::{Ability, require};
+use crate::common::supervised::{ONE_HANG_EVENTS, supervised};
 use crate::common::tools::{Scratch, command_of};
 use crate::common::{
     Outcome, Process, Program, Running, Status::Exit, TEST_TIMEOUT, signal, wait_until,

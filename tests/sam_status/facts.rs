@@ -1,18 +1,14 @@
 //! The facts that sam-status shows about a program. Its unit tests cover the output formats.
 
-pub mod command_line;
-pub mod query;
-pub mod search;
-
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use nix::sys::signal::Signal::{SIGSTOP, SIGTERM};
 use serde_json::{Value, json};
 
-use self::query::{HEALTHY, UNHEALTHY, list, wait_for_entry, wait_for_members, wait_for_state};
-use super::programs::supervised;
+use super::query::{HEALTHY, UNHEALTHY, list, wait_for_entry, wait_for_members, wait_for_state};
 use crate::common::host::{Ability, require, unshare};
+use crate::common::supervised::supervised;
 use crate::common::tools::{Scratch, command_of, copy_program, example};
 use crate::common::{Built, Process, Program, Running, Status::Exit, TEST_TIMEOUT, build};
 use crate::common::{eventually, prefix, signal, unique_name, wait_until};

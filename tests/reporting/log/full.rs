@@ -10,10 +10,10 @@ use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::pipe2;
 
 use super::{accept, records};
+use crate::common::chroot::{chrooted, path_in, syslog_in};
+use crate::common::supervised::crash_loop;
 use crate::common::{Program, Running, TEST_TIMEOUT, lines_until, signal};
 use crate::common::{log::event_of, tools::Scratch};
-use crate::operations::chroot::{chrooted, path_in, syslog_in};
-use crate::operations::programs::crash_loop;
 
 /// Enough restarts to log more lines than the kernel buffers.
 const RESTARTS: usize = 300;

@@ -5,9 +5,9 @@ use std::os::unix::process::ExitStatusExt;
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV};
 
-use super::programs::supervised;
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::host::{Ability, require, unshare};
+use crate::common::supervised::supervised;
 use crate::common::{Program, tools::Scratch};
 
 pub fn supervisor_exits_like_its_last_instance_at_the_restart_limit() {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::programs::supervised;
 use crate::common::Outcome;
 use crate::common::Status::Exit;
+use crate::common::supervised::supervised;
 
 /// Fails unless the log announces exactly these restart delays.
 #[track_caller]

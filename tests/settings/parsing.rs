@@ -5,10 +5,10 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::chroot::{chrooted, syslog_in};
-use super::programs::{CALL_FAILED, supervised};
+use crate::common::chroot::{chrooted, syslog_in};
 use crate::common::constants::{CS_ERR_INVALID_PARAM, CS_OK};
 use crate::common::host::{Ability, NOBODY, require};
+use crate::common::supervised::{CALL_FAILED, supervised};
 use crate::common::tools::{Scratch, copy_program, flags, output_of};
 use crate::common::{Outcome, Status::Exit, prefix};
 

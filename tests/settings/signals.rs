@@ -5,11 +5,11 @@ use std::process;
 
 use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGTERM, SIGUSR1};
 
-use super::programs::supervised;
-use super::status::query::{UNHEALTHY, wait_for_state};
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::host::{Ability, require};
+use crate::common::supervised::supervised;
 use crate::common::{Program, Running, TEST_TIMEOUT, signal};
+use crate::sam_status::query::{UNHEALTHY, wait_for_state};
 
 /// Starts a program with SIGINT and SIGQUIT ignored, as a shell script starts a background job.
 const IN_BACKGROUND: [&str; 4] = ["sh", "-c", r#"trap "" INT QUIT; exec "$@""#, "sh"];

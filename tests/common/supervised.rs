@@ -1,4 +1,4 @@
-//! The programs that the tests of this directory supervise.
+//! Ready-made programs for the tests of settings, reporting and sam-status.
 
 use crate::common::{Built, Program, has_corosync_libsam};
 

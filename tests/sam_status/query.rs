@@ -4,8 +4,8 @@ use std::{path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 
+use crate::common::supervised::supervised;
 use crate::common::{Running, eventually, prefix};
-use crate::operations::programs::supervised;
 
 // The exit codes of sam-status.
 pub const HEALTHY: i32 = 0;

@@ -17,9 +17,9 @@ use super::query::{
     start_idle, wait_for_members, wait_for_state,
 };
 use crate::common::host::{Ability, NOBODY, PID_NAMESPACE, as_nobody, require, unshare};
+use crate::common::supervised::supervised;
 use crate::common::tools::{Scratch, command_of, copy_program};
 use crate::common::{Process, Program, Running, lock, signal, unique_name, wait_until};
-use crate::operations::programs::supervised;
 
 const STATUS_PAGE_SIZE: usize = 4096;
 

@@ -6,8 +6,8 @@ use nix::sys::signal::Signal::{
     SIGABRT, SIGHUP, SIGKILL, SIGSEGV, SIGSTOP, SIGTERM, SIGUSR1, SIGUSR2,
 };
 
-use super::programs::{crash_loop, supervised};
 use crate::common::Status::{Exit, KilledBy};
+use crate::common::supervised::{crash_loop, supervised};
 use crate::common::tools::{Scratch, command_of, output_of};
 use crate::common::{Program, Running, TEST_TIMEOUT, daemon::Daemon, log::event_of, signal};
 

@@ -11,8 +11,8 @@ use libc::{LOG_DAEMON, LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING};
 use nix::sys::{signal::Signal::SIGKILL, stat::fstat};
 use nix::{fcntl::OFlag, unistd::pipe2};
 
-use super::chroot::{chrooted, journal_in, path_in, syslog_in};
-use super::programs::{CALL_FAILED, supervised};
+use crate::common::chroot::{chrooted, journal_in, path_in, syslog_in};
+use crate::common::supervised::{CALL_FAILED, supervised};
 use crate::common::{Process, Program, Status::Exit, TEST_TIMEOUT, eventually, signal};
 use crate::common::{daemon::Daemon, log::event_of, tools::Scratch};
 

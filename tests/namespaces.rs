@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use nix::sys::signal::Signal::SIGTERM;
 
-use super::chroot::chrooted;
-use super::programs::{CALL_FAILED, ONE_HANG_EVENTS, supervised};
+use crate::common::chroot::chrooted;
 use crate::common::constants::{CS_ERR_NOT_SUPPORTED, QUORUM, RESTART};
 use crate::common::host::{Ability, CONTAINER, PID_NAMESPACE, require, unshare};
+use crate::common::supervised::{CALL_FAILED, ONE_HANG_EVENTS, supervised};
 use crate::common::{
     Process, Program, Status::Exit, TEST_TIMEOUT, signal, tools::Scratch, wait_until,
 };
@@ -20,7 +20,7 @@ fn as_process_1(program: Program) -> Program {
 
 /// Process 1 cannot kill itself with a signal, so the supervisor exits with the status that a
 /// shell would report.
-pub fn process_1_exits_with_the_status_of_its_last_instance() {
+fn process_1_exits_with_the_status_of_its_last_instance() {
     let cases = [
         ("exit 3", 3),
         ("exit 0", 0),
@@ -37,7 +37,7 @@ pub fn process_1_exits_with_the_status_of_its_last_instance() {
     }
 }
 
-pub fn sigterm_to_process_1_stops_the_container() {
+fn sigterm_to_process_1_stops_the_container() {
     // The instance exits with 4 once it has received SIGTERM, which sets the event R.
     let container = as_process_1(supervised(0, &["await R; exit 4"])).start();
     container.wait_for_instance(1);
@@ -54,7 +54,7 @@ pub fn sigterm_to_process_1_stops_the_container() {
     outcome.expect(Exit(4), &["instance 1"]);
 }
 
-pub fn process_1_reaps_orphans() {
+fn process_1_reaps_orphans() {
     // `children 1` returns only once the supervisor has reaped the orphaned grandchild.
     let script = "initialize 0 quit; register; start; fork fork sleep 100; wait; children 1; stop";
     let program = Program::steps(&[script]).envs(&[("SAM_LOG", "off")]);
@@ -63,7 +63,7 @@ pub fn process_1_reaps_orphans() {
 }
 
 /// The container has neither /dev/log nor /proc.
-pub fn process_1_restarts_without_proc_in_a_read_only_root() {
+fn process_1_restarts_without_proc_in_a_read_only_root() {
     const ENTER_READ_ONLY: &str =
         r#"mount --bind "$0" "$0" && mount -o remount,ro,bind "$0" && exec chroot "$0" "$@""#;
     require(&[Ability::Container, Ability::Chroot]);
@@ -97,7 +97,7 @@ pub fn process_1_restarts_without_proc_in_a_read_only_root() {
 
 /// Without /proc the supervisor cannot list its children, and it must not mistake its log writer
 /// for a daemon that the instance has forked.
-pub fn exit_with_0_after_a_fork_is_restarted_without_proc() {
+fn exit_with_0_after_a_fork_is_restarted_without_proc() {
     const HIDE_PROC: &str = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
     require(&[Ability::Container]);
     let mut without_proc = unshare("--mount");
@@ -115,7 +115,7 @@ pub fn exit_with_0_after_a_fork_is_restarted_without_proc() {
 
 /// After `unshare --pid --fork`, the program's pids name unrelated processes in /proc, such as
 /// kernel threads, which have no memory.
-pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
+fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     require(&[Ability::PidNamespace]);
     let program = supervised(1000, &["hang", "stop"]).wrapped_by(&unshare(PID_NAMESPACE));
 
@@ -127,7 +127,7 @@ pub fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     assert_eq!(outcome.log_events(), expected, "{outcome}");
 }
 
-pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
+fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
     // The first call that forks is refused. With a quorum policy, that is sam_initialize.
     let cases = [
         ("time", RESTART, "sam_register"),
@@ -144,7 +144,7 @@ pub fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() 
     }
 }
 
-pub fn program_in_a_time_namespace_is_supervised_as_usual() {
+fn program_in_a_time_namespace_is_supervised_as_usual() {
     require(&[Ability::TimeNamespace]);
     let shifted_clock = unshare("--time --fork --kill-child --monotonic 100000");
     // The instance waits for its warning, and then sends heartbeats for three intervals.
@@ -160,7 +160,7 @@ fn oom_score_adj(pid: impl Display) -> String {
     Process::of(pid).read("oom_score_adj").trim().to_owned()
 }
 
-pub fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen() {
+fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen() {
     const SET_SCORE: &str = r#"echo "$0" >/proc/self/oom_score_adj; exec "$@""#;
     require(&[Ability::OomScore]);
 
@@ -184,3 +184,16 @@ pub fn supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen(
         running.expect_instances(2);
     }
 }
+
+crate::common::runner::tests![
+    threads: Some(4), // the tests sleep most of the time
+    process_1_exits_with_the_status_of_its_last_instance,
+    sigterm_to_process_1_stops_the_container,
+    process_1_reaps_orphans,
+    process_1_restarts_without_proc_in_a_read_only_root,
+    exit_with_0_after_a_fork_is_restarted_without_proc,
+    hang_is_noticed_where_proc_shows_another_pid_namespace,
+    program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason,
+    program_in_a_time_namespace_is_supervised_as_usual,
+    supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen,
+];

@@ -1,0 +1,1 @@
+"""The diagnosis of a hang. `make check` runs these tests."""

@@ -1,0 +1,73 @@
+"""No process of the program outlives its supervision."""
+
+import os
+import signal
+from signal import SIGKILL, SIGTERM
+
+import pytest
+from harness.basics import capture, require, sh
+from harness.paths import SAM_RUN
+from harness.processes import children, send, wait_for_end
+from harness.run import (
+    AGENT,
+    GUARD,
+    SLEEP,
+    SUPERVISOR,
+    Run,
+    public_copy,
+    sam_run_in_pid_namespace,
+    trapping,
+)
+from harness.servers import AS_USER, NOBODY
+
+
+@pytest.mark.parametrize("killed", [GUARD, AGENT])
+def test_end_of_the_guard_or_of_the_agent_is_the_end_of_the_program(killed: int) -> None:
+    run = Run("", [*AS_USER, *sh("setsid sleep 1000 & sleep 1000")])
+    first = run.processes(sleeping=2)
+    assert len(first) <= 5, first
+    os.kill(run.chain()[killed], SIGKILL)
+    run.logged("restarted as instance 2")
+    wait_for_end(*first)
+
+
+@pytest.mark.parametrize("command", [
+    [*SLEEP],
+    ["setsid", "--wait", *SLEEP],
+    [*AS_USER, "env", "--ignore-signal=TERM", "--ignore-signal=HUP", *SLEEP],
+])
+def test_program_ends_with_its_supervisor(command: list[str]) -> None:
+    for killed in [[SUPERVISOR], [SUPERVISOR, GUARD], [SUPERVISOR, AGENT]]:
+        run = Run("", command)
+        everyone, chain = run.processes(sleeping=1), run.chain()
+        send(SIGKILL, [chain[index] for index in killed])
+        wait_for_end(*everyone)
+
+
+def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:
+    path = public_copy("sleep")
+    require(capture("env", "setcap", "cap_net_raw+ep", path).returncode == 0, "setcap cannot give a capability")
+    test_program_ends_with_its_supervisor([*NOBODY, path, "1000"])
+
+
+def test_supervisor_below_a_supervisor_ends_with_all_that_it_runs() -> None:
+    run = Run("", [SAM_RUN, "--", *sh("setsid sleep 1000 & sleep 1000")])
+    for sign in [SIGKILL, SIGTERM]:
+        everyone = run.processes(sleeping=2)
+        assert len([pid for pid in everyone if children(pid)]) <= 6, everyone
+        # The guard, the agent, and then the supervisor below.
+        os.kill(everyone[2] if sign == SIGKILL else run.pid, sign)
+        wait_for_end(*everyone)
+    run.ends(-SIGTERM)
+
+
+@pytest.mark.parametrize("options", ["", "--check true"])
+def test_process_1_reaps_orphans_passes_signals_on_and_ends_with_the_code_of_the_program(options: str) -> None:
+    init = sam_run_in_pid_namespace("--fork", "--mount-proc")
+    # The program is ready when 20 orphans have ended and no zombie is left.
+    script = ("trap 'exit 9' TERM; for i in $(seq 20); do (sleep 0.1 &); done | cat; "
+              "while grep -qs '^State:.Z' /proc/[0-9]*/status; do [ $((round += 1)) -le 20 ] || exit; sleep 0.05; done")
+    run = trapping(script, options, sam_run=init)
+    os.kill(children(run.pid)[0], SIGTERM)
+    run.ends(9)
+    Run(f"{options} --restart=never", sh("kill -SEGV $$"), sam_run=init).ends(128 + signal.SIGSEGV)
