@@ -13,8 +13,9 @@ use nix::unistd::Uid;
 use crate::{metrics, user};
 
 const AFTER_HELP: &str = "\
-To restart a program:   kill $(sam-status --pid PROGRAM)
+To restart a program:   kill -KILL $(sam-status --pid PROGRAM)
 To stop it permanently: kill $(sam-status --supervisor PROGRAM)
+Do not use SIGTERM for a restart: a program that shuts down cleanly stays down.
 
 Exit status:
   0  all listed programs are healthy
