@@ -403,3 +403,30 @@ pub fn threads_that_stay_in_the_supervisor_are_reported_once() {
     assert_eq!(outcome.logged("threads").len(), 1, "{outcome}");
     assert!(outcome.text().contains("1 thread "), "{outcome}");
 }
+
+pub fn threads_that_a_fork_handler_stops_are_not_reported() {
+    for (setup, expected) in [
+        // The handler joins the only other thread, as that of OpenBLAS does.
+        ("thread sleep; next_fork { cancel_other }", None),
+        // The handler starts a new thread in its place.
+        (
+            "thread sleep; next_fork { cancel_other; thread sleep }",
+            None,
+        ),
+        // The handler stops one of three threads.
+        (
+            "repeat 3 thread sleep; next_fork { cancel_other }",
+            Some("2 threads were"),
+        ),
+    ] {
+        let program = Program::steps(&[&format!("initialize 0; {setup}; register")]);
+
+        let outcome = program.expect_instances(1);
+
+        let lines = outcome.logged("threads");
+        match expected {
+            Some(text) => assert!(lines.len() == 1 && lines[0].contains(text), "{outcome}"),
+            None => assert!(lines.is_empty(), "{outcome}"),
+        }
+    }
+}

@@ -18,6 +18,7 @@ crate::common::runner::tests![
     log::log_is_not_written_to_a_file_that_reuses_descriptor_2,
     log::supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed,
     log::threads_that_stay_in_the_supervisor_are_reported_once,
+    log::threads_that_a_fork_handler_stops_are_not_reported,
     log::full::full_syslog_socket_does_not_delay_supervisor,
     log::full::full_syslog_stream_does_not_delay_supervisor,
     log::full::full_stderr_does_not_delay_supervisor,

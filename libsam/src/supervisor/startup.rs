@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::log::{self, LogId, Priority};
 use crate::settings::Rules;
 use crate::signal::{ExitStatus, Pid, Signal};
-use crate::sys::{priority, proc, process};
+use crate::sys::{priority, proc, process, thread};
 
 /// The caller of `sam_register`.
 pub struct Caller<'a> {
@@ -42,8 +42,7 @@ pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
     let supervisor = result.as_mut().map_err(|error| *error)?;
     upgrade::remove_middle_supervisor();
 
-    // Count before the fork, because a thread may exit as soon as the instance runs.
-    let threads = proc::threads().len();
+    let threads_before_fork = proc::threads();
 
     // An instance with the same real-time priority could keep the supervisor from ever running
     // again.
@@ -66,8 +65,10 @@ pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
     (caller.become_supervisor)();
 
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        log_start(supervisor, first, threads, warnings);
-        let is_only_thread = threads == 1;
+        log_start(supervisor, first, &threads_before_fork, warnings);
+
+        // A fork handler may have started a thread, or may start one again after a later fork.
+        let is_only_thread = threads_before_fork.len() == 1 && thread::is_single_threaded();
         supervisor.run(first, is_only_thread)
     }));
     outcome.or_else(|panic| handle_panic(supervisor, &*panic))
@@ -86,23 +87,40 @@ fn undo(supervisor: &mut Supervisor) {
 }
 
 /// Logs the start of supervision, any threads that the instances lack, and the `warnings` about
-/// the supervisor's priority. `threads` includes the calling thread.
+/// the supervisor's priority.
 // If inlined, this frame would stay on the stack, whose pages each fork copies.
 #[inline(never)]
 fn log_start(
     supervisor: &mut Supervisor,
     first: Pid,
-    threads: usize,
+    threads_before_fork: &[Pid],
     warnings: [Option<Warning>; 2],
 ) {
     let reporter = &mut supervisor.reporter;
     reporter.log_start(&supervisor.machine.rules, first);
-    if threads > 1 {
-        reporter.log.write(&notices::threads_left(threads - 1));
+
+    let threads_left = count_threads_left(threads_before_fork);
+    if threads_left > 0 {
+        reporter.log.write(&notices::threads_left(threads_left));
     }
     for warning in warnings.into_iter().flatten() {
         reporter.log.write(&warning.entry());
     }
+}
+
+/// Returns how many of the threads from before the first fork still run beside the calling one.
+///
+/// A library that stops its threads in a fork handler, as OpenBLAS does, is prepared for the fork.
+/// Those threads do not count, and neither do any that it starts in their place.
+fn count_threads_left(threads_before_fork: &[Pid]) -> usize {
+    if threads_before_fork.len() <= 1 {
+        return 0;
+    }
+
+    let running = threads_before_fork
+        .iter()
+        .filter(|&&thread| proc::is_running_thread(thread));
+    running.count().saturating_sub(1)
 }
 
 /// Kills the program after a panic in the supervisor, and makes the supervisor abort. An error is

@@ -45,7 +45,13 @@ pub fn read(process: Pid, name: &str) -> String {
         return String::new();
     }
 
-    let text = fs::read(format!("/proc/{process}/{name}")).unwrap_or_default();
+    read_text(&format!("/proc/{process}/{name}"))
+}
+
+/// Returns the contents of a file, or an empty string if it cannot be read. The name of a process
+/// need not be UTF-8.
+fn read_text(path: &str) -> String {
+    let text = fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&text).into_owned()
 }
 
@@ -255,7 +261,16 @@ fn children_of_thread(thread: Pid) -> Vec<Pid> {
     heap::gather(pids.map(Pid::from_raw))
 }
 
+/// Returns `true` if `thread`, one of [`threads`], has not begun to exit. /proc still lists a thread
+/// for a moment after pthread_join(3) has returned.
+pub fn is_running_thread(thread: Pid) -> bool {
+    let stat = read_text(&format!("/proc/self/task/{thread}/stat"));
+    stat_field(&stat, STAT_FLAGS).is_some_and(|flags| flags & EXITING == 0)
+}
+
 /// Returns the ids of all threads of this process. If memory is short, some are missing.
+///
+/// The ids are valid only in /proc, unless it [shows our pids](shows_our_pids).
 pub fn threads() -> Vec<Pid> {
     heap::gather(
         numeric_entries(c"/proc/self/task")
@@ -481,6 +496,21 @@ mod tests {
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!(ChildInfo::of(pid), None);
+    }
+
+    #[test]
+    fn joined_thread_is_not_running_even_if_it_is_still_listed() {
+        let own_id = || {
+            let link = fs::read_link("/proc/thread-self").unwrap();
+            Pid::from_raw(link.file_name().unwrap().to_str().unwrap().parse().unwrap())
+        };
+        assert!(is_running_thread(own_id()));
+
+        for _ in 0..200 {
+            let joined = std::thread::spawn(own_id).join().unwrap();
+
+            assert!(!is_running_thread(joined));
+        }
     }
 
     #[test]
