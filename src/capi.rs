@@ -11,7 +11,7 @@ mod log;
 
 use core::ffi::{c_int, c_uint, c_void};
 
-use self::corotypes::cs_error_t::{self, *};
+use self::corotypes::cs_error_t;
 use self::guard::{guarded, guarded_cancellable};
 use libsam::engine::error::Error;
 use libsam::engine::ffi::{HealthCheck, InBuf, OutBuf};
@@ -390,43 +390,4 @@ pub unsafe extern "C-unwind" fn sam_data_store(data: *const c_void, size: usize)
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn sam_mark_failed() -> cs_error_t {
     guarded(|| session::get()?.mark_failed())
-}
-
-impl From<Error> for cs_error_t {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::WrongState | Error::Unreachable => CS_ERR_BAD_HANDLE,
-            Error::InvalidArgument => CS_ERR_INVALID_PARAM,
-            Error::TooBig => CS_ERR_TOO_BIG,
-            Error::NoMemory => CS_ERR_NO_MEMORY,
-            Error::NotInstalled(_) | Error::NewNamespace(_) => CS_ERR_NOT_SUPPORTED,
-            Error::Corosync(code) => from_corosync(code),
-            Error::SupervisorLost | Error::DescriptorLost | Error::System(_) | Error::Internal => {
-                CS_ERR_LIBRARY
-            }
-        }
-    }
-}
-
-/// Converts an error code from corosync's client library. The codes that say why corosync cannot be
-/// used are passed through, and all others become `CS_ERR_LIBRARY`.
-fn from_corosync(code: i32) -> cs_error_t {
-    let known = [
-        CS_ERR_LIBRARY,
-        CS_ERR_VERSION,
-        CS_ERR_INIT,
-        CS_ERR_TIMEOUT,
-        CS_ERR_TRY_AGAIN,
-        CS_ERR_NO_MEMORY,
-        CS_ERR_BUSY,
-        CS_ERR_ACCESS,
-        CS_ERR_NOT_EXIST,
-        CS_ERR_NO_RESOURCES,
-        CS_ERR_NOT_SUPPORTED,
-        CS_ERR_SECURITY,
-    ];
-    known
-        .into_iter()
-        .find(|&error| error as i32 == code)
-        .unwrap_or(CS_ERR_LIBRARY)
 }

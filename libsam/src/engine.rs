@@ -17,7 +17,7 @@ pub mod environment {
 
 /// The errors of the engine.
 pub mod error {
-    pub use crate::error::{Error, Result};
+    pub use crate::error::{Error, ErrorCode, Result};
     pub use nix::errno::Errno;
 }
 

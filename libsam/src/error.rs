@@ -1,9 +1,14 @@
 //! The errors of the engine. The C functions convert them to `cs_error_t`, and the Rust interface
 //! to its own type.
 
+mod code;
+
 use std::{fmt, io};
 
 use nix::errno::Errno;
+
+pub use self::code::ErrorCode;
+use self::code::ErrorCode::*;
 
 /// The reason why a call failed. A call that fails has changed nothing, unless its documentation
 /// says otherwise.
@@ -57,13 +62,16 @@ impl fmt::Display for Error {
                      it: {advice}"
                 )
             }
-            Error::Corosync(code) => {
-                let (name, hint) = name_and_hint(*code);
-                write!(
+            Error::Corosync(number) => match connection_error(*number) {
+                Some((code, hint)) => write!(
                     f,
-                    "corosync cannot be reached ({name}), the recovery policy needs it{hint}"
-                )
-            }
+                    "corosync cannot be reached ({code:?}), the recovery policy needs it{hint}"
+                ),
+                None => f.write_str(
+                    "corosync cannot be reached (an error that has no name in \
+                     <corosync/corotypes.h>), the recovery policy needs it",
+                ),
+            },
             Error::Unreachable => f.write_str(
                 "corosync cannot be reached (CS_ERR_BAD_HANDLE), the recovery policy needs it: \
                  it is not running, or refuses this user",
@@ -83,28 +91,46 @@ impl fmt::Display for Error {
     }
 }
 
-/// Returns the name of a `cs_error_t`, and a hint for the administrator that can be appended to a
-/// message about corosync.
-fn name_and_hint(code: i32) -> (&'static str, &'static str) {
+/// Returns the code and a hint for the administrator, if the `number` that a client library has
+/// returned is one of those that say why corosync cannot be used.
+fn connection_error(number: i32) -> Option<(ErrorCode, &'static str)> {
     const NOT_RUNNING: &str = ": it is not running, or refuses this user";
     const NO_SERVICE: &str = ": it is not running, or runs without this service";
     const LOW_LIMIT: &str = ": a limit of this process or of corosync is too low";
     const ALLOW_USER: &str = ": allow this user in uidgid of corosync.conf(5)";
+    const HINTS: [(ErrorCode, &str); 12] = [
+        (CS_ERR_LIBRARY, NOT_RUNNING),
+        (CS_ERR_VERSION, ": its client library has another version"),
+        (CS_ERR_INIT, ""),
+        (CS_ERR_TIMEOUT, ": it is running, but does not answer"),
+        (CS_ERR_TRY_AGAIN, ": it is starting, or not running"),
+        (CS_ERR_NO_MEMORY, ": this machine has too little memory"),
+        (CS_ERR_BUSY, ""),
+        (CS_ERR_ACCESS, ALLOW_USER),
+        (CS_ERR_NOT_EXIST, NO_SERVICE),
+        (CS_ERR_NO_RESOURCES, LOW_LIMIT),
+        (CS_ERR_NOT_SUPPORTED, ": it runs without this service"),
+        (CS_ERR_SECURITY, ALLOW_USER),
+    ];
 
-    match code {
-        2 => ("CS_ERR_LIBRARY", NOT_RUNNING),
-        3 => ("CS_ERR_VERSION", ": its client library has another version"),
-        4 => ("CS_ERR_INIT", ""),
-        5 => ("CS_ERR_TIMEOUT", ": it is running, but does not answer"),
-        6 => ("CS_ERR_TRY_AGAIN", ": it is starting, or not running"),
-        8 => ("CS_ERR_NO_MEMORY", ": this machine has too little memory"),
-        10 => ("CS_ERR_BUSY", ""),
-        11 => ("CS_ERR_ACCESS", ALLOW_USER),
-        12 => ("CS_ERR_NOT_EXIST", NO_SERVICE),
-        18 => ("CS_ERR_NO_RESOURCES", LOW_LIMIT),
-        19 => ("CS_ERR_NOT_SUPPORTED", ": it runs without this service"),
-        100 => ("CS_ERR_SECURITY", ALLOW_USER),
-        _ => ("an error that has no name in <corosync/corotypes.h>", ""),
+    HINTS.into_iter().find(|&(code, _)| code as i32 == number)
+}
+
+impl From<Error> for ErrorCode {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::WrongState | Error::Unreachable => CS_ERR_BAD_HANDLE,
+            Error::InvalidArgument => CS_ERR_INVALID_PARAM,
+            Error::TooBig => CS_ERR_TOO_BIG,
+            Error::NoMemory => CS_ERR_NO_MEMORY,
+            Error::NotInstalled(_) | Error::NewNamespace(_) => CS_ERR_NOT_SUPPORTED,
+            Error::Corosync(number) => {
+                connection_error(number).map_or(CS_ERR_LIBRARY, |(code, _)| code)
+            }
+            Error::SupervisorLost | Error::DescriptorLost | Error::System(_) | Error::Internal => {
+                CS_ERR_LIBRARY
+            }
+        }
     }
 }
 
@@ -134,10 +160,8 @@ mod tests {
 
     #[test]
     fn corosync_error_is_shown_by_its_name_and_with_a_hint() {
-        const CS_ERR_LIBRARY: i32 = 2;
-
         assert_eq!(
-            Error::Corosync(CS_ERR_LIBRARY).to_string(),
+            Error::Corosync(CS_ERR_LIBRARY as i32).to_string(),
             "corosync cannot be reached (CS_ERR_LIBRARY), the recovery policy needs it: \
              it is not running, or refuses this user"
         );

@@ -12,6 +12,8 @@ use std::ptr;
 
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 
+use crate::error::ErrorCode;
+
 /// The soname of libquorum. It must match the ELF note at the end of this file, as must
 /// [`LIBCMAP`].
 pub const LIBQUORUM: &str = "libquorum.so.5";
@@ -21,15 +23,15 @@ pub const LIBCMAP: &str = "libcmap.so.4";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CorosyncError(pub c_int);
 
-pub const OK: c_int = 1;
+pub const OK: c_int = ErrorCode::CS_OK as c_int;
 /// The client library is not installed, or lacks a function. corosync has no error code for this.
 pub const MISSING: CorosyncError = CorosyncError(-1);
-pub const TIMEOUT: CorosyncError = CorosyncError(5);
-/// `CS_ERR_TRY_AGAIN`: corosync is busy, or there is no notification to dispatch.
-pub const TRY_AGAIN: CorosyncError = CorosyncError(6);
-const INVALID_PARAM: CorosyncError = CorosyncError(7);
-/// `CS_ERR_NOT_EXIST`: the cmap key is not set.
-const NOT_EXIST: CorosyncError = CorosyncError(12);
+pub const TIMEOUT: CorosyncError = CorosyncError(ErrorCode::CS_ERR_TIMEOUT as c_int);
+/// corosync is busy, or there is no notification to dispatch.
+pub const TRY_AGAIN: CorosyncError = CorosyncError(ErrorCode::CS_ERR_TRY_AGAIN as c_int);
+const INVALID_PARAM: CorosyncError = CorosyncError(ErrorCode::CS_ERR_INVALID_PARAM as c_int);
+/// The cmap key is not set.
+const NOT_EXIST: CorosyncError = CorosyncError(ErrorCode::CS_ERR_NOT_EXIST as c_int);
 
 /// Converts a `cs_error_t` into a `Result`.
 pub fn result_of(code: c_int) -> Result<(), CorosyncError> {

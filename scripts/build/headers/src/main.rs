@@ -9,19 +9,19 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// A generated header. All paths are relative to the root of the source tree.
 struct Header {
     output: &'static str,
-    rust_source: &'static str,
+    rust_sources: &'static [&'static str],
     cbindgen_config: &'static str,
 }
 
 const HEADERS: [Header; 2] = [
     Header {
         output: "include/corosync/sam.h",
-        rust_source: "src/capi.rs",
+        rust_sources: &["src/capi.rs"],
         cbindgen_config: "include/sam.toml",
     },
     Header {
         output: "include/corosync/corotypes.h",
-        rust_source: "src/capi/corotypes.rs",
+        rust_sources: &["libsam/src/error/code.rs", "src/capi/corotypes.rs"],
         cbindgen_config: "include/corotypes.toml",
     },
 ];
@@ -44,10 +44,11 @@ fn enter_source_root() -> Result<()> {
 /// Returns the text of a header.
 fn generate(header: &Header) -> Result<String> {
     let config = cbindgen::Config::from_file(header.cbindgen_config)?;
-    let bindings = cbindgen::Builder::new()
-        .with_src(header.rust_source)
-        .with_config(config)
-        .generate()?;
+    let mut builder = cbindgen::Builder::new().with_config(config);
+    for source in header.rust_sources {
+        builder = builder.with_src(source);
+    }
+    let bindings = builder.generate()?;
 
     let mut text = Vec::new();
     bindings.write(&mut text);
