@@ -1,5 +1,7 @@
 //! Formats the reports as a table that fits the terminal, with the most urgent program first.
 
+use std::iter;
+
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width};
 
@@ -15,51 +17,78 @@ struct Column {
     min_width: u16,
     /// The column grows beyond this width only after all other columns have got their space.
     preferred_width: u16,
+    cell: fn(&Report) -> String,
+    /// Returns the colour of a cell, and the beginning of its text that is shown in that colour.
+    highlight: Option<fn(&Report) -> Highlight>,
+}
+
+struct Highlight {
+    text: &'static str,
+    color: &'static str,
 }
 
 const NEVER_TRUNCATED: u16 = u16::MAX;
 
 /// Returns a left-aligned column whose text may be truncated to `width`.
-const fn text(heading: &'static str, rank: u8, width: u16) -> Column {
+const fn text(heading: &'static str, rank: u8, width: u16, cell: fn(&Report) -> String) -> Column {
     Column {
         heading,
         alignment: CellAlignment::Left,
         rank,
         min_width: width,
         preferred_width: width,
+        cell,
+        highlight: None,
     }
 }
 
 /// Returns a right-aligned column that is never truncated.
-const fn number(heading: &'static str, rank: u8) -> Column {
+const fn number(heading: &'static str, rank: u8, cell: fn(&Report) -> String) -> Column {
     Column {
         alignment: CellAlignment::Right,
-        ..text(heading, rank, NEVER_TRUNCATED)
+        ..text(heading, rank, NEVER_TRUNCATED, cell)
     }
 }
 
 /// The columns from left to right.
 const COLUMNS: [Column; 16] = [
-    text("PROGRAM", 0, 12),
+    text("PROGRAM", 0, 12, |report| report.program.clone()),
     // Wide enough for the name of every state.
-    text("STATE", 1, 18),
-    number("SUPERVISOR", 2),
-    number("PID", 3),
-    text("USER", 4, 8),
-    number("INSTANCE", 14),
-    number("UPTIME", 7),
-    number("RESTARTS", 8),
-    number("RECENT", 6),
-    number("HEARTBEAT", 10),
-    number("LEFT", 9),
-    number("INTERVAL", 12),
-    text("POLICY", 13, NEVER_TRUNCATED),
-    text("LIBRARY", 11, NEVER_TRUNCATED),
-    number("SPARE", 15),
+    Column {
+        highlight: Some(state_highlight),
+        ..text("STATE", 1, 18, state)
+    },
+    number("SUPERVISOR", 2, |report| report.supervisor.to_string()),
+    number("PID", 3, |report| or_dash(report.pid)),
+    text("USER", 4, 8, |report| report.user.clone()),
+    number("INSTANCE", 14, |report| or_dash(report.instance)),
+    number("UPTIME", 7, |report| {
+        clock_dependent(report, report.uptime_ms.map(age))
+    }),
+    number("RESTARTS", 8, |report| or_dash(report.restarts)),
+    number("RECENT", 6, |report| {
+        clock_dependent(report, report.recent_restarts)
+    }),
+    number("HEARTBEAT", 10, |report| {
+        clock_dependent(report, report.heartbeat_age_ms.map(precise_age))
+    }),
+    number("LEFT", 9, |report| {
+        clock_dependent(report, report.time_left_ms.map(precise_age))
+    }),
+    number("INTERVAL", 12, |report| {
+        or_dash(report.interval_ms.map(precise_age))
+    }),
+    text("POLICY", 13, NEVER_TRUNCATED, |report| {
+        or_dash(report.policy.as_ref())
+    }),
+    text("LIBRARY", 11, NEVER_TRUNCATED, library),
+    number("SPARE", 15, |report| or_dash(report.spare)),
     // The preferred width fits the description of a crash.
     Column {
         min_width: 16,
-        ..text("LAST", 5, 44)
+        ..text("LAST", 5, 44, |report| {
+            or_dash(report.last.as_ref().map(last_event))
+        })
     },
 ];
 
@@ -101,33 +130,70 @@ pub fn lines(reports: &[Report], style: Style) -> Vec<String> {
         )
     });
 
-    let mut table = Table::new();
-    table
-        .load_preset(NOTHING)
-        .set_truncation_indicator("…")
-        .set_header(COLUMNS.map(|column| column.heading));
-    for report in &reports {
-        let mut row = Row::from(cells(report));
-        row.max_height(1);
-        table.add_row(row);
-    }
-    lay_out(&mut table, style.width);
+    let mut tables = COLUMNS.each_ref().map(|column| column.table(&reports));
+    let content_widths = tables
+        .each_ref()
+        .map(|table| table.column_max_content_widths()[0]);
+    let widths = match style.width {
+        Some(terminal_width) => fit_columns(&content_widths, terminal_width),
+        None => content_widths.map(Some),
+    };
 
-    let mut lines: Vec<String> = table
-        .lines()
-        .map(|line| line.trim_end().to_owned())
-        .collect();
+    let mut lines = vec![String::new(); 1 + reports.len()];
+    for ((column, table), width) in COLUMNS.iter().zip(&mut tables).zip(widths) {
+        let Some(width) = width else { continue };
+        table.set_constraints([ColumnConstraint::Absolute(Width::Fixed(width))]);
+
+        let mut cells: Vec<String> = table.lines().collect();
+        if style.color {
+            column.add_color(&mut cells[1..], &reports);
+        }
+        for (line, cell) in lines.iter_mut().zip(cells) {
+            *line += &format!("{cell}{:1$}", "", usize::from(GAP));
+        }
+    }
+
+    for line in &mut lines {
+        line.truncate(line.trim_end().len());
+    }
     if style.color {
-        add_color(&mut lines, &reports);
+        lines[0] = format!("{BOLD}{}{RESET}", lines[0]);
     }
     lines
 }
 
-/// Makes the heading bold, and colours the state in the line of each report.
-fn add_color(lines: &mut [String], reports: &[&Report]) {
-    lines[0] = format!("{BOLD}{}{RESET}", lines[0]);
-    for (line, report) in lines[1..].iter_mut().zip(reports) {
-        *line = with_colored_state(line, report);
+impl Column {
+    /// Returns a table of this column alone. comfy-table pads and truncates its cells, which are
+    /// coloured afterwards, because it would count an escape sequence as text.
+    fn table(&self, reports: &[&Report]) -> Table {
+        let mut table = Table::new();
+        table.load_preset(NOTHING).set_truncation_indicator("…");
+
+        let cells = reports.iter().map(|report| (self.cell)(report));
+        for cell in iter::once(self.heading.to_owned()).chain(cells) {
+            let mut row = Row::from([cell]);
+            row.max_height(1);
+            table.add_row(row);
+        }
+
+        for column in table.column_iter_mut() {
+            column.set_padding((0, 0));
+            column.set_cell_alignment(self.alignment);
+        }
+        table
+    }
+
+    fn add_color(&self, cells: &mut [String], reports: &[&Report]) {
+        let Some(highlight) = self.highlight else {
+            return;
+        };
+
+        for (cell, report) in cells.iter_mut().zip(reports) {
+            let Highlight { text, color } = highlight(report);
+            if let Some(rest) = cell.strip_prefix(text) {
+                *cell = format!("{color}{text}{RESET}{rest}");
+            }
+        }
     }
 }
 
@@ -143,26 +209,6 @@ pub fn diagnosis_line(report: &Report) -> Option<String> {
         "{}: instance {} was stuck{when}: {}",
         report.program, diagnosis.instance, diagnosis.what
     ))
-}
-
-/// Sets the padding, the alignment and the width of each column.
-fn lay_out(table: &mut Table, terminal_width: Option<u16>) {
-    let widths = terminal_width.map(|width| fit_columns(&table.column_max_content_widths(), width));
-
-    for (index, column) in table.column_iter_mut().enumerate() {
-        let gap = gap_after(index);
-        column.set_padding((0, gap));
-        column.set_cell_alignment(COLUMNS[index].alignment);
-
-        let Some(widths) = widths else {
-            column.set_constraint(ColumnConstraint::ContentWidth);
-            continue;
-        };
-        column.set_constraint(match widths[index] {
-            Some(width) => ColumnConstraint::Absolute(Width::Fixed(width + gap)),
-            None => ColumnConstraint::Hidden,
-        });
-    }
 }
 
 fn gap_after(index: usize) -> u16 {
@@ -200,27 +246,6 @@ fn fit_columns(content_widths: &[u16], terminal_width: u16) -> [Option<u16>; COL
     widths
 }
 
-fn cells(report: &Report) -> [String; COLUMNS.len()] {
-    [
-        report.program.clone(),
-        state(report),
-        report.supervisor.to_string(),
-        or_dash(report.pid),
-        report.user.clone(),
-        or_dash(report.instance),
-        clock_dependent(report, report.uptime_ms.map(age)),
-        or_dash(report.restarts),
-        clock_dependent(report, report.recent_restarts),
-        clock_dependent(report, report.heartbeat_age_ms.map(precise_age)),
-        clock_dependent(report, report.time_left_ms.map(precise_age)),
-        or_dash(report.interval_ms.map(precise_age)),
-        or_dash(report.policy.as_ref()),
-        library(report),
-        or_dash(report.spare),
-        or_dash(report.last.as_ref().map(last_event)),
-    ]
-}
-
 fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -240,6 +265,20 @@ fn state(report: &Report) -> String {
         (true, state) => format!("{FAILING}, {}", state.name()),
         (false, state) => state.name().to_owned(),
     }
+}
+
+fn state_highlight(report: &Report) -> Highlight {
+    let color = match report.urgency() {
+        Urgency::Critical => RED,
+        Urgency::Attention => YELLOW,
+        Urgency::None => GREEN,
+    };
+    let text = if report.failing {
+        FAILING
+    } else {
+        report.state.name()
+    };
+    Highlight { text, color }
 }
 
 fn library(report: &Report) -> String {
@@ -304,39 +343,6 @@ fn precise_age(ms: u64) -> String {
     } else {
         age(ms)
     }
-}
-
-/// Colours the state in a finished line of the table according to its urgency.
-fn with_colored_state(line: &str, report: &Report) -> String {
-    let color = match report.urgency() {
-        Urgency::Critical => RED,
-        Urgency::Attention => YELLOW,
-        Urgency::None => GREEN,
-    };
-    let state = if report.failing {
-        FAILING
-    } else {
-        report.state.name()
-    };
-
-    // Skip the program's name, which may be truncated and may itself contain the name of a state.
-    let (program, rest) = line.split_at(common_prefix_len(line, &report.program));
-    let gap = " ".repeat(GAP.into());
-    let colored = rest.replacen(
-        &format!("{gap}{state}"),
-        &format!("{gap}{color}{state}{RESET}"),
-        1,
-    );
-    format!("{program}{colored}")
-}
-
-/// Returns the length in bytes of the longest prefix that `a` and `b` share.
-fn common_prefix_len(a: &str, b: &str) -> usize {
-    a.chars()
-        .zip(b.chars())
-        .take_while(|(a, b)| a == b)
-        .map(|(c, _)| c.len_utf8())
-        .sum()
 }
 
 #[cfg(test)]
