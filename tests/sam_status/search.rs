@@ -29,7 +29,9 @@ static OPEN_PAGE_LOCK: Mutex<()> = Mutex::new(());
 
 pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     require(&[Ability::Tracing]);
-    let running = supervised(500, &["beat; sleep"]).start();
+    let name = unique_name("slow");
+    let program = supervised(500, &["beat; sleep"]).envs(&[("SAM_NAME", &name)]);
+    let running = program.start();
     wait_for_state(&running, "running");
 
     // These 60 processes have higher pids than the program. With 10 ms for each openat(2), each
@@ -40,7 +42,7 @@ pub fn program_is_shown_as_it_was_when_a_slow_search_saw_it() {
     slow_search
         .args(["-e", "inject=openat:delay_enter=10000"])
         .arg(sam_status_path())
-        .args(["--json", &running.pid().to_string()]);
+        .args(["--json", &name]);
 
     let started_at = Instant::now();
     let output = slow_search.output().unwrap();

@@ -2,7 +2,9 @@
 
 import json
 import os
+import re
 import resource
+import shutil
 
 from harness.basics import capture, require
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
@@ -64,3 +66,38 @@ def test_search_that_is_cut_short_says_so_and_a_pid_is_still_found():
     by_pid = capture(SAM_STATUS, "--json", *map(str, supervisors))
     assert supervisors_in(by_pid) == supervisors
     assert by_pid.stderr == ""
+
+
+def test_only_the_processes_of_a_program_that_is_named_by_pid_are_read():
+    require(shutil.which("strace"), "strace is not installed")
+    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")
+    wanted, _other = start_programs(f"pair-{os.getpid()}", 2)
+
+    result = capture("strace", "-f", "-e", "trace=openat", SAM_STATUS, "--json", str(wanted), str(wanted))
+
+    [program] = json.loads(result.stdout)
+    assert set(re.findall(r'"/proc/(\d+)"', result.stderr)) == {str(wanted), str(program["pid"])}
+
+
+def test_number_that_is_not_a_supervisor_is_still_a_name():
+    name = str(os.getpid())
+    supervisors = start_programs(name, 1)
+
+    assert supervisors_in(capture(SAM_STATUS, "--json", name)) == supervisors
+
+
+def test_thread_of_a_supervisor_is_not_a_supervisor():
+    script = """
+import ctypes, signal, sys, threading
+thread = threading.Thread(target=signal.pause)
+thread.start()
+sam = ctypes.CDLL(sys.argv[1])
+sam.sam_initialize(0, 1), sam.sam_register(None)
+print(thread.native_id, flush=True)
+signal.pause()
+"""
+    run = Run(None, [PYTHON, "-S", "-c", script, f"{PREFIX}/lib/libsam.so.4"])
+    thread = run.line()
+
+    assert supervisors_in(capture(SAM_STATUS, "--json", str(run.pid))) == [run.pid]
+    assert supervisors_in(capture(SAM_STATUS, "--json", thread)) == []

@@ -8,7 +8,7 @@ use nix::unistd::Uid;
 
 use crate::cli::Wanted;
 use crate::report::Report;
-use crate::search::{self, Unfinished};
+use crate::search::{self, Search, Unfinished};
 use crate::state::State;
 use crate::user;
 
@@ -46,8 +46,21 @@ impl Listing {
     ///
     /// Fails if /proc cannot be searched.
     pub fn search(wanted: &Wanted) -> io::Result<Listing> {
-        let search = search::supervisors(&wanted.pids())?;
+        let pids = wanted.pids();
 
+        let wants_only_pids = !pids.is_empty() && pids.len() == wanted.programs.len();
+        if wants_only_pids {
+            let listing = Listing::of(&search::supervisors_among(&pids)?, wanted);
+            // Any other number may be the name of a program, or the pid of an instance.
+            if listing.verdict != Verdict::Missing {
+                return Ok(listing);
+            }
+        }
+
+        Ok(Listing::of(&search::supervisors(&pids)?, wanted))
+    }
+
+    fn of(search: &Search, wanted: &Wanted) -> Listing {
         let mut user_names = HashMap::new();
         let mut reports = Vec::new();
         for found in &search.supervisors {
@@ -61,10 +74,10 @@ impl Listing {
         }
 
         let caller = Uid::effective();
-        Ok(Listing {
+        Listing {
             incomplete: incomplete_search_warning(&search.unfinished, wanted, caller),
             ..Listing::select(reports, wanted, caller)
-        })
+        }
     }
 
     /// Returns all messages for standard error.

@@ -64,6 +64,13 @@ impl Process {
         filesystem_uid(&self.read("status")?)
     }
 
+    /// Returns whether this is a thread other than the main thread of its process.
+    pub fn is_thread(&self) -> bool {
+        let status = self.read("status").unwrap_or_default();
+        let process_id = values_of(&status, "Tgid").next();
+        process_id.is_some_and(|id| id != self.pid.to_string())
+    }
+
     /// Returns the name that the kernel keeps for the process (`comm`).
     pub fn name(&self) -> Option<String> {
         let name = self.read("comm")?;

@@ -56,6 +56,21 @@ pub struct Unfinished {
     pub candidates_left: usize,
 }
 
+/// Finds the supervisors among `pids`, without looking at any other process.
+///
+/// # Errors
+///
+/// Fails if a memfd cannot be created.
+pub fn supervisors_among(pids: &[u32]) -> io::Result<Search> {
+    let mut pids = pids.to_vec();
+    pids.sort_unstable();
+    pids.dedup();
+    // /proc does not list threads, but it has a directory for each of them (proc(5)).
+    pids.retain(|&pid| Process::open(pid).is_some_and(|process| !process.is_thread()));
+
+    search_processes(&pids, &pids)
+}
+
 /// Finds the supervisors whose descriptors the caller may read. The processes in `named_pids` are
 /// always searched completely. Processes that exit during the search are left out.
 ///
@@ -63,6 +78,10 @@ pub struct Unfinished {
 ///
 /// Fails if /proc cannot be read or a memfd cannot be created.
 pub fn supervisors(named_pids: &[u32]) -> io::Result<Search> {
+    search_processes(&all_pids()?, named_pids)
+}
+
+fn search_processes(pids: &[u32], named_pids: &[u32]) -> io::Result<Search> {
     let reader = Reader::new()?;
     let mut search = Search {
         supervisors: Vec::new(),
@@ -70,7 +89,7 @@ pub fn supervisors(named_pids: &[u32]) -> io::Result<Search> {
     };
 
     let mut remaining_by_user: BTreeMap<u32, Vec<Unfinished>> = BTreeMap::new();
-    for outcome in in_parallel(&all_pids()?, |&pid| first_pass(&reader, pid)) {
+    for outcome in in_parallel(pids, |&pid| first_pass(&reader, pid)) {
         match outcome {
             Outcome::Found(found) => search.supervisors.push(*found),
             Outcome::Unfinished(process) if named_pids.contains(&process.pid) => {
