@@ -274,7 +274,7 @@ pub fn should_repeat(name: &str, begin: Instant, allowed: Duration, attempt: u32
     }
 
     println!(
-        "repeated {name}: the machine was late by {} ms, the test allows {} ms \
+        "repeated {name}: the host stalled for {} ms, the test allows {} ms \
          (attempt {attempt} of {MAX_ATTEMPTS})",
         lateness.as_millis(),
         allowed.as_millis()
