@@ -3,8 +3,8 @@
  *
  *     cc $(pkg-config --cflags libsam) daemon.c $(pkg-config --libs libsam) -o daemon && ./daemon
  *
- * Then find its instance with pgrep, and kill it, or stop it with kill -STOP. SIGTERM to the supervisor, the process
- * that you started, ends both.
+ * Then crash it with `kill -KILL $(sam-status --pid daemon)`, or make it hang with -STOP. SIGTERM to the supervisor, the
+ * process that you started, terminates both.
  *
  * `daemon N` works N times and ends. Its first instance crashes on the way.
  */
@@ -21,7 +21,8 @@ int main(int argc, char **argv)
     int worked;
     unsigned int instance;
 
-    if (sam_initialize(2000 /* ms */, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_register(&instance) != CS_OK) {
+    if (sam_initialize(2000 /* ms */, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGUSR1) != CS_OK ||
+        sam_register(&instance) != CS_OK) {
         fprintf(stderr, "daemon: cannot be supervised\n");
         return EXIT_FAILURE;
     }

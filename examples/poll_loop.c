@@ -9,6 +9,7 @@
 #include <corosync/sam.h>
 
 #include <poll.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,7 +40,8 @@ int main(void)
     int running = 1;
     int ends[2];
 
-    if (sam_initialize(INTERVAL, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_register(&instance) != CS_OK)
+    if (sam_initialize(INTERVAL, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGUSR1) != CS_OK ||
+        sam_register(&instance) != CS_OK)
         return EXIT_FAILURE;
     setvbuf(stdout, NULL, _IOLBF, 0);
 

@@ -8,6 +8,7 @@
 #include <corosync/sam.h>
 
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -26,7 +27,7 @@ int main(void)
         fprintf(stderr, "quorum: corosync cannot be reached (error %d)\n", (int)error);
         return EXIT_FAILURE;
     }
-    if (sam_register(&instance) != CS_OK)
+    if (sam_warn_signal_set(SIGUSR1) != CS_OK || sam_register(&instance) != CS_OK)
         return EXIT_FAILURE;
     setvbuf(stdout, NULL, _IOLBF, 0);
 

@@ -7,6 +7,7 @@ It speaks the protocol of systemd: it takes the listening socket from sam-run, a
 WATCHDOG=1 as its heartbeat. So it runs in the same way as a service of systemd with a socket unit.
 """
 
+import contextlib
 import os
 import socket
 
@@ -28,9 +29,9 @@ def main():
         notify("WATCHDOG=1")
         try:
             client, _ = listener.accept()
-        except TimeoutError:
+        except socket.timeout:  # noqa: UP041 (not a TimeoutError before Python 3.10)
             continue
-        with client:
+        with client, contextlib.suppress(ConnectionError):  # the client may have left
             client.sendall(f"served by process {os.getpid()}\n".encode())
 
 

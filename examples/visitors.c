@@ -1,5 +1,5 @@
 /*
- * A small server that survives crashes and hangs. The quick start of README.md runs it.
+ * A small server that survives crashes and hangs. README.md shows how to run it.
  *
  * It tells each client which visitor it is, and closes the connection. After a crash the next instance goes on counting,
  * and no client is refused in between.
@@ -9,6 +9,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +43,8 @@ int main(int argc, char *argv[])
         perror("visitors: cannot listen");
         return EXIT_FAILURE;
     }
-    if (sam_initialize(2000 /* ms */, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_register(&instance) != CS_OK) {
+    if (sam_initialize(2000 /* ms */, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGUSR1) != CS_OK ||
+        sam_register(&instance) != CS_OK) {
         fprintf(stderr, "visitors: cannot be supervised\n");
         return EXIT_FAILURE;
     }

@@ -2,7 +2,7 @@
  * A warning handler that saves state.
  *
  * Silence for longer than the interval leads to the warning signal, by default SIGTERM, and one interval later to
- * SIGKILL. In between, the handler can save what the next instance needs. It may call every function of the library.
+ * SIGKILL. In between, the handler can save what the next instance needs. sam_data_store is safe to call there.
  *
  * The handler may interrupt the program in the middle of a change. So the program changes one copy and then switches an
  * index, and the handler stores the other copy, which is consistent.

@@ -109,6 +109,8 @@
 //!   They still have the values that they had at `register`, so do not save state from their
 //!   destructors.
 //! - **Each instance starts with the same memory.** Seed random number generators after `register`.
+//!   If the program can reload its configuration, read it after `register` too, or a restart
+//!   silently undoes every reload.
 //! - **Take sockets from systemd before `register`.** Crates such as listenfd compare `LISTEN_PID`
 //!   with the pid of the process, and find no sockets in an instance.
 //! - **Use [`Supervisor::notify`] instead of sd-notify.** By default, systemd ignores messages from

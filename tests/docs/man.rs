@@ -228,6 +228,11 @@ fn synopsis_agrees_with_the_header() {
     }
 }
 
+/// Returns `true` if corosync listens on its abstract socket in this network namespace.
+fn corosync_is_running() -> bool {
+    read("/proc/net/unix").contains(" @cmap")
+}
+
 fn example_copied_from_page_compiles_and_runs() {
     let scratch = Scratch::new("examples");
 
@@ -238,7 +243,14 @@ fn example_copied_from_page_compiles_and_runs() {
         };
 
         let binary = compile(&scratch, &page, &examples[code_start..]);
-        output(command(binary));
+        let (status, printed) = run(command(binary));
+
+        // An example for a cluster must refuse to run without corosync.
+        let needs_corosync = ["SAM_RECOVERY_POLICY_QUORUM", "SAM_RECOVERY_POLICY_CMAP"]
+            .iter()
+            .any(|flag| examples.contains(flag));
+        let expected = i32::from(needs_corosync && !corosync_is_running());
+        assert_eq!(status.code(), Some(expected), "{page}: {printed}");
     }
 }
 
