@@ -100,6 +100,18 @@ static void wait_for_child(void)
 	wait(NULL);
 }
 
+/* Does not hang, but works for a fifth of the interval between its heartbeats. A freeze holds up that work. */
+static void stay_healthy(int interval_ms)
+{
+	if (write(STDOUT_FILENO, "started\n", 8) < 0)
+		exit(2);
+	for (;;) {
+		for (int step = 0; step < 10; step++)
+			usleep(interval_ms * 20);
+		sam_hc_send();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const char *how = argc > 1 ? argv[1] : "";
@@ -126,5 +138,7 @@ int main(int argc, char **argv)
 		wait_for_child();
 	else if (strcmp(how, "stop") == 0)
 		raise(SIGSTOP);
+	else if (strcmp(how, "healthy") == 0 && argc > 2)
+		stay_healthy(atoi(argv[2]));
 	return 2;
 }

@@ -5,26 +5,15 @@ tests wait for an instance that gets the expected diagnosis."""
 
 import os
 import re
-import shutil
-import subprocess
 from signal import SIGKILL, SIGSTOP
 
 import pytest
 from harness.basics import capture, require, sh, wait_for
-from harness.paths import PREFIX, PYTHON, REPOSITORY, SAM_STATUS
+from harness.paths import PYTHON, SAM_STATUS
 from harness.run import NOTIFY, Run, acting
 from harness.servers import IS_ROOT
 
 FUTEX = "waiting on a futex (lock or condition variable)"
-
-
-@pytest.fixture(scope="session")
-def stuck(tmp_path_factory: pytest.TempPathFactory) -> str:
-    require(shutil.which("cc"), "cc is not installed")
-    program = str(tmp_path_factory.mktemp("diagnosis") / "stuck")
-    flags = ["-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{PREFIX}/include", f"-L{PREFIX}/lib"]
-    subprocess.check_call(["cc", REPOSITORY / "c-tests/stuck.c", *flags, "-lsam", "-o", program])
-    return program
 
 
 @pytest.fixture(params=["library", "sam-run"])

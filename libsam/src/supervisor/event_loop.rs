@@ -127,6 +127,7 @@ impl Supervisor {
             self.report_diagnosis();
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
+            self.schedule_observation();
 
             // Another thread of the application may consume a SIGCHLD, so with threads the
             // supervisor also collects after a timeout.

@@ -15,6 +15,7 @@ mod health;
 mod quorum;
 mod signal_forwarding;
 mod spare;
+mod stalls;
 mod warned_end;
 
 use std::ops::RangeInclusive;
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance};
+pub use self::health::PendingWarning;
 use self::health::{Health, WatchedInstance};
-pub use self::health::{INSPECTION_LEAD, PendingWarning};
 use super::crash_loop::RestartPacer;
 use super::log_event::{LogEvent, LogKind};
 use super::restart_limit::RestartLimiter;
@@ -289,10 +290,7 @@ impl Machine {
             (State::Launching, Event::LaunchImpossible) => self.give_up_launching(cx),
             (State::Pausing, Event::Tick) if is_due => self.launch(cx),
 
-            (State::Watching, Event::Tick) if self.must_inspect(cx) => {
-                cx.effects.push(Effect::Inspect)
-            }
-            (State::Watching, Event::Tick) => self.evaluate(cx),
+            (State::Watching, Event::Tick) => self.handle_tick(cx),
             (State::Watching, Event::Inspected { traced, dying }) => {
                 self.handle_inspection(traced, dying, cx)
             }
@@ -387,6 +385,7 @@ impl Machine {
             self.release_listeners(cx);
         }
         self.enter(State::Watching, self.inspection_after(now));
+        self.schedule_halfway_check(now, now);
     }
 
     fn pause(&mut self, pause: Duration, kind: LogKind, cx: &mut EventContext) {

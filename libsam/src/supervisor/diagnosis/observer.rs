@@ -6,24 +6,48 @@ use std::time::Duration;
 
 use super::text::{self, Baseline};
 use crate::signal::Pid;
-use crate::supervisor::machine::{INSPECTION_LEAD, PendingWarning};
-use crate::sys::clock;
+use crate::supervisor::machine::PendingWarning;
 use crate::sys::snapshot::{self, Snapshot};
 use crate::time::{self, MonotonicTime};
 
 /// The longest time for one snapshot.
 const MAX_SNAPSHOT_TIME: Duration = Duration::from_millis(3);
 
+/// The longest time between the last snapshot and the warning. It is much longer than a snapshot
+/// takes, so that a supervisor that has to wait for a CPU still finishes in time.
+const MAX_LEAD: Duration = Duration::from_millis(20);
+
 /// The shortest and the longest time between the baseline and the warning. Over a shorter time, an
 /// ordinary wait for the CPU would look like starvation.
 const MIN_BASELINE_AGE: Duration = Duration::from_millis(100);
 const MAX_BASELINE_AGE: Duration = Duration::from_secs(1);
 
+/// Returns the time of the first snapshot that is due after `now`, if any.
+pub fn next_snapshot(warning: PendingWarning, now: MonotonicTime) -> Option<MonotonicTime> {
+    let times = [baseline_due(warning), Some(last_due(warning))];
+    times.into_iter().flatten().find(|&due| due > now)
+}
+
 /// Returns the time at which to take the baseline: an eighth of the interval before the warning,
 /// but a second at most. Returns `None` if the interval is too short for a baseline.
-pub fn baseline_due(warning: PendingWarning) -> Option<MonotonicTime> {
+fn baseline_due(warning: PendingWarning) -> Option<MonotonicTime> {
     let age = (warning.interval / 8).min(MAX_BASELINE_AGE);
     (age >= MIN_BASELINE_AGE).then(|| earlier(warning.due, age))
+}
+
+/// Returns the time at which to take the last snapshot.
+fn last_due(warning: PendingWarning) -> MonotonicTime {
+    earlier(warning.due, lead(warning))
+}
+
+fn lead(warning: PendingWarning) -> Duration {
+    (warning.interval / 8).min(MAX_LEAD)
+}
+
+/// Returns the time at which a snapshot that begins `now` has to stop. The last quarter of the lead
+/// is left for the state machine's inspection, so that the warning is sent on time.
+fn snapshot_deadline(warning: PendingWarning, now: MonotonicTime) -> MonotonicTime {
+    (now + MAX_SNAPSHOT_TIME).min(earlier(warning.due, lead(warning) / 4))
 }
 
 fn earlier(point: MonotonicTime, by: Duration) -> MonotonicTime {
@@ -80,9 +104,7 @@ impl HangObserver {
             self.seen = None;
         }
 
-        // The supervisor wakes up for its inspection anyway, so a quick snapshot at that time does
-        // not delay the warning.
-        let last_due = earlier(warning.due, INSPECTION_LEAD);
+        let last_due = last_due(warning);
         if now < baseline_due(warning).unwrap_or(last_due) {
             return;
         }
@@ -101,10 +123,7 @@ impl HangObserver {
         };
 
         if slot.is_none() {
-            // Stay well below a quarter of the interval, from which the state machine would
-            // consider itself late and extend the deadline.
-            let deadline = clock::now() + MAX_SNAPSHOT_TIME.min(warning.interval / 8);
-            let snapshot = snapshot::take(program, deadline);
+            let snapshot = snapshot::take(program, snapshot_deadline(warning, now));
             *slot = snapshot.map(|snapshot| TimedSnapshot { snapshot, at: now });
         }
     }
@@ -124,6 +143,47 @@ impl HangObserver {
         match self.seen.take() {
             Some(seen) => Some(seen.describe()),
             None => Some(String::new()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DUE: MonotonicTime = MonotonicTime::from_ns(1 << 50);
+
+    fn warning(interval_ms: u64) -> PendingWarning {
+        PendingWarning {
+            due: DUE,
+            interval: Duration::from_millis(interval_ms),
+        }
+    }
+
+    #[test]
+    fn snapshot_stops_before_the_warning_whenever_it_begins() {
+        for interval_ms in [1, 10, 50, 200, 1000, 60_000] {
+            let warning = warning(interval_ms);
+
+            for early_us in (0..25_000).step_by(50) {
+                let start = earlier(DUE, Duration::from_micros(early_us));
+                let deadline = snapshot_deadline(warning, start);
+
+                assert!(deadline < DUE, "{warning:?}, {early_us} us");
+                assert!(deadline <= start + MAX_SNAPSHOT_TIME);
+            }
+        }
+    }
+
+    #[test]
+    fn last_snapshot_has_its_full_time_unless_the_interval_is_very_short() {
+        for interval_ms in [32, 200, 1000, 60_000] {
+            let warning = warning(interval_ms);
+            let start = last_due(warning);
+
+            let deadline = snapshot_deadline(warning, start);
+
+            assert_eq!(deadline, start + MAX_SNAPSHOT_TIME, "{warning:?}");
         }
     }
 }

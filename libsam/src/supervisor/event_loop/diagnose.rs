@@ -8,10 +8,18 @@ use crate::sys::clock;
 use crate::time::MonotonicTime;
 
 impl Supervisor {
-    /// Returns when the observer needs to take its first snapshot of a silent program.
+    /// Returns when the observer needs to take its next snapshot of a silent program.
     pub(super) fn baseline_due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         let warning = self.machine.pending_warning(&self.children.view(), now)?;
-        observer::baseline_due(warning).filter(|&due| due > now)
+        observer::next_snapshot(warning, now)
+    }
+
+    /// Makes the observer's next wake-up one of the state machine's, which then notices if the
+    /// supervisor stalls before it.
+    pub(super) fn schedule_observation(&mut self) {
+        if let Some(due) = self.baseline_due(clock::now()) {
+            self.machine.wake_by(due);
+        }
     }
 
     /// Lets the observer take a snapshot of the program if its warning is near.

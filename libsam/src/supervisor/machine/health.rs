@@ -27,7 +27,7 @@ const KILL_RETRY: Duration = Duration::from_secs(1);
 /// How long before a warning the supervisor checks in /proc whether the instance has crashed. A
 /// check at the deadline would delay the warning, and a later one could find the instance dying of
 /// the warning itself.
-pub const INSPECTION_LEAD: Duration = Duration::from_millis(1);
+const INSPECTION_LEAD: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Health {
@@ -200,9 +200,20 @@ impl Machine {
         self.rules.settings.debug_hold && self.rules.interval.is_some()
     }
 
+    /// Checks the running instance, if necessary after an inspection.
+    pub(super) fn handle_tick(&mut self, cx: &mut EventContext) {
+        self.allow_for_stall_before_deadline(cx);
+
+        if self.must_inspect(cx) {
+            cx.effects.push(Effect::Inspect);
+        } else {
+            self.evaluate(cx);
+        }
+    }
+
     /// Returns `true` if [`Effect::Inspect`] must precede `evaluate`, either to look for a debugger
     /// or because a silent instance may have crashed.
-    pub(super) fn must_inspect(&self, cx: &EventContext) -> bool {
+    fn must_inspect(&self, cx: &EventContext) -> bool {
         // The result of the last inspection is out of date if the supervisor has woken up late.
         let is_on_time = self
             .wake
@@ -355,9 +366,6 @@ impl Machine {
 
     /// Warns or kills the instance if that is due, and schedules the next check.
     pub(super) fn evaluate(&mut self, cx: &mut EventContext) {
-        let lateness = self
-            .wake
-            .map_or(Duration::ZERO, |wake| cx.now.saturating_since(wake));
         self.catch_up(cx);
 
         let watches_silence = matches!(self.watch.health, Health::Healthy | Health::Warned { .. });
@@ -367,7 +375,7 @@ impl Machine {
             if self.lacks_quorum() {
                 self.warn_for_quorum(cx);
             } else {
-                self.check_silence(lateness, cx);
+                self.check_silence(cx);
             }
         }
 
@@ -398,10 +406,12 @@ impl Machine {
             self.watch.is_inspected = false;
         }
 
+        if self.watch.health == Health::Healthy {
+            self.schedule_halfway_check(interval_start, now);
+        }
         if self.looks_for_debuggers() {
             let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
-            let poll = now + pause.clamp(MIN_DEBUGGER_POLL, MAX_DEBUGGER_POLL);
-            self.wake = self.wake.map(|wake| wake.min(poll));
+            self.wake_by(now + pause.clamp(MIN_DEBUGGER_POLL, MAX_DEBUGGER_POLL));
         }
     }
 
@@ -483,22 +493,20 @@ impl Machine {
     }
 
     /// Warns an instance that has been silent for one interval, and kills it after another one.
-    fn check_silence(&mut self, lateness: Duration, cx: &mut EventContext) {
+    fn check_silence(&mut self, cx: &mut EventContext) {
         let Some(interval) = self.rules.interval else {
             return;
         };
-        let deadline = self.deadline(Some(self.watch.last_activity + interval));
-        let is_due = deadline.is_some_and(|deadline| cx.now >= deadline);
-        if self.watch.traced || !is_due {
+        let Some(deadline) = self.deadline(Some(self.watch.last_activity + interval)) else {
+            return;
+        };
+        if self.watch.traced || cx.now < deadline {
             return;
         }
 
-        // Whatever delayed the supervisor may have delayed the instance too, so the instance gets
-        // that time back, once per deadline.
-        let was_delayed = lateness > interval / HEARTBEATS_PER_INTERVAL;
-        if was_delayed && !self.watch.extension_used {
-            self.watch.extension_used = true;
-            self.watch.not_before = Some(cx.now + lateness.min(interval));
+        self.allow_for_stall(deadline, cx.now);
+        let is_postponed = self.watch.not_before > Some(cx.now);
+        if is_postponed {
             return;
         }
         self.watch.extension_used = false;

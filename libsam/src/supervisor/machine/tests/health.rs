@@ -7,8 +7,9 @@ use crate::settings::{Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::Signal;
+use crate::supervisor::diagnosis::observer;
 use crate::supervisor::log_event::{LogKind, WarnReason};
-use crate::supervisor::machine::{Effect, Event};
+use crate::supervisor::machine::{Effect, Event, Machine};
 
 const SEND_TERM: Effect = Effect::Send(Signal::TERM);
 const SEND_KILL: Effect = Effect::Send(Signal::KILL);
@@ -134,6 +135,139 @@ fn late_supervisor_extends_a_deadline_once() {
         machine.tick(now + 1, &started(now + 1));
         let effects = machine.tick(now + 200, &started(now + 1));
         assert_eq!(actions(effects), []);
+    }
+}
+
+/// A time during which neither the supervisor nor the instance runs, in milliseconds.
+#[derive(Debug, Clone, Copy)]
+struct Freeze {
+    start: u64,
+    length: u64,
+    /// `true` if the supervisor's timeout stands still meanwhile, as with the cgroup freezer.
+    stops_timeout: bool,
+}
+
+/// An instance that starts at 1000 ms, and sends a heartbeat after each `pause` of its own time.
+#[derive(Debug, Clone, Copy)]
+struct Program {
+    interval: u64,
+    pause: u64,
+    /// The number of heartbeats after which it hangs.
+    heartbeats: u64,
+}
+
+impl Program {
+    /// Returns the time of the last heartbeat up to `now`.
+    fn last_heartbeat(self, now: u64, freeze: Freeze) -> u64 {
+        let unfrozen = (0..=self.heartbeats).map(|count| 1000 + count * self.pause);
+        let delayed = |time| time + u64::from(time > freeze.start) * freeze.length;
+        let times = unfrozen.map(delayed).take_while(|&time| time <= now);
+        times.last().expect("sam_start counts as a heartbeat")
+    }
+
+    /// Wakes the supervisor as the event loop would. Returns the time of the warning.
+    fn warned_at(self, freeze: Freeze) -> u64 {
+        let mut machine = machine_of(Rules {
+            interval: Some(ms(self.interval)),
+            ..default_rules()
+        });
+        let mut now = 1000;
+        let mut page = started(now);
+
+        loop {
+            let planned = next_wake_up(&mut machine, &page, now);
+            let thaw = freeze.start + freeze.length;
+            now = match (now..planned).contains(&freeze.start) {
+                true if freeze.stops_timeout => planned + freeze.length,
+                true => planned.max(thaw),
+                false => planned,
+            };
+
+            page.heartbeat = Some(at(self.last_heartbeat(now, freeze)));
+            if machine.tick(now, &page).contains(&SEND_TERM) {
+                return now;
+            }
+        }
+    }
+}
+
+/// Returns the next wake-up of the state machine or of the diagnosis, rounded up.
+fn next_wake_up(machine: &mut Machine, page: &View, now: u64) -> u64 {
+    let warning = machine.pending_warning(page, at(now)).unwrap();
+    if let Some(snapshot) = observer::next_snapshot(warning, at(now)) {
+        machine.wake_by(snapshot);
+    }
+    machine.wake_at().unwrap().as_ns().div_ceil(1_000_000)
+}
+
+/// Freezes a program at many moments of its first two intervals, for many different times. It hangs
+/// long afterwards, and must be warned exactly an interval after its last heartbeat.
+fn assert_survives_any_freeze(interval: u64, pause: u64, stops_timeout: bool) {
+    let program = Program {
+        interval,
+        pause,
+        heartbeats: 6 * interval / pause,
+    };
+    let steps = if cfg!(miri) { 1 } else { 40 };
+    let step = (interval / steps) as usize;
+
+    for start in (1000..1000 + 2 * interval).step_by(step + 1) {
+        for length in (1..3 * interval).step_by(2 * step) {
+            let freeze = Freeze {
+                start,
+                length,
+                stops_timeout,
+            };
+
+            let deadline = program.last_heartbeat(u64::MAX, freeze) + interval;
+            let warned_at = program.warned_at(freeze);
+            assert_eq!(warned_at, deadline, "{program:?}, {freeze:?}");
+        }
+    }
+}
+
+#[test]
+fn cgroup_freeze_at_any_moment_causes_no_warning() {
+    // A freeze of up to a quarter of the interval is not made up for.
+    for interval in [100, 1000, 20_000] {
+        for percent in [20, 33, 50, 74] {
+            assert_survives_any_freeze(interval, interval * percent / 100, true);
+        }
+    }
+}
+
+#[test]
+fn other_stall_at_any_moment_causes_no_warning_with_four_heartbeats_per_interval() {
+    for interval in [200, 1000, 20_000] {
+        for percent in [10, 20, 24] {
+            assert_survives_any_freeze(interval, interval * percent / 100, false);
+        }
+    }
+}
+
+#[test]
+fn warning_of_a_hung_instance_is_postponed_only_by_a_long_stall_in_its_silence() {
+    // The last heartbeat is at 1800 ms, unless the freeze delays it.
+    let program = Program {
+        interval: 1000,
+        pause: 200,
+        heartbeats: 4,
+    };
+
+    for (start, length, expected) in [
+        // The instance sends heartbeats after the freeze.
+        (1100, 900, 1800 + 900 + 1000),
+        // The freeze is short, and over before the deadline.
+        (2000, 250, 2800),
+        // The deadline moves by the length of the freeze.
+        (2000, 400, 2800 + 400),
+    ] {
+        let freeze = Freeze {
+            start,
+            length,
+            stops_timeout: true,
+        };
+        assert_eq!(program.warned_at(freeze), expected, "{freeze:?}");
     }
 }
 
@@ -312,7 +446,9 @@ fn silence_of_a_traced_instance_begins_when_the_debugger_detaches() {
 
     // The warning comes an interval after the debugger was last seen, at 3000 ms.
     assert_eq!(machine.tick_untraced(3025, &page), detached);
-    assert_eq!(machine.tick_untraced(3099, &page), []);
+    for now in [3050, 3075, 3099] {
+        assert_eq!(machine.tick_untraced(now, &page), []);
+    }
     assert_eq!(actions(machine.tick_untraced(3100, &page)), [SEND_TERM]);
 
     // A debugger that attaches after the warning cancels the kill.

@@ -234,10 +234,13 @@ impl World {
         let found_debugger = false;
         self.note_activity(found_debugger);
 
-        // A supervisor that wakes up late for a step of the recovery may postpone that step.
+        // A supervisor that wakes up late may postpone the next step of the recovery. If that step
+        // is not due yet, it may also save the extension for later.
         let extension_was_available = !self.extension_used;
         if !lateness.is_zero() && self.is_due() {
             self.allow_extension();
+        } else if !lateness.is_zero() && extension_was_available {
+            self.extended_until = self.in_an_interval();
         }
         self.wake_up(None);
 
