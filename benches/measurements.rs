@@ -112,7 +112,7 @@ pub const ALL: &[Measurement] = &[
         command: "warning_threads 200 2000",
         rounds: 10,
         unit: Unit::Nanoseconds,
-        goal: Goal::AtMost(10e6),
+        goal: Goal::TimesBetter(1.0),
     },
     Measurement {
         name: "start-up of a program",
