@@ -2,7 +2,8 @@
 //! goals. `make bench` runs it.
 //!
 //! It fails if a measurement yields no samples, but not if a goal is missed. BENCH=TEXT selects the
-//! measurements that have TEXT in their name.
+//! measurements that have TEXT in their name. RUNS=N repeats them all, and reports the median run
+//! of each measurement together with the range of all runs.
 
 mod in_rust;
 mod measurements;
@@ -10,6 +11,7 @@ mod programs;
 mod report;
 
 use std::error::Error;
+use std::num::NonZero;
 use std::path::Path;
 use std::{env, fs};
 
@@ -49,12 +51,20 @@ fn run_all(program_dir: &Path, library_dir: &Path, mode: Mode) -> Result<()> {
     fs::copy(env::current_exe()?, program_dir.join("in_rust"))?;
 
     let filter = env::var("BENCH").unwrap_or_default();
-    let mut rows = Vec::new();
-    for measurement in measurements::ALL {
-        if measurement.name.contains(&filter) {
+    let selected: Vec<&Measurement> = measurements::ALL
+        .iter()
+        .filter(|measurement| measurement.name.contains(&filter))
+        .collect();
+    let run_count = env::var("RUNS").map_or(Ok(NonZero::<usize>::MIN), |text| text.parse())?;
+
+    // The runs of a measurement are minutes apart, because the host's speed changes over time.
+    let mut runs = vec![Vec::new(); selected.len()];
+    for _ in 0..run_count.get() {
+        for (measurement, rows) in selected.iter().zip(&mut runs) {
             rows.push(compare(&programs, measurement, mode)?);
         }
     }
+    let rows: Vec<Row> = runs.into_iter().map(Row::median_of).collect();
 
     let table = report::table(&rows)?;
     println!("{table}");
@@ -94,6 +104,7 @@ fn compare(programs: &Programs, measurement: &Measurement, mode: Mode) -> Result
         goal: measurement.goal,
         baseline: median(baseline_samples)?,
         libsam_rs: median(samples)?,
+        range: None,
     })
 }
 

@@ -1,5 +1,6 @@
 //! The results as a table in Markdown, and as a chart.
 
+use std::ops::RangeInclusive;
 use std::process::Command;
 use std::{fs, thread};
 
@@ -18,6 +19,7 @@ const ORANGE: &str = "#d9702a";
 const BLUE: &str = "#2f81f7";
 
 /// The medians of a measurement.
+#[derive(Clone)]
 pub struct Row {
     pub name: &'static str,
     pub unit: Unit,
@@ -25,9 +27,25 @@ pub struct Row {
     /// The result of corosync's libsam or, for [`Goal::TimesC`], of the C API of libsam-rs.
     pub baseline: f64,
     pub libsam_rs: f64,
+    /// How many times better libsam-rs was in the worst and in the best of several runs.
+    pub range: Option<RangeInclusive<f64>>,
 }
 
 impl Row {
+    /// Returns the run in which libsam-rs has its median lead, with the range of all `runs`.
+    pub fn median_of(mut runs: Vec<Row>) -> Row {
+        runs.sort_by(|a, b| a.times_better().total_cmp(&b.times_better()));
+
+        let range = match runs.as_slice() {
+            [worst, .., best] => Some(worst.times_better()..=best.times_better()),
+            _ => None,
+        };
+        Row {
+            range,
+            ..runs.swap_remove(runs.len() / 2)
+        }
+    }
+
     fn times_better(&self) -> f64 {
         if self.unit == Unit::PerSecond {
             self.libsam_rs / self.baseline
@@ -80,7 +98,11 @@ impl Row {
         let libsam_rs = self.with_unit(self.libsam_rs);
 
         if self.compares_with_corosync() {
-            let factor = three_digits(self.times_better());
+            let mut factor = three_digits(self.times_better());
+            if let Some(range) = &self.range {
+                let (worst, best) = (three_digits(*range.start()), three_digits(*range.end()));
+                factor += &format!(" ({worst} to {best})");
+            }
             format!("| {name} | {baseline} | {libsam_rs} | {factor} |\n")
         } else {
             format!("| {name} | | {libsam_rs} (from C: {baseline}) | |\n")
