@@ -1,0 +1,1 @@
+"""The containers of docs/containers.md under a real engine. `make check-podman` runs these tests."""
