@@ -1,0 +1,61 @@
+#!/usr/bin/env python3
+"""A FastAPI service that recovers from a crash, a blocked event loop and a deadlocked thread pool.
+
+    examples/fastapi_service.py 8000 &
+    curl -X POST http://127.0.0.1:8000/visits
+
+It needs the packages fastapi, uvicorn and libsam-rs. The count of visits survives each restart, and clients wait in
+the socket's backlog until the next instance runs.
+"""
+
+import asyncio
+import contextlib
+import socket
+import sys
+
+import libsam_rs as sam
+import uvicorn
+from fastapi import FastAPI
+from fastapi.concurrency import run_in_threadpool
+
+# Imports and everything else before `register` run only once, so load models and data here.
+app = FastAPI()
+
+
+@app.post("/visits")
+async def count_visit() -> int:
+    instance: sam.Instance = app.state.instance
+    visits = int(instance.restore() or 0) + 1
+    instance.store(str(visits).encode())
+    return visits
+
+
+async def thread_pool_responds() -> bool:
+    """FastAPI runs plain `def` endpoints in a pool of threads, whose deadlock would not block the event loop."""
+    return await run_in_threadpool(lambda: True)
+
+
+async def serve(instance: sam.Instance, server: uvicorn.Server, listener: socket.socket) -> None:
+    app.state.instance = instance
+    async with instance.checked_by(thread_pool_responds):
+        await server.serve([listener])
+
+
+def main() -> None:
+    port = int(sys.argv[1]) if len(sys.argv) > 1 else 8000
+    listener = socket.create_server(("127.0.0.1", port), backlog=socket.SOMAXCONN)
+    # Connections inherit this option. asyncio sets it only on sockets that it has created itself.
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    # `load` imports uvicorn's protocols, which each instance would otherwise do again.
+    config = uvicorn.Config(app, log_level="warning")
+    config.load()
+    server = uvicorn.Server(config)
+
+    instance = sam.register(interval=2.0)
+    with contextlib.suppress(KeyboardInterrupt):
+        asyncio.run(serve(instance, server, listener))
+
+
+if __name__ == "__main__":
+    main()

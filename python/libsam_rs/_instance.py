@@ -1,0 +1,333 @@
+"""The calls that a supervised process makes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import inspect
+import math
+import os
+import signal
+import threading
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from time import monotonic
+from types import TracebackType
+from typing import TYPE_CHECKING, Callable, NoReturn
+
+from ._failure import exit_for
+from ._library import (
+    BAD_HANDLE,
+    INVALID_PARAM,
+    LIBRARY,
+    OK,
+    SUPERVISOR_LOST,
+    Error,
+    check,
+    libc,
+    libsam,
+    sam_hc_send,
+)
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+HealthCheck = Callable[[], "bool | None | Awaitable[bool | None]"]
+
+HEARTBEATS_PER_INTERVAL = 4
+
+# These exceptions usually mean that somebody has asked the program to stop, but only the supervisor knows.
+INTERRUPTIONS = (KeyboardInterrupt, asyncio.CancelledError, GeneratorExit)
+
+# A program that is warned with one of these signals may answer with a graceful shutdown, which may take this long.
+SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
+SHUTDOWN_TIME_S = 90
+
+# A callback for the library's thread that needs no GIL, and always returns 0 for "healthy", see sched_yield(2).
+ALWAYS_HEALTHY = ctypes.cast(libc.sched_yield, ctypes.c_void_p)
+
+HEALTH_CHECKING_ERRORS = {LIBRARY: SUPERVISOR_LOST, BAD_HANDLE: "supervision has ended"}
+STORE_ERRORS = {
+    LIBRARY: "the supervisor has died, or the program has closed a file descriptor of the library",
+    BAD_HANDLE: "supervision has ended",
+}
+
+
+class Instance:
+    """One run of the program under its supervisor. `register` returns one in each forked process.
+
+    Inside `with instance:`, the program has to send heartbeats, and is restarted if it fails. `async with instance:`
+    also sends the heartbeats from the running event loop, and may be nested in a `with` block.
+
+    Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt and CancelledError propagate,
+    and leave the program one interval to exit. Any other exception is printed, and terminates the process at once.
+    """
+
+    __module__ = "libsam_rs"
+
+    def __init__(self, instance_id: int, interval: float | None, warn_signal: int, needs_quorum: bool) -> None:
+        self._id = instance_id
+        self._interval = interval
+        self._warn_signal = warn_signal
+        self._needs_quorum = needs_quorum
+
+        # The process that has started health checking. A process that it forks must not stop it.
+        self._owner_pid: int | None = None
+        self._is_in_block = False
+        self._has_ended = False
+        self._suspensions = 0
+        self._async_block: contextlib.AbstractAsyncContextManager[Instance] | None = None
+        self._is_async = False
+        self._has_health_check = False
+
+        # Times of the monotonic clock, see `_may_have_been_warned`.
+        self._heartbeat_due = math.inf
+        self._last_late_heartbeat = -math.inf
+
+        # Guards the suspensions and the store. It is reentrant for the sake of signal handlers.
+        self._lock = threading.RLock()
+        os.register_at_fork(after_in_child=self._replace_lock)
+
+    def __repr__(self) -> str:
+        return f"<libsam_rs.Instance {self._id}>"
+
+    @property
+    def id(self) -> int:
+        """The number of this instance: 1 for the first, and one more after each restart."""
+        return self._id
+
+    @property
+    def interval(self) -> float | None:
+        """The seconds within which each heartbeat is due, or None if none are expected."""
+        return self._interval
+
+    def heartbeat(self) -> None:
+        """Tells the supervisor that the program is making progress. This never blocks.
+
+        It has no effect after the block, or inside `checked_by`, where it would hide a check that hangs.
+
+        Raises Error before the block, or if the supervisor has died.
+        """
+        if not self._has_health_check:
+            self._send_heartbeat()
+
+    def store(self, data: bytes | bytearray | memoryview) -> None:
+        """Keeps a copy of `data` for later instances, replacing any earlier data. Empty data clears the store.
+
+        If the instance dies during the call, the next one gets either the old or the new data.
+
+        Raises MemoryError, or Error if the supervisor has died. In both cases the earlier data is intact.
+        """
+        if not isinstance(data, bytes):
+            data = memoryview(data).tobytes()
+        with self._lock:
+            check(libsam.sam_data_store(data, len(data)), "store the data", STORE_ERRORS)
+
+    def restore(self) -> bytes | None:
+        """Returns the data that this or an earlier instance stored last, or None if there is none."""
+        with self._lock:
+            while size := self._stored_size():
+                buffer = ctypes.create_string_buffer(size)
+                code = libsam.sam_data_restore(buffer, size)
+
+                # A signal handler or a forked process may have stored data of another size in the meantime.
+                if code != INVALID_PARAM and self._stored_size() == size:
+                    check(code, "restore the data", STORE_ERRORS)
+                    return buffer.raw
+        return None
+
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Returns a context manager for a long step, during which no heartbeats and no health checks are due.
+
+        A crash still leads to a restart. Suspensions may be nested, and may overlap in different threads or tasks.
+        """
+        if self._owner_pid != os.getpid():
+            raise Error("cannot suspend health checking: this process has not entered `with instance:`")
+
+        with self._lock:
+            if self._suspensions == 0:
+                self._set_callback(ALWAYS_HEALTHY)
+            self._suspensions += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._suspensions -= 1
+                if self._suspensions == 0:
+                    self._set_callback(None)
+
+    def checked_by(self, health_check: HealthCheck) -> contextlib.AbstractAsyncContextManager[Instance]:
+        """Returns a replacement for `async with instance:` that also calls `health_check` once per interval.
+
+        The check runs in the event loop, and may be a plain or an async function. The instance is restarted if the
+        check returns False, raises an exception, or takes more than three quarters of the interval.
+        """
+        if not callable(health_check):
+            raise TypeError(f"the health check must be callable, not {type(health_check).__name__}")
+        if self._interval is None:
+            raise ValueError("a health check needs an interval")
+        return self._in_event_loop(health_check)
+
+    def mark_failed(self) -> NoReturn:
+        """Publishes the state "failed" in corosync's cmap, and kills this process. It is not restarted."""
+        causes = {**HEALTH_CHECKING_ERRORS, INVALID_PARAM: "that needs register(cmap=True)"}
+        check(libsam.sam_mark_failed(), "mark the program as failed", causes)
+
+        # Process 1 of a PID namespace survives its own SIGKILL.
+        os.abort()
+
+    def __enter__(self) -> Self:
+        if self._is_in_block:
+            raise Error("cannot enter `with instance:` twice")
+        if self._has_ended:
+            raise Error("cannot start health checking: supervision has ended")
+
+        # Health checking is still active if an interruption has left the block.
+        if self._owner_pid is None:
+            with default_stop_signals() if self._needs_quorum else contextlib.nullcontext():
+                self._start()
+            self._owner_pid = os.getpid()
+        self._is_in_block = True
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        if self._owner_pid != os.getpid():
+            return
+        self._is_in_block = False
+
+        is_planned = error is None or (isinstance(error, SystemExit) and error.code in (None, 0))
+        if error is not None and not is_planned and not isinstance(error, INTERRUPTIONS):
+            exit_for(error)
+
+        # This gives the program a full interval to exit. Without a supervisor, there is no time limit.
+        with contextlib.suppress(Error):
+            self._send_heartbeat()
+
+        # While health checking is active, the supervisor restarts the program unless it was asked to stop it.
+        if is_planned and not self._may_have_been_warned():
+            with self._lock:
+                self._has_ended = True
+                check(libsam.sam_finalize(), "end supervision")
+
+    async def __aenter__(self) -> Self:
+        block = self._in_event_loop(None)
+        await block.__aenter__()
+        self._async_block = block
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        block, self._async_block = self._async_block, None
+        if block is not None:
+            await block.__aexit__(kind, error, traceback)
+
+    @contextlib.asynccontextmanager
+    async def _in_event_loop(self, health_check: HealthCheck | None) -> AsyncIterator[Instance]:
+        if self._is_async:
+            raise Error("cannot enter `async with instance:` twice")
+
+        loop = asyncio.get_running_loop()
+        with contextlib.nullcontext() if self._is_in_block else self:
+            task = loop.create_task(self._send_heartbeats(health_check), name="libsam_rs heartbeats")
+            self._is_async, self._has_health_check = True, health_check is not None
+            try:
+                yield self
+            finally:
+                self._is_async, self._has_health_check = False, False
+                task.cancel()
+
+    async def _send_heartbeats(self, health_check: HealthCheck | None) -> None:
+        # If the supervisor dies, the program receives SIGTERM and may shut down in its own time.
+        with contextlib.suppress(Error):
+            while self._interval is not None:
+                for _ in range(HEARTBEATS_PER_INTERVAL):
+                    self._send_heartbeat()
+                    await asyncio.sleep(self._interval / HEARTBEATS_PER_INTERVAL)
+
+                if health_check is not None and self._suspensions == 0:
+                    await self._exit_unless_healthy(health_check)
+
+    async def _exit_unless_healthy(self, health_check: HealthCheck) -> None:
+        try:
+            result = health_check()
+            if inspect.isawaitable(result):
+                result = await result
+            if result is not None and not result:
+                raise Error(f"the health check {health_check!r} returned {result!r}")
+        except Exception as error:  # noqa: BLE001
+            # A long step that has begun during the check may be the reason.
+            if self._suspensions == 0:
+                exit_for(error)
+
+    def _send_heartbeat(self) -> None:
+        code = sam_hc_send()
+        if code == OK:
+            self._note_heartbeat()
+        elif self._owner_pid is None:
+            raise Error("cannot send a heartbeat before `with instance:` has started health checking")
+        # BAD_HANDLE means that supervision has ended, or that another thread is in `_set_callback`.
+        elif code != BAD_HANDLE:
+            check(code, "send a heartbeat", HEALTH_CHECKING_ERRORS)
+
+    def _note_heartbeat(self) -> None:
+        if self._interval is None or self._suspensions > 0:
+            return
+
+        now = monotonic()
+        if now > self._heartbeat_due:
+            self._last_late_heartbeat = now
+        self._heartbeat_due = now + self._interval
+
+    def _may_have_been_warned(self) -> bool:
+        """Returns True if a warning may have caused the shutdown, in which case one stall must not end the service.
+
+        The C interface does not report warnings, so they are inferred from late heartbeats.
+        """
+        if self._warn_signal not in SHUTDOWN_SIGNALS:
+            return False
+        return self._needs_quorum or monotonic() < self._last_late_heartbeat + SHUTDOWN_TIME_S
+
+    def _start(self) -> None:
+        check(libsam.sam_start(), "start health checking", HEALTH_CHECKING_ERRORS)
+        self._heartbeat_due = math.inf
+        self._note_heartbeat()
+
+    def _set_callback(self, callback: ctypes.c_void_p | None) -> None:
+        """Hands the heartbeats over to a thread of the library, or with None takes them back.
+
+        Simply stopping health checking would also turn off the restart after a crash.
+        """
+        if self._interval is None or self._has_ended or self._owner_pid != os.getpid():
+            return
+
+        self._note_heartbeat()
+        check(libsam.sam_stop(), "suspend or resume health checking", HEALTH_CHECKING_ERRORS)
+        try:
+            check(libsam.sam_hc_callback_register(callback), "start the thread that sends heartbeats")
+        finally:
+            self._start()
+
+    def _stored_size(self) -> int:
+        size = ctypes.c_size_t()
+        check(libsam.sam_data_getsize(size), "restore the data", STORE_ERRORS)
+        return size.value
+
+    def _replace_lock(self) -> None:
+        # The thread that held the lock during a fork does not exist in the child.
+        self._lock = threading.RLock()
+
+
+@contextlib.contextmanager
+def default_stop_signals() -> Iterator[None]:
+    """Lets SIGTERM and SIGINT terminate a process that waits for quorum, where Python cannot run their handlers."""
+    with contextlib.ExitStack() as stack:
+        # Only the main thread runs handlers, and only that thread may change them.
+        if threading.current_thread() is threading.main_thread():
+            for number in [signal.SIGTERM, signal.SIGINT]:
+                if callable(signal.getsignal(number)):
+                    stack.callback(signal.signal, number, signal.signal(number, signal.SIG_DFL))
+        yield

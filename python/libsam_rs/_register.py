@@ -1,0 +1,149 @@
+"""Turns the calling process into the supervisor."""
+
+from __future__ import annotations
+
+import os
+import signal
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Literal
+
+from . import _failure, _fork, _library, _settings
+from ._instance import Instance
+from ._library import Error, check, libsam
+
+MAX_INTERVAL_MS = 2**31 - 1
+
+
+@dataclass(frozen=True)
+class Session:
+    """The settings with which `sam_initialize` opens the session of a process. They cannot be changed later."""
+
+    interval_ms: int
+    policy: int
+    variables: dict[str, str]
+
+
+open_session: Session | None = None
+is_registered = False
+
+
+def register(
+    interval: float | timedelta | None,
+    *,
+    recovery: Literal["restart", "quit"] = "restart",
+    quorum: bool = False,
+    cmap: bool = False,
+    warn_signal: int | None = signal.SIGUSR1,
+    name: str | None = None,
+    log: Literal["auto", "syslog", "journal", "stderr", "off"] | None = None,
+    log_time: bool | None = None,
+    restart_limit: tuple[int, float | timedelta] | None = None,
+    restart_delay: tuple[float | timedelta, float | timedelta] | None = None,
+    restart_reset: float | timedelta | None = None,
+    restart_early: bool | None = None,
+    standby: bool | None = None,
+    kill_group: bool | None = None,
+    hang_signal: int | None = None,
+    hang_grace: float | timedelta | None = None,
+    core_grace: float | timedelta | None = None,
+    debug_hold: bool | None = None,
+    forward_signals: bool | None = None,
+    notify: Literal["nothing", "state", "readiness"] | None = None,
+    priority: int | Literal["auto", "off"] | None = None,
+) -> Instance:
+    """Turns this process into the supervisor, and returns in a forked copy of it: now, and after each restart.
+
+    Each instance starts with the memory and file descriptors that the process has at this call. Import modules, load
+    data and bind sockets before the call. Start threads and event loops after it. The call never returns in the
+    supervisor, which exits with the exit code or signal of its last instance.
+
+    `interval` is the time within which each heartbeat is due. With None, only a crash leads to a restart. Times are
+    numbers of seconds or timedeltas.
+
+    `recovery="quit"` turns restarts off. `quorum` lets the program run only while its corosync node has quorum, and
+    `cmap` publishes its state there. Each other argument sets the default of the SAM_* variable of the same name,
+    which sam_environment(7) describes. `warn_signal=None` turns the warning off.
+
+    Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error
+    if the process has other threads or a running event loop, if it has already registered, if a variable is invalid,
+    or if corosync is needed and unavailable. Nothing has forked in any of these cases.
+    """
+    global is_registered
+
+    interval_ms = 0 if interval is None else _settings.milliseconds("interval", interval, most_ms=MAX_INTERVAL_MS)
+    warn_signal = 0 if warn_signal is None else _settings.signal_number("warn_signal", warn_signal)
+    policy = _settings.choice("recovery", recovery, {"restart": _library.RESTART, "quit": _library.QUIT})
+    if _settings.boolean("quorum", quorum):
+        policy |= _library.QUORUM
+    if _settings.boolean("cmap", cmap):
+        policy |= _library.CMAP
+    variables = _settings.as_variables(
+        name=name,
+        log=log,
+        log_time=log_time,
+        restart_limit=restart_limit,
+        restart_delay=restart_delay,
+        restart_reset=restart_reset,
+        restart_early=restart_early,
+        standby=standby,
+        kill_group=kill_group,
+        hang_signal=hang_signal,
+        hang_grace=hang_grace,
+        core_grace=core_grace,
+        debug_hold=debug_hold,
+        forward_signals=forward_signals,
+        notify=notify,
+        priority=priority,
+    )
+
+    if is_registered:
+        raise Error("cannot register twice: this process is an instance, or was forked from one")
+    _fork.require_single_thread()
+    _fork.require_no_event_loop()
+    _fork.warn_of_epoll()
+
+    # Unlike os.getpid, this is right even if /proc belongs to another PID namespace.
+    supervisor_directory = os.path.realpath("/proc/self")
+    with _settings.default_variables(variables):
+        initialize(Session(interval_ms, policy, variables))
+        check(libsam.sam_warn_signal_set(warn_signal), "set the warning signal")
+        warn_signal = _settings.signal_in("SAM_WARN_SIGNAL", default=warn_signal)
+        hang_signal = _settings.signal_in("SAM_HANG_SIGNAL", default=0)
+        instance_id = start_supervisor()
+    is_registered = True
+
+    _failure.print_stacks_on_failure([warn_signal, hang_signal])
+    if instance_id == 1:
+        _fork.warn_of_native_threads(supervisor_directory)
+    return Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
+
+
+def initialize(session: Session) -> None:
+    """Opens the session, unless an earlier call of `register` has done so and then failed."""
+    global open_session
+
+    if open_session == session:
+        return
+
+    causes = {
+        _library.BAD_HANDLE: "an earlier call has failed, and can only be repeated with the same arguments",
+        _library.INVALID_PARAM: f"a variable is invalid, as the log explains: {_settings.describe_environment()}",
+    }
+    if session.policy & _library.QUORUM:
+        causes[_library.LIBRARY] = "corosync cannot be reached"
+        causes[_library.NOT_SUPPORTED] = "corosync's client library is missing or unusable, as the log explains"
+
+    check(libsam.sam_initialize(session.interval_ms, session.policy), "register", causes)
+    open_session = session
+
+
+def start_supervisor() -> int:
+    """Returns the instance id in each instance, and never returns in the supervisor."""
+    code, instance_id = _fork.fork_instances()
+    causes = {
+        _library.BAD_HANDLE: "corosync cannot be reached",
+        _library.NOT_SUPPORTED: "corosync's client library is missing, or the program has called unshare(2)",
+    }
+    check(code, "register", causes)
+    return instance_id

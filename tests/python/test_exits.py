@@ -1,0 +1,246 @@
+"""What follows each way of leaving `with instance:`."""
+
+import os
+import signal
+
+import pytest
+from harness.python_package import run_python
+
+BLOCKS = {
+    "with": """
+def main():
+    with instance:
+        step()
+""",
+    "async with": """
+async def serve():
+    async with instance:
+        step()
+
+def main():
+    asyncio.run(serve())
+""",
+    "async with inside with": """
+async def serve():
+    async with instance:
+        step()
+
+def main():
+    with instance:
+        asyncio.run(serve())
+""",
+}
+
+
+def leave_by(statement, block="with", interval=None):
+    """Runs `statement` in the block of the first instance. Any later instance leaves the block normally."""
+    return run_python(f"""
+import atexit
+atexit.register(say, "exit handler")
+instance = sam.register({interval})
+
+def keep_interpreter_alive():
+    threading.Thread(target=time.sleep, args=[1000]).start()
+
+def step():
+    say("instance", instance.id)
+    if instance.id == 1:
+        {statement}
+{BLOCKS[block]}
+main()
+""")
+
+
+@pytest.mark.parametrize("block", BLOCKS)
+@pytest.mark.parametrize("statement", ["pass", "sys.exit()", "sys.exit(0)"])
+def test_planned_exit_is_not_restarted(statement, block):
+    run = leave_by(statement, block)
+
+    assert run.output() == "instance 1\nexit handler\n"
+    run.ends(0)
+
+
+@pytest.mark.parametrize("block", BLOCKS)
+def test_exception_is_printed_and_restarts_even_if_a_thread_runs(block):
+    run = leave_by("keep_interpreter_alive(); print('buffered'); {}['key']", block)
+
+    assert run.output() == "instance 1\nbuffered\ninstance 2\nexit handler\n"
+    run.ends(0, "in step", "KeyError: 'key'", "exited 1")
+
+
+@pytest.mark.parametrize(("statement", "logged"), [
+    ("sys.exit(3)", "exited 3"),
+    ("sys.exit('out of stock')", "out of stock"),
+    ("raise BaseException('panic')", "BaseException: panic"),
+    ("sys.excepthook = lambda *_: os.write(2, b'own hook'); 1 / 0", "own hook"),
+    ("sys.excepthook = None; 1 / 0", "exited 1"),
+    ("sys.stderr.close(); sys.stdout = None; 1 / 0", "exited 1"),
+])
+def test_other_failure_restarts_even_if_a_thread_runs(statement, logged):
+    run = leave_by(f"keep_interpreter_alive(); {statement}")
+
+    assert run.output() == "instance 1\ninstance 2\nexit handler\n"
+    run.ends(0, logged)
+
+
+def test_keyboard_interrupt_that_nobody_sent_restarts_even_if_a_thread_runs():
+    run = leave_by("keep_interpreter_alive(); raise KeyboardInterrupt", interval=1)
+
+    assert run.output() == "instance 1\ninstance 2\nexit handler\n"
+    run.ends(0, "KeyboardInterrupt")
+
+
+def test_planned_exit_waits_for_threads_whose_heartbeats_are_ignored():
+    run = run_python("""
+        def finish():
+            time.sleep(2.2)
+            instance.heartbeat()
+            say("finished")
+
+        with sam.register(1) as instance:
+            threading.Thread(target=finish).start()
+    """)
+
+    assert run.output() == "finished\n"
+    run.ends(0)
+
+
+WAITING = """
+try:
+    with sam.register(None) as instance:
+        say(os.getpid())
+        while instance.id == 1:
+            time.sleep(0.01)
+except KeyboardInterrupt:
+    say("interrupted")
+"""
+
+CANCELLED = """
+async def serve():
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
+    async with instance:
+        say(os.getpid())
+        if instance.id == 1:
+            await asyncio.sleep(1000)
+
+instance = sam.register(60)
+try:
+    asyncio.run(serve())
+except asyncio.CancelledError:
+    say("interrupted")
+"""
+
+STOP_REQUESTS = pytest.mark.parametrize(("program", "number", "output", "status"), [
+    (WAITING, signal.SIGTERM, [], -signal.SIGTERM),
+    (WAITING, signal.SIGINT, ["interrupted"], 0),
+    (CANCELLED, signal.SIGTERM, ["interrupted"], 0),
+], ids=["SIGTERM", "KeyboardInterrupt", "CancelledError"])
+
+
+@STOP_REQUESTS
+def test_signal_to_the_supervisor_stops_the_program(program, number, output, status):
+    run = run_python(program)
+    assert run.line()
+
+    assert run.end_by(number) == status
+    assert run.output().split() == output
+
+
+@STOP_REQUESTS
+def test_signal_to_the_instance_restarts_the_program(program, number, output, status):
+    run = run_python(program)
+    first = int(run.line())
+
+    os.kill(first, number)
+
+    run.says(*output)
+    assert int(run.line()) != first
+    run.ends(0)
+
+
+def test_signal_during_a_fork_reaches_its_handler():
+    # A fork handler in C runs before the interpreter knows that it is the child. alarm(2) would be too late.
+    run = run_python("""
+        libc = ctypes.CDLL(None)
+        send = ctypes.CFUNCTYPE(None)(lambda: libc.kill(libc.getpid(), signal.SIGHUP))
+        getattr(libc, "__register_atfork")(None, None, send, None)
+
+        events = []
+        os.register_at_fork(after_in_child=lambda: events.append("fork hook"))
+        signal.signal(signal.SIGHUP, lambda *_: events.append("handler"))
+        with sam.register(None):
+            say(events)
+    """)
+
+    assert run.output() == "['fork hook', 'handler']\n"
+
+
+GRACEFUL = """
+stopping = []
+signal.signal(signal.SIGTERM, lambda *_: stopping.append(True))
+with sam.register(1) as instance:
+    say("instance", instance.id)
+    while instance.id == 1 and not stopping:
+        time.sleep(0.01)
+    instance.heartbeat()
+"""
+
+
+def test_graceful_shutdown_after_a_warning_restarts():
+    run = run_python(GRACEFUL, {"SAM_WARN_SIGNAL": "TERM"})
+
+    # The second instance was not warned, so its exit is final.
+    assert run.output() == "instance 1\ninstance 2\n"
+    run.ends(0)
+
+
+def test_lost_supervisor_is_an_error():
+    run = run_python("""
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        with sam.register(60) as instance:
+            instance.store(b"kept")
+            say("ready")
+            try:
+                while True:
+                    instance.heartbeat()
+                    time.sleep(0.01)
+            except sam.Error as error:
+                say(error, instance.restore())
+    """)
+    run.says("ready")
+
+    run.end_by(signal.SIGKILL)
+
+    run.says("cannot send a heartbeat: the supervisor has died, so the program should exit b'kept'")
+
+
+@pytest.mark.parametrize("statement", ["sys.exit(0)", "sys.exit(1)", "1 / 0"])
+def test_forked_child_that_leaves_the_block_does_not_end_supervision(statement):
+    run = run_python(f"""
+        with sam.register(None) as instance:
+            say("instance", instance.id)
+            if instance.id == 1:
+                if os.fork() == 0:
+                    {statement}
+                os.wait()
+                os.kill(os.getpid(), signal.SIGKILL)
+    """)
+
+    assert run.output() == "instance 1\ninstance 2\n"
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_multiprocessing_works_in_every_instance(method):
+    run = run_python(f"""
+        import multiprocessing
+
+        if __name__ == "__main__":
+            with sam.register(None) as instance:
+                with multiprocessing.get_context("{method}").Pool(1) as pool:
+                    say(pool.map(abs, [-instance.id]))
+                if instance.id == 1:
+                    os.kill(os.getpid(), signal.SIGKILL)
+    """)
+
+    run.says("[1]", "[2]")
+    run.ends(0)

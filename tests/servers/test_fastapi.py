@@ -1,0 +1,132 @@
+"""examples/fastapi_service.py under uvicorn, with endpoints that make it fail."""
+
+import os
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness import packages
+from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness.network import clients, free_port
+from harness.paths import REPOSITORY, ROOT
+from harness.python_package import INTERPRETER, PRELUDE, run_python
+
+SERVICE = """
+import anyio
+from fastapi_service import app, main
+
+@app.post("/crash")
+async def crash():
+    ctypes.string_at(0)
+
+@app.post("/block_loop")
+async def block_loop():
+    time.sleep(1000)
+
+@app.post("/spin_in_c")
+def spin_in_c():
+    sum(range(10**15))
+
+def deadlock():
+    threading.Event().wait()
+
+@app.post("/deadlock_pool")
+async def deadlock_pool():
+    threads = int(anyio.to_thread.current_default_thread_limiter().total_tokens)
+    await asyncio.gather(*[anyio.to_thread.run_sync(deadlock) for _ in range(threads)])
+
+@app.post("/slow")
+async def slow():
+    say("slow request")
+    while not os.path.exists("finish"):
+        await asyncio.sleep(0.01)
+    return "finished"
+
+@app.post("/instance")
+async def instance():
+    return app.state.instance.id
+
+main()
+"""
+
+
+@pytest.fixture(scope="session")
+def fastapi():
+    """Installs FastAPI and uvicorn from PyPI into the target directory, and returns their directory."""
+    tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
+    directory = Path(ROOT, f"fastapi-{tag}")
+    with packages.exclusively():
+        if not (directory / "bin/uvicorn").exists():
+            pip = [INTERPRETER, "-m", "pip"]
+            require(capture(*pip, "--version").returncode == 0, "pip (package python3-pip) is not installed")
+            subprocess.check_call([*pip, "install", "--quiet", "--upgrade", "--target", directory, "fastapi", "uvicorn"])
+    return directory
+
+
+def request_for(path):
+    return f"POST {path} HTTP/1.0\r\n\r\n".encode()
+
+
+def send_request(port, path):
+    connection = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
+    connection.sendall(request_for(path))
+    return connection
+
+
+def body_of(connection):
+    """Returns the body of the reply, or "" if the instance has died."""
+    try:
+        with connection, connection.makefile() as reply:
+            return reply.read().partition("\n\n")[2]
+    except ConnectionResetError:
+        return ""
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.fixture
+def service(fastapi):
+    port = free_port()
+    env = {"PYTHONPATH": f"{fastapi}:{REPOSITORY}/examples"}
+    run = run_python(SERVICE, env, prelude=f"{PRELUDE}\nsys.argv.append('{port}')\n")
+    wait_for("the service", lambda: is_listening(port) or run.process.poll() is not None)
+    return run, port
+
+
+@pytest.mark.parametrize(("path", "logged"), [
+    ("/crash", "in crash"),
+    ("/block_loop", "in block_loop"),
+    ("/spin_in_c", "in spin_in_c"),
+    ("/deadlock_pool", "in deadlock"),
+])
+def test_service_recovers_with_its_state_and_refuses_no_client(service, path, logged):
+    run, port = service
+    assert body_of(send_request(port, "/visits")) == "1"
+
+    with clients(port, request_for("/instance"), b"HTTP/1.1 200"):
+        assert body_of(send_request(port, "/instance")) == "1"
+        assert body_of(send_request(port, path)) == ""
+        wait_for("the next instance", lambda: body_of(send_request(port, "/instance")) == "2")
+
+    assert body_of(send_request(port, "/visits")) == "2"
+    run.logged(logged)
+
+
+def test_service_drains_and_exits_on_sigterm(service):
+    run, port = service
+    slow = send_request(port, "/slow")
+    run.says("slow request")
+
+    os.kill(run.pid, signal.SIGTERM)
+    wait_for("the socket to close", lambda: not is_listening(port))
+    Path("finish").touch()
+
+    assert body_of(slow) == '"finished"'
+    # After its shutdown, uvicorn raises the signal again.
+    run.ends(-signal.SIGTERM)
+    assert "restarted" not in run.log()
