@@ -1,0 +1,201 @@
+#!/usr/bin/env python3
+"""Measures how soon a FastAPI service with pandas and scikit-learn replies after a crash, and the cost of a heartbeat.
+
+Usage: compare_python.py PREFIX [CRASHES]
+
+The Python package runs with the library in PREFIX. Its dependencies and the other servers are installed from PyPI into
+a virtual environment beside PREFIX.
+"""
+
+import http.client
+import os
+import shutil
+import signal
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+REPOSITORY = Path(__file__).resolve().parents[1]
+PACKAGES = ["fastapi", "uvicorn", "gunicorn", "uvicorn-worker", "pandas", "scikit-learn"]
+
+CRASHES = 15
+# An instance that fails within a second counts towards a crash loop, which libsam-rs slows down.
+UPTIME_S = 1.5
+POLL_S = 0.002
+TIMEOUT_S = 120
+
+# Every server runs this module, which adds a model to the example.
+SERVICE = """
+import asyncio, gc, os
+import pandas
+from sklearn.datasets import load_iris
+from sklearn.linear_model import LogisticRegression
+from fastapi_service import app, main, thread_pool_responds
+
+flowers = load_iris(as_frame=True)
+model = LogisticRegression(max_iter=1000).fit(flowers.data, flowers.target)
+
+@app.get("/predict")
+def predict():
+    model.predict(pandas.DataFrame([[5.1, 3.5, 1.4, 0.2]], columns=flowers.data.columns))
+    return os.getpid()
+
+# As docs/python.md recommends. gunicorn --preload gains from these steps, too.
+predict()
+asyncio.run(thread_pool_responds())
+gc.freeze()
+
+if __name__ == "__main__":
+    main()
+"""
+
+HEARTBEAT = """
+import statistics, timeit
+import libsam_rs as sam
+
+with sam.register(interval=10, recovery="quit") as instance:
+    times_s = timeit.repeat("instance.heartbeat()", globals=globals(), repeat=21, number=100_000)
+print(statistics.median(times_s) / 100_000 * 1e9)
+"""
+
+
+@dataclass(frozen=True)
+class Server:
+    name: str
+    # The arguments of the interpreter. PORT stands for the port.
+    arguments: str
+    workers: int = 1
+    # True if the server has no supervisor, so that the benchmark starts it again.
+    is_cold: bool = False
+
+
+SERVERS = [
+    Server("libsam-rs", "service.py PORT"),
+    Server(
+        "`gunicorn --preload`",
+        "-m gunicorn --preload --worker-class uvicorn_worker.UvicornWorker --bind 127.0.0.1:PORT --log-level warning "
+        "service:app",
+    ),
+    # uvicorn supervises its workers only if there are at least two.
+    Server("`uvicorn --workers 2`", "-m uvicorn --workers 2 --port PORT --log-level warning service:app", workers=2),
+    Server("cold restart", "-m uvicorn --port PORT --log-level warning service:app", is_cold=True),
+]
+
+
+class Service:
+    """A running server, and the pids of the processes that reply."""
+
+    def __init__(self, server: Server, python: Path, directory: Path) -> None:
+        self.server = server
+        self.directory = directory
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            self.port: int = probe.getsockname()[1]
+        self.command = [str(python), *server.arguments.replace("PORT", str(self.port)).split()]
+        self.process = self.start()
+
+    def start(self) -> "subprocess.Popen[bytes]":
+        with (self.directory / "log").open("a") as log:
+            env = {"HOME": str(self.directory)}
+            return subprocess.Popen(
+                self.command, cwd=self.directory, env=env, stdout=log, stderr=log, start_new_session=True
+            )
+
+    def wait_for_reply(self, other_than: set[int]) -> int:
+        """Returns the pid of the first process that replies and is not among the given ones."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < deadline and self.process.poll() is None:
+            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
+            with closing(connection), suppress(ConnectionError):
+                connection.request("GET", "/predict")
+                pid = int(connection.getresponse().read())
+                if pid not in other_than:
+                    return pid
+            time.sleep(POLL_S)
+        sys.exit(f"{self.server.name} does not reply:\n{(self.directory / 'log').read_text()}")
+
+    def recovery_ms(self) -> float:
+        """Kills every worker, and returns the time until a new one has replied."""
+        workers: set[int] = set()
+        while len(workers) < self.server.workers:
+            workers.add(self.wait_for_reply(other_than=workers))
+        time.sleep(UPTIME_S)
+
+        killed = time.perf_counter()
+        for pid in workers:
+            os.kill(pid, signal.SIGKILL)
+        if self.server.is_cold:
+            self.process.wait()
+            self.process = self.start()
+        self.wait_for_reply(other_than=workers)
+        return (time.perf_counter() - killed) * 1000
+
+    def close(self) -> None:
+        with suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+
+
+def install_packages(environment: Path) -> Path:
+    """Creates the virtual environment unless it exists, and returns its interpreter."""
+    python = environment / "bin/python"
+    if not python.exists():
+        subprocess.check_call([sys.executable, "-m", "venv", environment])
+    pip = [str(python), "-m", "pip", "--disable-pip-version-check"]
+    subprocess.check_call([*pip, "install", "--quiet", *PACKAGES], stdout=sys.stderr)
+    return python
+
+
+def write_service(directory: Path, prefix: Path) -> None:
+    shutil.copytree(REPOSITORY / "python/libsam_rs", directory / "libsam_rs")
+    shutil.copy(prefix / "lib/libsam.so.4", directory / "libsam_rs/_libsam.abi3.so")
+    shutil.copy(REPOSITORY / "examples/fastapi_service.py", directory)
+    (directory / "service.py").write_text(SERVICE)
+
+
+def describe_versions(python: Path) -> str:
+    program = (
+        "import importlib.metadata as m, platform, sys;"
+        "print('Python', platform.python_version(), end=', ');"
+        "print(', '.join(f'{name} {m.version(name)}' for name in sys.argv[1:]))"
+    )
+    return subprocess.check_output([python, "-c", program, *PACKAGES], text=True).strip()
+
+
+def print_table(times_ms: dict[Server, list[float]]) -> None:
+    ours_ms = statistics.median(times_ms[SERVERS[0]])
+    print("| Server | From a crash to the next reply (median) | Range | Relative to libsam-rs |")
+    print("|---|--:|--:|--:|")
+    for server, samples in times_ms.items():
+        median_ms = statistics.median(samples)
+        spread = f"{min(samples):,.0f} to {max(samples):,.0f} ms"
+        print(f"| {server.name} | {median_ms:,.0f} ms | {spread} | {median_ms / ours_ms:.1f} |")
+
+
+def main() -> None:
+    if len(sys.argv) not in (2, 3):
+        sys.exit(__doc__)
+    prefix = Path(sys.argv[1]).resolve()
+    crashes = int(sys.argv[2]) if len(sys.argv) == 3 else CRASHES
+    python = install_packages(prefix.parent / "bench-python")
+
+    times_ms: dict[Server, list[float]] = {}
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        write_service(directory, prefix)
+        for server in SERVERS:
+            with closing(Service(server, python, directory)) as service:
+                times_ms[server] = [service.recovery_ms() for _ in range(crashes)]
+        heartbeat_ns = float(subprocess.check_output([python, "-c", HEARTBEAT], cwd=directory, env={}))
+
+    print_table(times_ms)
+    print(f"\nA heartbeat takes {heartbeat_ns:.0f} ns. Measured with {describe_versions(python)}.")
+
+
+if __name__ == "__main__":
+    main()
