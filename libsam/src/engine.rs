@@ -136,7 +136,10 @@ pub mod session {
 
 /// The `SAM_` variables, and the parsers of their values.
 pub mod settings {
-    pub use crate::settings::{HEARTBEATS_PER_INTERVAL, Rules, Settings, values, variable_names};
+    pub use crate::settings::{
+        Choices, HEARTBEATS_PER_INTERVAL, Notify, RestartLimit, Rules, Settings, values,
+        variable_names,
+    };
 }
 
 /// Signals.

@@ -1,6 +1,7 @@
 //! The settings with which an administrator configures supervision without changing the program.
 //! `settings/variables.rs` reads them from the `SAM_*` environment variables.
 
+mod choices;
 pub mod on_demand;
 pub mod values;
 mod variables;
@@ -11,6 +12,7 @@ use crate::policy::Policy;
 use crate::signal::Signal;
 use crate::wrapper::Wrapper;
 
+pub use self::choices::Choices;
 pub use self::variables::{Malformed, UnknownVariable, variable_names};
 
 /// The destination of the log.

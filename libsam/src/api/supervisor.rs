@@ -1,13 +1,16 @@
 //! The builder for a supervisor's settings, and `register`.
 
-use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use super::{Error, Instance, LogTarget, Notify, Recovery, Result, Signal, threads};
 use crate::instance::session;
 use crate::policy::Policy;
-use crate::settings::{Malformed, Rules, Settings, on_demand};
+use crate::settings::values::{PRIORITIES, TIMES, is_valid_limit};
+use crate::settings::{
+    Choices, Malformed, RestartLimit, Rules, Settings, SupervisorPriority, on_demand,
+};
 use crate::sys::{application, program};
 
 /// A builder for a supervisor. [`register`](Self::register) turns the calling process into it.
@@ -34,8 +37,9 @@ use crate::sys::{application, program};
 pub struct Supervisor {
     interval: Option<Duration>,
     policy: Policy,
-    /// The defaults of variables. They are text, so that the parsers of the environment check them.
-    defaults: BTreeMap<&'static str, String>,
+    /// The arguments of the methods, which `register` checks.
+    choices: Choices,
+    on_demand: on_demand::Defaults,
 }
 
 impl Supervisor {
@@ -57,7 +61,8 @@ impl Supervisor {
         Supervisor {
             interval: None,
             policy: Policy::default(),
-            defaults: BTreeMap::new(),
+            choices: Choices::default(),
+            on_demand: on_demand::Defaults::default(),
         }
     }
 
@@ -87,34 +92,33 @@ impl Supervisor {
     /// Sets the name that the log and sam-status show (`SAM_NAME`).
     ///
     /// The default is the file name of the program.
-    pub fn name(self, name: impl Into<String>) -> Self {
-        self.set("SAM_NAME", name.into())
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.on_demand.name = Some(name.into());
+        self
     }
 
     /// Sets where the supervisor writes its log (`SAM_LOG`).
-    pub fn log(self, target: LogTarget) -> Self {
-        let value = match target {
-            LogTarget::Auto => "auto",
-            LogTarget::Syslog => "syslog",
-            LogTarget::Journal => "journal",
-            LogTarget::Stderr => "stderr",
-            LogTarget::Off => "off",
-        };
-        self.set("SAM_LOG", value)
+    pub fn log(mut self, target: LogTarget) -> Self {
+        self.choices.simple.log = target;
+        self
     }
 
     /// Sets whether log lines on standard error have a timestamp (`SAM_LOG_TIME`).
-    pub fn log_time(self, on: bool) -> Self {
-        self.set("SAM_LOG_TIME", on)
+    pub fn log_time(mut self, on: bool) -> Self {
+        self.on_demand.log_time = Some(on);
+        self
     }
 
     /// Allows at most `restarts` within `window`, which must be a whole number of seconds
     /// (`SAM_RESTART_LIMIT`).
     ///
     /// After one more failure, the supervisor exits. By default there is no limit.
-    pub fn restart_limit(self, restarts: u32, window: Duration) -> Self {
-        let window_ms = whole_ms(window);
-        self.set("SAM_RESTART_LIMIT", format!("{restarts}/{window_ms}ms"))
+    pub fn restart_limit(mut self, restarts: u32, window: Duration) -> Self {
+        self.choices.simple.restart_limit = Some(RestartLimit {
+            restarts: restarts as usize,
+            window: round_up(window),
+        });
+        self
     }
 
     /// Delays each restart by a time that doubles from `first` up to `longest`
@@ -123,37 +127,39 @@ impl Supervisor {
     /// If both times are zero, restarts are never delayed. By default, only a crash loop is
     /// delayed: after ten instances have each failed within a second, the delay grows from 10 ms to
     /// 1 s, until an instance has been healthy for ten seconds.
-    pub fn restart_delay(self, first: Duration, longest: Duration) -> Self {
-        match (whole_ms(first), whole_ms(longest)) {
-            (0, 0) => self.set("SAM_RESTART_DELAY", 0),
-            (first, longest) => self.set("SAM_RESTART_DELAY", format!("{first}ms..{longest}ms")),
-        }
+    pub fn restart_delay(mut self, first: Duration, longest: Duration) -> Self {
+        self.choices.restart_delay = Some((round_up(first), round_up(longest)));
+        self
     }
 
     /// Sets how long an instance must run to reset the restart delay (`SAM_RESTART_RESET`).
     ///
     /// The default is 10 s.
-    pub fn restart_reset(self, time: Duration) -> Self {
-        self.set("SAM_RESTART_RESET", format!("{}ms", whole_ms(time)))
+    pub fn restart_reset(mut self, time: Duration) -> Self {
+        self.choices.restart_reset = Some(round_up(time));
+        self
     }
 
     /// Also restarts an instance that fails before [`Instance::start`], unless it is the first one
     /// (`SAM_RESTART_EARLY`).
-    pub fn restart_early(self, on: bool) -> Self {
-        self.set("SAM_RESTART_EARLY", on)
+    pub fn restart_early(mut self, on: bool) -> Self {
+        self.choices.simple.restart_early = on;
+        self
     }
 
     /// Sets whether the supervisor keeps a spare, which is the next instance forked in advance
     /// (`SAM_STANDBY`).
     ///
     /// By default it keeps one only if forks are slow.
-    pub fn standby(self, on: bool) -> Self {
-        self.set("SAM_STANDBY", on)
+    pub fn standby(mut self, on: bool) -> Self {
+        self.choices.simple.standby = Some(on);
+        self
     }
 
     /// Kills the processes that an instance leaves behind (`SAM_KILL_GROUP`).
-    pub fn kill_group(self, on: bool) -> Self {
-        self.set("SAM_KILL_GROUP", on)
+    pub fn kill_group(mut self, on: bool) -> Self {
+        self.choices.simple.kill_group = on;
+        self
     }
 
     /// Sets the signal that warns a silent instance, or `None` for no warning (`SAM_WARN_SIGNAL`).
@@ -170,8 +176,9 @@ impl Supervisor {
     /// # let supervisor = libsam::Supervisor::without_interval();
     /// let supervisor = supervisor.warn_signal(libsam::Signal::USR1);
     /// ```
-    pub fn warn_signal(self, signal: impl Into<Option<Signal>>) -> Self {
-        self.set("SAM_WARN_SIGNAL", signal.into().map_or(0, Signal::number))
+    pub fn warn_signal(mut self, signal: impl Into<Option<Signal>>) -> Self {
+        self.choices.simple.warn_signal = Some(signal.into().map_or(0, Signal::number));
+        self
     }
 
     /// Kills a hung instance with `signal` instead of SIGKILL, for example to get a core dump
@@ -184,58 +191,60 @@ impl Supervisor {
     /// // Turn off the warning, which would terminate the instance first.
     /// let supervisor = supervisor.warn_signal(None).hang_signal(libsam::Signal::ABRT);
     /// ```
-    pub fn hang_signal(self, signal: Signal) -> Self {
-        self.set("SAM_HANG_SIGNAL", signal.number())
+    pub fn hang_signal(mut self, signal: Signal) -> Self {
+        self.choices.hang_signal = Some(signal);
+        self
     }
 
     /// Sets the time between the [hang signal](Self::hang_signal) and SIGKILL (`SAM_HANG_GRACE`).
     ///
     /// The default is 10 s.
-    pub fn hang_grace(self, time: Duration) -> Self {
-        self.set("SAM_HANG_GRACE", format!("{}ms", whole_ms(time)))
+    pub fn hang_grace(mut self, time: Duration) -> Self {
+        self.choices.hang_grace = Some(round_up(time));
+        self
     }
 
     /// Sets how long the kernel may take to write the core dump of a crashed instance
     /// (`SAM_CORE_GRACE`).
     ///
     /// The default is 30 s.
-    pub fn core_grace(self, time: Duration) -> Self {
-        self.set("SAM_CORE_GRACE", format!("{}ms", whole_ms(time)))
+    pub fn core_grace(mut self, time: Duration) -> Self {
+        self.choices.simple.core_grace = Some(round_up(time));
+        self
     }
 
     /// Ignores missed heartbeats while a debugger is attached to the instance (`SAM_DEBUG_HOLD`).
-    pub fn debug_hold(self, on: bool) -> Self {
-        self.set("SAM_DEBUG_HOLD", on)
+    pub fn debug_hold(mut self, on: bool) -> Self {
+        self.choices.simple.debug_hold = on;
+        self
     }
 
     /// Sets whether the supervisor forwards signals to the instance (`SAM_FORWARD_SIGNALS`).
     ///
     /// It does by default. Turn forwarding off if the service manager signals every process of the
     /// program.
-    pub fn forward_signals(self, on: bool) -> Self {
-        self.set("SAM_FORWARD_SIGNALS", on)
+    pub fn forward_signals(mut self, on: bool) -> Self {
+        self.choices.simple.withhold_signals = !on;
+        self
     }
 
     /// Sets which messages the supervisor sends to systemd (`SAM_NOTIFY`).
     ///
     /// Use this instead of a crate such as sd-notify. By default, systemd accepts messages only
     /// from the process that it started, which is the supervisor.
-    pub fn notify(self, messages: Notify) -> Self {
-        let value = match messages {
-            Notify::Nothing => "0",
-            Notify::State => "1",
-            Notify::Readiness => "ready",
-        };
-        self.set("SAM_NOTIFY", value)
+    pub fn notify(mut self, messages: Notify) -> Self {
+        self.choices.simple.notify = messages;
+        self
     }
 
     /// Gives the supervisor a fixed real-time priority from 1 to 99, or with `None` never raises it
     /// (`SAM_PRIORITY`). By default, it runs one above a real-time program where that is safe.
-    pub fn priority(self, priority: Option<u8>) -> Self {
-        match priority {
-            Some(number) => self.set("SAM_PRIORITY", number),
-            None => self.set("SAM_PRIORITY", "off"),
-        }
+    pub fn priority(mut self, priority: Option<u8>) -> Self {
+        self.choices.simple.priority = match priority {
+            Some(number) => SupervisorPriority::Fixed(number.into()),
+            None => SupervisorPriority::Off,
+        };
+        self
     }
 
     /// Turns this process into the supervisor, and returns in a forked copy of it: once now, and
@@ -288,7 +297,7 @@ impl Supervisor {
             settings: self.settings(program::variable)?,
             interval: self.interval.map(checked_interval).transpose()?,
         };
-        on_demand::set_defaults(self.defaults.into_iter().collect());
+        on_demand::set_defaults(self.on_demand);
 
         // An unwritable standard output is no reason to run unsupervised.
         let _ = io::stdout().flush();
@@ -305,52 +314,75 @@ impl Supervisor {
         Ok(Instance::new(session, id))
     }
 
-    fn set(mut self, variable: &'static str, value: impl ToString) -> Self {
-        self.defaults.insert(variable, value.to_string());
-        self
-    }
-
-    fn default(&self, variable: &str) -> Option<Vec<u8>> {
-        self.defaults
-            .get(variable)
-            .map(|value| value.clone().into_bytes())
-    }
-
-    /// Reads the settings from `environment`, and uses this builder's defaults for unset variables.
+    /// Returns the settings of this builder, overridden by those of `environment`.
     fn settings(&self, environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings> {
-        // Check the defaults on their own first, so that the environment neither hides a bad one
-        // nor is blamed for it.
-        Settings::read(|name| self.default(name)).map_err(invalid_argument)?;
+        // The arguments are checked first, so that the environment cannot hide a bad one.
+        check_arguments(&self.choices)?;
 
-        Settings::read(|name| environment(name).or_else(|| self.default(name)))
-            .map_err(invalid_variable)
+        let choices = self.choices.with_environment(environment);
+        Ok(choices.map_err(invalid_variable)?.settings())
     }
 }
 
-/// Describes an invalid default in terms of the method that set it.
-fn invalid_argument(malformed: Malformed) -> Error {
-    let method = method_for(malformed.variable);
-    let expected = match method.as_str() {
-        "restart_limit" => {
-            "expected 1 to 100000 restarts, and a window of whole seconds up to 365 days"
-        }
-        "restart_delay" => {
-            "expected two times from 1 ms to 24 hours, the shorter one first, or both zero"
-        }
-        "restart_reset" | "hang_grace" | "core_grace" => "expected 1 ms to 24 hours",
-        "priority" => "expected 1 to 99",
-        _ => malformed.expected,
-    };
+/// Checks that the arguments of the builder are within the ranges that the variables have.
+fn check_arguments(choices: &Choices) -> Result<()> {
+    if let Some(limit) = choices.simple.restart_limit {
+        check_limit(limit)?;
+    }
+    if let Some((first, longest)) = choices.restart_delay {
+        check_delay(first, longest)?;
+    }
+    check_time("restart_reset", choices.restart_reset)?;
+    check_time("hang_grace", choices.hang_grace)?;
+    check_time("core_grace", choices.simple.core_grace)?;
 
-    let value = malformed.value;
-    Error::InvalidArgument(format!(
-        "Supervisor::{method} was given {value}, {expected}"
+    match choices.simple.priority {
+        SupervisorPriority::Fixed(number) if !PRIORITIES.contains(&number) => {
+            Err(invalid_argument("priority", number, "1 to 99"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_limit(limit: RestartLimit) -> Result<()> {
+    if is_valid_limit(&limit) {
+        return Ok(());
+    }
+    Err(invalid_argument(
+        "restart_limit",
+        format_args!("{}/{}ms", limit.restarts, whole_ms(limit.window)),
+        "1 to 100000 restarts, and a window of whole seconds up to 365 days",
     ))
 }
 
-/// Returns the name of the method that sets the default of `variable`.
-fn method_for(variable: &str) -> String {
-    variable.trim_start_matches("SAM_").to_ascii_lowercase()
+fn check_delay(first: Duration, longest: Duration) -> Result<()> {
+    let is_off = first.is_zero() && longest.is_zero();
+    let is_range = TIMES.contains(&first) && TIMES.contains(&longest) && first <= longest;
+    if is_off || is_range {
+        return Ok(());
+    }
+    Err(invalid_argument(
+        "restart_delay",
+        format_args!("{}ms..{}ms", whole_ms(first), whole_ms(longest)),
+        "two times from 1 ms to 24 hours, the shorter one first, or both zero",
+    ))
+}
+
+fn check_time(method: &str, time: Option<Duration>) -> Result<()> {
+    match time {
+        Some(time) if !TIMES.contains(&time) => Err(invalid_argument(
+            method,
+            format_args!("{}ms", whole_ms(time)),
+            "1 ms to 24 hours",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn invalid_argument(method: &str, value: impl Display, expected: &str) -> Error {
+    Error::InvalidArgument(format!(
+        "Supervisor::{method} was given {value}, expected {expected}"
+    ))
 }
 
 fn invalid_variable(malformed: Malformed) -> Error {
@@ -364,6 +396,11 @@ fn invalid_variable(malformed: Malformed) -> Error {
 /// Returns `time` in milliseconds, rounded up.
 fn whole_ms(time: Duration) -> u128 {
     time.as_nanos().div_ceil(1_000_000)
+}
+
+/// Rounds `time` up to whole milliseconds.
+fn round_up(time: Duration) -> Duration {
+    u64::try_from(whole_ms(time)).map_or(time, Duration::from_millis)
 }
 
 /// Rounds `interval` up to whole milliseconds, and checks that it is in the range of
@@ -389,8 +426,6 @@ mod tests {
         let s = Duration::from_secs;
         let rows = [
             (new().log(LogTarget::Journal), "SAM_LOG", "journal"),
-            (new().log_time(true), "SAM_LOG_TIME", "1"),
-            (new().name("shop"), "SAM_NAME", "shop"),
             (new().restart_limit(5, s(60)), "SAM_RESTART_LIMIT", "5/60"),
             (
                 // Times are rounded up to whole milliseconds.
@@ -421,15 +456,19 @@ mod tests {
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
 
-        // The table must cover every variable.
+        // The table must cover every variable, except the two that are not part of `Settings`.
         let covered = rows.each_ref().map(|(_, variable, _)| *variable);
         for variable in variable_names() {
-            assert!(covered.contains(&variable), "no row for {variable}");
+            let is_on_demand = ["SAM_NAME", "SAM_LOG_TIME"].contains(&variable);
+            assert!(
+                is_on_demand || covered.contains(&variable),
+                "no row for {variable}"
+            );
         }
 
         // The variable overrides the method, which changes nothing if the two mean the same.
         for (supervisor, variable, value) in rows {
-            assert!(supervisor.default(variable).is_some(), "{variable}");
+            assert_ne!(supervisor.choices, Choices::default(), "{variable}");
             let environment = |name: &str| (name == variable).then(|| value.into());
             let from_method = supervisor.settings(|_| None).unwrap();
             let from_variable = supervisor.settings(environment).unwrap();
@@ -464,6 +503,47 @@ mod tests {
             );
             assert!(!text.contains("SAM_"), "{text}");
         }
+    }
+
+    #[test]
+    fn name_and_log_time_are_kept_for_the_log() {
+        let supervisor = Supervisor::without_interval().name("shop").log_time(true);
+
+        assert_eq!(supervisor.on_demand.name.as_deref(), Some("shop"));
+        assert_eq!(supervisor.on_demand.log_time, Some(true));
+    }
+
+    #[test]
+    fn variable_overrides_its_method_and_leaves_related_methods_in_force() {
+        let s = Duration::from_secs;
+        let supervisor = Supervisor::without_interval()
+            .restart_delay(s(1), s(2))
+            .restart_reset(s(30))
+            .hang_signal(Signal::USR1)
+            .hang_grace(s(3));
+        let environment = |name: &str| match name {
+            "SAM_RESTART_LIMIT" => Some("5/60".into()),
+            "SAM_HANG_SIGNAL" => Some("ABRT".into()),
+            _ => None,
+        };
+
+        let settings = supervisor.settings(environment).unwrap();
+
+        let delay = settings.restart_delay;
+        assert_eq!([delay.first, delay.last, delay.reset], [s(1), s(2), s(30)]);
+        let hang = settings.hang_signal.unwrap();
+        assert_eq!((hang.signal, hang.timeout), (Signal::ABRT, s(3)));
+    }
+
+    #[test]
+    fn invalid_argument_is_replaced_by_a_later_call_but_not_by_a_variable() {
+        let invalid = Supervisor::without_interval().priority(Some(0));
+        let environment = |name: &str| (name == "SAM_PRIORITY").then(|| "5".into());
+
+        let result = invalid.settings(environment);
+
+        assert!(matches!(result, Err(Error::InvalidArgument(_))));
+        assert!(invalid.priority(Some(5)).settings(|_| None).is_ok());
     }
 
     #[test]

@@ -6,11 +6,17 @@ use once_cell::race::OnceBox;
 use super::values;
 use crate::sys::program;
 
-/// The defaults that a Rust application has chosen, by the name of the variable.
-static DEFAULTS: OnceBox<Vec<(&str, String)>> = OnceBox::new();
+/// What a Rust application has chosen. The variables override it.
+#[derive(Debug, Clone, Default)]
+pub struct Defaults {
+    pub name: Option<String>,
+    pub log_time: Option<bool>,
+}
 
-/// Sets the values of the variables that the environment lacks. Only the first call has an effect.
-pub fn set_defaults(defaults: Vec<(&'static str, String)>) {
+static DEFAULTS: OnceBox<Defaults> = OnceBox::new();
+
+/// Sets the defaults. Only the first call has an effect.
+pub fn set_defaults(defaults: Defaults) {
     let _ = DEFAULTS.set(Box::new(defaults));
 }
 
@@ -20,7 +26,7 @@ pub fn set_defaults(defaults: Vec<(&'static str, String)>) {
 pub fn program_name() -> String {
     let mut name = match program::variable("SAM_NAME") {
         Some(value) => values::name(&value).to_vec(),
-        None => chosen_by_application("SAM_NAME").unwrap_or_default(),
+        None => default_name().unwrap_or_default().into(),
     };
     if name.is_empty() {
         name = program::invocation_name();
@@ -30,14 +36,13 @@ pub fn program_name() -> String {
 
 /// Returns whether log lines on standard error begin with the time, if SAM_LOG_TIME says so.
 pub fn log_time() -> Option<bool> {
-    let value =
-        program::variable("SAM_LOG_TIME").or_else(|| chosen_by_application("SAM_LOG_TIME"))?;
+    let Some(value) = program::variable("SAM_LOG_TIME") else {
+        return DEFAULTS.get()?.log_time;
+    };
     let text = String::from_utf8(value).ok()?;
     values::switch(&text).ok()
 }
 
-fn chosen_by_application(name: &str) -> Option<Vec<u8>> {
-    let defaults = DEFAULTS.get()?;
-    let (_, value) = defaults.iter().find(|(variable, _)| *variable == name)?;
-    Some(value.clone().into_bytes())
+fn default_name() -> Option<&'static str> {
+    DEFAULTS.get()?.name.as_deref()
 }

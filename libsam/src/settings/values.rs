@@ -3,8 +3,10 @@
 //! The parsers ignore letter case, surrounding whitespace and one pair of quotes, because
 //! `docker --env-file` keeps quotes and a file edited on Windows has carriage returns.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::RestartLimit;
 use crate::signal::Signal;
 
 /// A value, or a description of the forms that would have been accepted.
@@ -18,6 +20,12 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(86_400);
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
+
+/// The times that a setting may have.
+pub const TIMES: RangeInclusive<Duration> = MILLISECOND..=DAY;
+
+/// The real-time priorities, see sched(7).
+pub const PRIORITIES: RangeInclusive<i32> = 1..=99;
 
 /// Calls `parse` with `text` in lower case, without surrounding whitespace and quotes.
 pub fn parse<T>(
@@ -58,23 +66,27 @@ pub fn time_or_ms(text: &str) -> Parsed<Duration> {
     })
 }
 
-/// Parses a restart limit, such as `5/60`, `5/1min` or `5/hour`, into a count and a window.
-pub fn restart_limit(text: &str) -> Parsed<(usize, Duration)> {
+/// Parses a restart limit, such as `5/60`, `5/1min` or `5/hour`.
+pub fn restart_limit(text: &str) -> Parsed<RestartLimit> {
     const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, \
                             N from 1 to 100000 and TIME in whole seconds up to 8760h";
     parse(text, EXPECTED, |text| {
         let (restarts, window) = text.split_once('/')?;
-        let restarts = number(restarts.trim_end())?;
+        let restarts = number(restarts.trim_end())?.try_into().ok()?;
         let window = window.trim_start();
 
         // The window is either a bare unit, as in `5/hour`, or a time.
         let window = unit(window).or_else(|| with_default_unit(window, SECOND))?;
 
-        let is_valid = (1..=100_000).contains(&restarts)
-            && (SECOND..=YEAR).contains(&window)
-            && window.subsec_nanos() == 0;
-        is_valid.then_some((restarts as usize, window))
+        Some(RestartLimit { restarts, window }).filter(is_valid_limit)
     })
+}
+
+/// Returns `true` if `limit` allows 1 to 100000 restarts, in whole seconds up to a year.
+pub fn is_valid_limit(limit: &RestartLimit) -> bool {
+    (1..=100_000).contains(&limit.restarts)
+        && (SECOND..=YEAR).contains(&limit.window)
+        && limit.window.subsec_nanos() == 0
 }
 
 /// Parses the shortest and the longest restart delay, such as `100..5000`, `100ms..5s` or `1..5s`.
@@ -161,7 +173,7 @@ fn any_signal(text: &str) -> Option<Signal> {
 }
 
 fn up_to_a_day(time: Duration) -> Option<Duration> {
-    (MILLISECOND..=DAY).contains(&time).then_some(time)
+    TIMES.contains(&time).then_some(time)
 }
 
 fn whole_milliseconds(time: Duration) -> Duration {
@@ -350,7 +362,11 @@ mod tests {
             ("1/8760h", 1, 31_536_000),
         ] {
             let window = Duration::from_secs(seconds);
-            assert_eq!(restart_limit(text), Ok((restarts, window)), "{text}");
+            assert_eq!(
+                restart_limit(text),
+                Ok(RestartLimit { restarts, window }),
+                "{text}"
+            );
         }
     }
 
@@ -475,7 +491,10 @@ mod tests {
         ] {
             assert_eq!(
                 restart_limit(text),
-                Ok((5, Duration::from_secs(60))),
+                Ok(RestartLimit {
+                    restarts: 5,
+                    window: MINUTE
+                }),
                 "{text:?}"
             );
         }
@@ -534,7 +553,7 @@ mod tests {
             spread in 0..=DAY_MS,
         ) {
             // The window of a restart limit is in seconds.
-            let limit = (restarts, Duration::from_secs(seconds));
+            let limit = RestartLimit { restarts, window: Duration::from_secs(seconds) };
             prop_assert_eq!(restart_limit(&format!("{restarts}/{seconds}")), Ok(limit));
 
             // All other times are in milliseconds.

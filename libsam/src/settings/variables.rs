@@ -4,26 +4,22 @@
 use std::fmt;
 
 use super::values::{self, Parsed};
-use super::{
-    HANG_GRACE, HangSignal, LogTarget, Notify, RestartDelay, RestartLimit, Settings,
-    SupervisorPriority,
-};
+use super::{Choices, LogTarget, Notify, Settings, SupervisorPriority};
 use crate::signal::Signal;
 
 /// An environment variable.
 struct Variable {
     name: &'static str,
-    /// Parses a value, and stores it in the settings.
-    apply: fn(&mut Settings, &str) -> Parsed<()>,
+    /// Parses a value, and stores it.
+    apply: fn(&mut Choices, &str) -> Parsed<()>,
 }
 
-/// All variables, in the order in which they are read. A variable that refines another one must
-/// follow it, as SAM_HANG_GRACE follows SAM_HANG_SIGNAL.
+/// All variables. SAM_LOG comes first, because it selects the log for an error in the others.
 const TABLE: &[Variable] = &[
     Variable {
         name: "SAM_LOG",
-        apply: |settings, text| {
-            settings.log = parse_log_target(text)?;
+        apply: |choices, text| {
+            choices.simple.log = parse_log_target(text)?;
             Ok(())
         },
     },
@@ -41,112 +37,100 @@ const TABLE: &[Variable] = &[
     },
     Variable {
         name: "SAM_RESTART_LIMIT",
-        apply: |settings, text| {
-            let (restarts, window) = values::restart_limit(text)?;
-            settings.restart_limit = Some(RestartLimit { restarts, window });
-            // The default delay would only postpone the moment at which the limit stops a crash
-            // loop.
-            settings.restart_delay = RestartDelay::NONE;
+        apply: |choices, text| {
+            choices.simple.restart_limit = Some(values::restart_limit(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_RESTART_DELAY",
-        apply: |settings, text| {
-            let (first, last) = values::restart_delay(text)?;
-            settings.restart_delay = RestartDelay::between(first, last);
+        apply: |choices, text| {
+            choices.restart_delay = Some(values::restart_delay(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_RESTART_RESET",
-        apply: |settings, text| {
-            let delay = &mut settings.restart_delay;
-            delay.reset = values::time_or_ms(text)?.max(delay.last);
+        apply: |choices, text| {
+            choices.restart_reset = Some(values::time_or_ms(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_RESTART_EARLY",
-        apply: |settings, text| {
-            settings.restart_early = values::switch(text)?;
+        apply: |choices, text| {
+            choices.simple.restart_early = values::switch(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_STANDBY",
-        apply: |settings, text| {
-            settings.standby = Some(values::switch(text)?);
+        apply: |choices, text| {
+            choices.simple.standby = Some(values::switch(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_KILL_GROUP",
-        apply: |settings, text| {
-            settings.kill_group = values::switch(text)?;
+        apply: |choices, text| {
+            choices.simple.kill_group = values::switch(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_WARN_SIGNAL",
-        apply: |settings, text| {
+        apply: |choices, text| {
             let signal = values::signal_or_none(text)?;
-            settings.warn_signal = Some(signal.map_or(0, Signal::number));
+            choices.simple.warn_signal = Some(signal.map_or(0, Signal::number));
             Ok(())
         },
     },
     Variable {
         name: "SAM_HANG_SIGNAL",
-        apply: |settings, text| {
-            settings.hang_signal = Some(HangSignal {
-                signal: values::signal(text)?,
-                timeout: HANG_GRACE,
-            });
+        apply: |choices, text| {
+            choices.hang_signal = Some(values::signal(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_HANG_GRACE",
-        apply: |settings, text| {
-            let timeout = values::time_or_ms(text)?;
-            if let Some(hang_signal) = &mut settings.hang_signal {
-                hang_signal.timeout = timeout;
-            }
+        apply: |choices, text| {
+            choices.hang_grace = Some(values::time_or_ms(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_CORE_GRACE",
-        apply: |settings, text| {
-            settings.core_grace = Some(values::time_or_ms(text)?);
+        apply: |choices, text| {
+            choices.simple.core_grace = Some(values::time_or_ms(text)?);
             Ok(())
         },
     },
     Variable {
         name: "SAM_DEBUG_HOLD",
-        apply: |settings, text| {
-            settings.debug_hold = values::switch(text)?;
+        apply: |choices, text| {
+            choices.simple.debug_hold = values::switch(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_FORWARD_SIGNALS",
-        apply: |settings, text| {
-            settings.withhold_signals = !values::switch(text)?;
+        apply: |choices, text| {
+            choices.simple.withhold_signals = !values::switch(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_NOTIFY",
-        apply: |settings, text| {
-            settings.notify = parse_notify(text)?;
+        apply: |choices, text| {
+            choices.simple.notify = parse_notify(text)?;
             Ok(())
         },
     },
     Variable {
         name: "SAM_PRIORITY",
-        apply: |settings, text| {
-            settings.priority = parse_priority(text)?;
+        apply: |choices, text| {
+            choices.simple.priority = parse_priority(text)?;
             Ok(())
         },
     },
@@ -182,7 +166,9 @@ fn parse_priority(text: &str) -> Parsed<SupervisorPriority> {
         "auto" => Some(SupervisorPriority::Auto),
         "off" => Some(SupervisorPriority::Off),
         _ => match text.parse() {
-            Ok(number @ 1..=99) => Some(SupervisorPriority::Fixed(number)),
+            Ok(number) if values::PRIORITIES.contains(&number) => {
+                Some(SupervisorPriority::Fixed(number))
+            }
             _ => None,
         },
     })
@@ -192,7 +178,17 @@ impl Settings {
     /// Reads all settings. `environment` returns the value of a variable, or `None` if the variable
     /// is not set.
     pub fn read(environment: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, Malformed> {
-        let mut settings = Settings::default();
+        let choices = Choices::default().with_environment(environment)?;
+        Ok(choices.settings())
+    }
+}
+
+impl Choices {
+    /// Returns these choices, overridden by the variables that `environment` has a value for.
+    pub fn with_environment(
+        mut self,
+        environment: impl Fn(&str) -> Option<Vec<u8>>,
+    ) -> Result<Choices, Malformed> {
         for variable in TABLE {
             let Some(value) = environment(variable.name) else {
                 continue;
@@ -200,16 +196,16 @@ impl Settings {
 
             // No parser accepts the replacement character, so invalid UTF-8 is still an error.
             let text = String::from_utf8_lossy(&value);
-            if let Err(expected) = (variable.apply)(&mut settings, &text) {
+            if let Err(expected) = (variable.apply)(&mut self, &text) {
                 return Err(Malformed {
                     variable: variable.name,
                     value: text.chars().take(100).collect(),
                     expected,
-                    log: settings.log,
+                    log: self.simple.log,
                 });
             }
         }
-        Ok(settings)
+        Ok(self)
     }
 }
 
@@ -284,6 +280,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::settings::{HangSignal, RestartDelay};
 
     /// Reads an environment such as `SAM_LOG=off SAM_NOTIFY=1`.
     fn read(environment: &str) -> Result<Settings, Malformed> {

@@ -8,22 +8,25 @@ use std::time::Duration;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Parser, ValueEnum};
 use libsam::engine::environment::script;
-use libsam::engine::settings::Settings;
-use libsam::engine::settings::values::{
-    name, restart_delay, restart_limit, signal, signal_or_none, time,
-};
+use libsam::engine::settings::values::{name, restart_delay, restart_limit, signal, time};
+use libsam::engine::settings::{Choices, Notify, RestartLimit, Settings};
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Wrapper;
 
 use super::program_name::name_of;
 use super::url::Url;
-use super::values::{self, Listen, checked_by};
+use super::values::{self, Listen};
 
 /// The default of `--interval`. Few programs need to send WATCHDOG=1 more often than every 15 s.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The default of `--start-timeout`, as in systemd.
 pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The default of `--restart-delay`. A program that fails at once must not be started a thousand
+/// times per second.
+const DEFAULT_RESTART_DELAY: (Duration, Duration) =
+    (Duration::from_millis(1), Duration::from_secs(10));
 
 /// The processes whose notifications are accepted, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -163,12 +166,12 @@ pub struct Options {
     pub no_restart_on: Vec<u8>,
 
     /// Give up after more than N restarts within TIME
-    #[arg(long, value_name = "N/TIME", value_parser = checked_by(restart_limit))]
-    pub restart_limit: Option<String>,
+    #[arg(long, value_name = "N/TIME", value_parser = restart_limit)]
+    pub restart_limit: Option<RestartLimit>,
 
     /// Wait before a restart, twice as long each time [default: none at first, then up to 10s]
-    #[arg(long, value_name = "MIN..MAX", value_parser = checked_by(restart_delay))]
-    pub restart_delay: Option<String>,
+    #[arg(long, value_name = "MIN..MAX", value_parser = restart_delay)]
+    pub restart_delay: Option<(Duration, Duration)>,
 
     /// Signal to send to the program instead of SIGTERM
     #[arg(long, value_name = "SIGNAL", value_parser = signal)]
@@ -179,12 +182,12 @@ pub struct Options {
     pub end_signal: Vec<Signal>,
 
     /// Signal that warns a silent program, or none [default: TERM]
-    #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal_or_none))]
-    pub warn_signal: Option<String>,
+    #[arg(long, value_name = "SIGNAL", value_parser = values::warn_signal)]
+    pub warn_signal: Option<i32>,
 
     /// Signal to send to a hung program before SIGKILL, such as ABRT
-    #[arg(long, value_name = "SIGNAL", value_parser = checked_by(signal))]
-    pub hang_signal: Option<String>,
+    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
+    pub hang_signal: Option<Signal>,
 
     /// Accepted for existing scripts. Leftover processes are always terminated.
     #[arg(long, hide = true)]
@@ -251,40 +254,44 @@ impl Options {
     /// # Errors
     /// A variable has an invalid value.
     pub fn settings(&self, variable: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Settings, String> {
-        let has_service_manager = variable("NOTIFY_SOCKET").is_some();
-        let value = |name: &str| {
-            let forced = self.forced_setting(name).map(Vec::from);
-            let default = self
-                .default_setting(name, has_service_manager)
-                .map(Vec::from);
-            forced.or_else(|| variable(name)).or(default)
+        let mut defaults = Choices {
+            restart_delay: Some(DEFAULT_RESTART_DELAY),
+            ..Choices::default()
         };
-        Settings::read(value).map_err(|malformed| malformed.to_string())
-    }
-
-    /// Returns the value that overrides the environment variable with this name, if any.
-    fn forced_setting(&self, variable: &str) -> Option<&str> {
-        match variable {
-            "SAM_RESTART_LIMIT" => self.restart_limit.as_deref(),
-            "SAM_RESTART_DELAY" => self.restart_delay.as_deref(),
-            "SAM_WARN_SIGNAL" => self.warn_signal.as_deref(),
-            "SAM_HANG_SIGNAL" => self.hang_signal.as_deref(),
-            // When the supervisor kills the guard, the agent and the program must die with it.
-            "SAM_KILL_GROUP" => Some("1"),
-            _ => None,
-        }
-    }
-
-    /// Returns sam-run's default for this variable, if it differs from the library's.
-    fn default_setting(&self, variable: &str, has_service_manager: bool) -> Option<&'static str> {
-        match variable {
-            // A program that fails at once must not be started a thousand times per second, so the
-            // delay grows from 1 ms to 10 s.
-            "SAM_RESTART_DELAY" => Some("1..10000"),
+        if variable("NOTIFY_SOCKET").is_some() {
             // With --ready, the program's own READY=1 is relayed instead of the supervisor's.
-            "SAM_NOTIFY" if has_service_manager && self.ready => Some("1"),
-            "SAM_NOTIFY" if has_service_manager => Some("ready"),
-            _ => None,
+            defaults.simple.notify = if self.ready {
+                Notify::State
+            } else {
+                Notify::Readiness
+            };
+        }
+
+        // A variable that has no effect is not read, so its value cannot be an error.
+        let mut choices = defaults
+            .with_environment(|name| variable(name).filter(|_| !self.overrides(name)))
+            .map_err(|malformed| malformed.to_string())?;
+
+        choices.restart_delay = self.restart_delay.or(choices.restart_delay);
+        choices.hang_signal = self.hang_signal.or(choices.hang_signal);
+        let settings = &mut choices.simple;
+        settings.restart_limit = self.restart_limit.or(settings.restart_limit);
+        settings.warn_signal = self.warn_signal.or(settings.warn_signal);
+        // When the supervisor kills the guard, the agent and the program must die with it.
+        settings.kill_group = true;
+
+        Ok(choices.settings())
+    }
+
+    /// Returns `true` if [`settings`](Self::settings) disregards the variable with this name.
+    pub(super) fn overrides(&self, variable: &str) -> bool {
+        match variable {
+            "SAM_RESTART_LIMIT" => self.restart_limit.is_some(),
+            "SAM_RESTART_DELAY" => self.restart_delay.is_some(),
+            "SAM_WARN_SIGNAL" => self.warn_signal.is_some(),
+            "SAM_HANG_SIGNAL" => self.hang_signal.is_some(),
+            "SAM_KILL_GROUP" => true,
+            _ => false,
         }
     }
 
@@ -409,6 +416,13 @@ mod tests {
             error.starts_with("SAM_RESTART_LIMIT is \"5/60x\","),
             "{error}"
         );
+    }
+
+    #[test]
+    fn variable_that_is_overridden_may_be_malformed() {
+        let variables = ["SAM_RESTART_LIMIT=x", "SAM_KILL_GROUP=x"];
+
+        assert!(settings("--restart-limit 5/60 x", &variables).is_ok());
     }
 
     #[test]

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use libsam::engine::settings::values::Parsed;
+use libsam::engine::settings::values::{Parsed, signal_or_none};
+use libsam::engine::signal::Signal;
 
 /// The longest name of a socket that systemd allows in LISTEN_FDNAMES.
 const MAX_NAME_BYTES: usize = 255;
@@ -24,10 +25,9 @@ pub fn format_time(time: Duration) -> String {
     }
 }
 
-/// Returns a parser that validates a value with `parse`, but yields the original text. That text
-/// then overrides one of the `SAM_` variables.
-pub fn checked_by<T>(parse: fn(&str) -> Parsed<T>) -> impl Fn(&str) -> Parsed<String> + Clone {
-    move |text| parse(text).map(|_| text.to_owned())
+/// Parses the value of `--warn-signal` into the number of a signal, or 0 for none.
+pub fn warn_signal(text: &str) -> Parsed<i32> {
+    Ok(signal_or_none(text)?.map_or(0, Signal::number))
 }
 
 /// An address on which the program listens.
