@@ -5,18 +5,19 @@
 mod command;
 pub mod evidence;
 mod http;
+mod http_connection;
 pub mod http_response;
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libsam::engine::process::ExitStatus;
 use nix::fcntl::OFlag;
 use nix::sys::prctl;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::{AccessFlags, ForkResult, Pid, access, pipe2};
+use nix::sys::signal::{SIGCHLD, SIGTERM, kill};
+use nix::unistd::{AccessFlags, ForkResult, Pid, access, getppid, pipe2};
 
 use crate::cli::exit_code::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::cli::options::{CheckTimes, Options};
@@ -78,15 +79,6 @@ impl Target {
             Target::Http(url) => format!("check of {url}"),
         }
     }
-
-    /// Returns the signal that aborts a check. The process that runs a command gets SIGTERM,
-    /// because it has to kill the command before it exits.
-    fn abort_signal(&self) -> Signal {
-        match self {
-            Target::Command { .. } => Signal::SIGTERM,
-            Target::Http(_) => Signal::SIGKILL,
-        }
-    }
 }
 
 /// The result of one check.
@@ -143,8 +135,45 @@ impl Failure {
 struct Running {
     pid: Pid,
     started: Time,
-    /// The pipe to which the process writes its explanation before it exits.
+    /// The same moment in real time.
+    spawned: Instant,
+    /// The pipe to which the process writes its explanation.
+    ///
+    /// A command's explanation comes just before the exit. An HTTP check writes one line as soon as
+    /// it has a result, and exits when it has read the response. An empty line means success.
     explanation: File,
+    /// Whether an HTTP check has passed, once its result has been reported.
+    has_passed: Option<bool>,
+}
+
+impl Running {
+    fn read_explanation(&mut self) -> String {
+        // This fails with `WouldBlock` while the process is alive, and keeps what it has read.
+        let mut explanation = Vec::new();
+        let _ = self.explanation.read_to_end(&mut explanation);
+        String::from_utf8_lossy(&explanation).into_owned()
+    }
+
+    /// Returns the outcome of an HTTP check, if it has arrived since the last call.
+    fn read_http_outcome(&mut self) -> Option<Outcome> {
+        let line = self.read_explanation();
+        let explanation = line.strip_suffix('\n')?;
+
+        self.has_passed = Some(explanation.is_empty());
+        if explanation.is_empty() {
+            return Some(self.passed());
+        }
+        Some(Outcome::Failed(Failure {
+            explanation: explanation.to_owned(),
+            ..Failure::unhealthy("failed".to_owned())
+        }))
+    }
+
+    fn passed(&self) -> Outcome {
+        Outcome::Passed {
+            started: self.started,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -197,14 +226,18 @@ impl Check {
 
     /// Starts a check, or aborts one that takes too long. `main` is the program's main process.
     pub fn run_due(&mut self, now: Time, main: Pid) -> Option<Outcome> {
+        if let Some(outcome) = self.early_outcome() {
+            return Some(outcome);
+        }
         if now < self.due() {
             return None;
         }
 
-        if self.running.is_some() {
-            self.abort();
+        if let Some(running) = &self.running {
             let summary = format!("was killed after {}", format_time(self.times.timeout));
-            return Some(Outcome::Failed(Failure::unhealthy(summary)));
+            let outcome = self.outcome_at_end(running, Failure::unhealthy(summary));
+            self.abort();
+            return outcome;
         }
 
         if let Err(error) = self.start(now, main) {
@@ -214,10 +247,44 @@ impl Check {
         None
     }
 
-    /// Aborts the check that is running, if any.
+    /// Returns the outcome of an HTTP check that is still running, if it has just become known.
+    fn early_outcome(&mut self) -> Option<Outcome> {
+        let Target::Http(_) = self.target else {
+            return None;
+        };
+
+        let outcome = self.running.as_mut()?.read_http_outcome()?;
+        if let Outcome::Passed { started } = outcome {
+            self.note_pass(started);
+        }
+        Some(outcome)
+    }
+
+    /// Returns what is left to report when a check ends: `failure`, unless it has had a result.
+    fn outcome_at_end(&self, running: &Running, failure: Failure) -> Option<Outcome> {
+        let Some(has_passed) = running.has_passed else {
+            return Some(Outcome::Failed(failure));
+        };
+
+        // A slow response has delayed the next check. That time must not count as silence, so the
+        // check passes once more.
+        let has_delayed_next = running.spawned.elapsed() > self.times.every;
+        (has_passed && has_delayed_next).then(|| running.passed())
+    }
+
+    fn note_pass(&mut self, started: Time) {
+        if !self.has_passed {
+            // The check was scheduled with START_PAUSE so far.
+            self.has_passed = true;
+            self.next_start = started + self.times.every;
+        }
+    }
+
+    /// Aborts the check that is running, if any. Its process gets SIGTERM rather than SIGKILL,
+    /// because it has to kill the command or close the connection before it exits.
     pub fn abort(&mut self) {
         if let Some(running) = self.running.take() {
-            let _ = kill(running.pid, self.target.abort_signal());
+            let _ = kill(running.pid, SIGTERM);
         }
     }
 
@@ -236,7 +303,9 @@ impl Check {
                 self.running = Some(Running {
                     pid: child,
                     started: now,
+                    spawned: Instant::now(),
                     explanation: reader.into(),
+                    has_passed: None,
                 });
                 Ok(())
             }
@@ -245,44 +314,45 @@ impl Check {
 
     fn run_in_child(&self, main: Pid, mut explanation_pipe: File) -> ! {
         let _ = prctl::set_name(c"sam-check");
-        let _ = prctl::set_pdeathsig(self.target.abort_signal());
+        let _ = prctl::set_pdeathsig(SIGTERM);
 
-        let (status, mut explanation) = match self.target {
-            Target::Command { words, .. } => command::run(words, main, self.signals),
-            Target::Http(url) => match http::run(url) {
-                Ok(()) => (ExitStatus::Exited(0), Vec::new()),
-                Err(error) => (ExitStatus::Exited(1), error.to_string().into_bytes()),
-            },
-        };
-
-        explanation.truncate(MAX_EXPLANATION_BYTES);
-        let _ = explanation_pipe.write_all(&explanation);
-        process::exit_as(status)
+        match self.target {
+            Target::Command { words, .. } => {
+                let (status, mut explanation) = command::run(words, main, self.signals);
+                explanation.truncate(MAX_EXPLANATION_BYTES);
+                let _ = explanation_pipe.write_all(&explanation);
+                process::exit_as(status)
+            }
+            Target::Http(url) => {
+                http::run(url, self.times.timeout, |result| {
+                    report_http_result(result, explanation_pipe)
+                });
+                process::exit_as(ExitStatus::Exited(0))
+            }
+        }
     }
 
-    /// Handles the exit of the process `pid`. Returns `None` unless it was running the check.
+    /// Handles the exit of the process `pid`. Returns `None` unless it was running the check, and
+    /// there is an outcome to report.
     pub fn exited(&mut self, pid: Pid, status: ExitStatus) -> Option<Outcome> {
-        let mut running = self.running.take_if(|running| running.pid == pid)?;
-        if status == ExitStatus::Exited(0) {
-            if !self.has_passed {
-                // The check was scheduled with START_PAUSE so far.
-                self.has_passed = true;
-                self.next_start = running.started + self.times.every;
-            }
-            return Some(Outcome::Passed {
-                started: running.started,
-            });
+        if self.pid() != Some(pid) {
+            return None;
         }
+        let early_outcome = self.early_outcome();
+        let mut running = self.running.take()?;
 
-        let mut explanation = Vec::new();
-        let _ = running.explanation.read_to_end(&mut explanation);
-
-        let mut failure = match self.target {
-            Target::Command { .. } => Failure::from_status(status),
-            Target::Http(_) => Failure::unhealthy("failed".to_owned()),
-        };
-        failure.explanation = String::from_utf8_lossy(&explanation).into_owned();
-        Some(Outcome::Failed(failure))
+        match self.target {
+            Target::Http(_) => early_outcome
+                .or_else(|| self.outcome_at_end(&running, Failure::unhealthy(status.to_string()))),
+            Target::Command { .. } if status == ExitStatus::Exited(0) => {
+                self.note_pass(running.started);
+                Some(running.passed())
+            }
+            Target::Command { .. } => Some(Outcome::Failed(Failure {
+                explanation: running.read_explanation(),
+                ..Failure::from_status(status)
+            })),
+        }
     }
 
     /// Logs `outcome` if it differs from the previous one. A failure is not logged while the
@@ -315,4 +385,18 @@ impl Check {
             ));
         }
     }
+}
+
+/// Tells the agent the result of an HTTP check, see [`Running::explanation`].
+fn report_http_result(result: io::Result<()>, mut pipe: File) {
+    let mut line = match result {
+        Ok(()) => Vec::new(),
+        Err(error) => error.to_string().into_bytes(),
+    };
+    line.truncate(MAX_EXPLANATION_BYTES);
+    line.push(b'\n');
+
+    // Both calls fail only if the agent is gone. SIGCHLD wakes it as the exit of a check would.
+    let _ = pipe.write_all(&line);
+    let _ = kill(getppid(), SIGCHLD);
 }

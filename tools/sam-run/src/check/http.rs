@@ -1,37 +1,60 @@
 //! Making the request of `--check-http`, in the process that was forked for it.
-//!
-//! Nothing here has a timeout, because the agent kills a check that takes too long.
 
-use std::io::{self, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, BufReader, Read};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::http_response::{is_success, read_status};
+use super::http_connection::Connection;
+use super::http_response::{is_success, read_status, skip_rest};
 use crate::cli::url::Url;
 
-/// The longest time for which the rest of the response is read after its status line.
-const DRAIN_TIME: Duration = Duration::from_millis(20);
+/// The most bytes that are read of a response, which may be endless.
+const MAX_RESPONSE_BYTES: u64 = 10 * 1024 * 1024;
 
-/// Requests `url`.
+/// The time that a server has to close the connection after a complete response. Most do so at
+/// once, and the check should not close its end at the same moment, see [`Connection`].
+const CLOSE_TIME: Duration = Duration::from_millis(20);
+
+/// Requests `url`, and calls `report` as soon as the result is known.
 ///
-/// # Errors
-/// The request has failed, or the status is not a success.
-pub fn run(url: &Url) -> io::Result<()> {
-    let addresses = match url.known_addresses() {
-        Some(addresses) => addresses,
-        None => look_up(url)?,
+/// Then reads the rest of the response, because a server logs an error if its client hangs up
+/// early. That step ends after `timeout`, even if the agent has stopped timing checks, so that an
+/// endless response cannot hold up the server's shutdown. SIGTERM aborts every step.
+pub fn run(url: &Url, timeout: Duration, report: impl FnOnce(io::Result<()>)) {
+    let deadline = Instant::now() + timeout;
+    let connection = match send_request(url) {
+        Ok(connection) => connection,
+        Err(error) => return report(Err(error)),
     };
+    let mut response = BufReader::new(connection.take(MAX_RESPONSE_BYTES));
 
-    let mut stream = connect(&addresses)?;
-    stream.write_all(url.request().as_bytes())?;
-    let status = read_status(BufReader::new(&stream))?;
-    drain(&stream);
-
+    let status = match read_status(&mut response) {
+        Ok(status) => status,
+        Err(error) => return report(Err(error)),
+    };
     if is_success(status) {
-        Ok(())
+        report(Ok(()));
     } else {
-        Err(io::Error::other(format!("HTTP status {status}")))
+        report(Err(io::Error::other(format!("HTTP status {status}"))));
     }
+
+    // The result has been reported, so an error only means that there is nothing more to read.
+    response.get_mut().get_mut().set_deadline(deadline);
+    if skip_rest(&mut response, status).is_ok() {
+        response
+            .get_mut()
+            .get_mut()
+            .set_deadline(Instant::now() + CLOSE_TIME);
+        let _ = io::copy(&mut response, &mut io::sink());
+    }
+}
+
+fn send_request(url: &Url) -> io::Result<Connection> {
+    let addresses = || match url.known_addresses() {
+        Some(addresses) => Ok(addresses),
+        None => look_up(url),
+    };
+    Connection::open(addresses, url.request().as_bytes())
 }
 
 #[cfg(not(target_feature = "crt-static"))]
@@ -45,33 +68,4 @@ fn look_up(url: &Url) -> io::Result<Vec<SocketAddr>> {
 #[cfg(target_feature = "crt-static")]
 fn look_up(_url: &Url) -> io::Result<Vec<SocketAddr>> {
     Err(io::ErrorKind::Unsupported.into())
-}
-
-/// Tries each address in turn. The error is that of the first, because `localhost` has an IPv6
-/// address even on a system without IPv6.
-fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut first_error = None;
-    for address in addresses {
-        match TcpStream::connect(address) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => first_error = first_error.or(Some(error)),
-        }
-    }
-    Err(first_error.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
-}
-
-/// Reads the rest of a short response. Closing a socket with unread data resets the connection,
-/// and many servers log that as an error.
-fn drain(mut stream: &TcpStream) {
-    let deadline = Instant::now() + DRAIN_TIME;
-    if stream.set_read_timeout(Some(DRAIN_TIME)).is_err() {
-        return;
-    }
-
-    let mut buffer = [0; 4096];
-    while Instant::now() < deadline {
-        if !matches!(stream.read(&mut buffer), Ok(1..)) {
-            return;
-        }
-    }
 }
