@@ -1,6 +1,13 @@
-"""Options and variables accept values in the forms that people know from systemd and Docker."""
+"""Options and variables: the forms that they accept, warnings about those that have no effect, and --help."""
+
+import os
+import re
+import shlex
+import subprocess
 
 import pytest
+from harness.basics import capture
+from harness.paths import SAM_RUN
 from harness.run import Run
 
 
@@ -24,3 +31,57 @@ def test_limit_per_hour_without_a_delay():
 @pytest.mark.parametrize("value", ['"Web"', "Web\r", "Web ", "'Web'\r"])
 def test_name_loses_quotes_and_whitespace(value):
     Run(env={"SAM_NAME": value}).shown(program="Web")
+
+
+def test_carriage_return_is_not_part_of_a_socket_path_or_a_check():
+    run = Run(f"--listen '{os.getcwd()}/web.sock\r' --check 'test -S web.sock\r'")
+    run.shown(state="running")
+
+
+@pytest.mark.parametrize(("url", "message"), [
+    ("http://$HOST:8080/", "does not expand variables"),
+    ("http://localhost;8080/", "neither a host name nor an IP address"),
+    ("127.0.0.1.8080", "neither a host name nor an IP address"),
+])
+def test_url_whose_host_cannot_exist_is_refused(url, message):
+    # With --version, no name would be looked up even if the URL were accepted.
+    result = capture(SAM_RUN, "--check-http", url, "--version")
+    assert result.returncode == 125 and message in result.stderr
+
+
+@pytest.mark.parametrize(("options", "variables", "warning"), [
+    ("", {"SAM_KILL_GROUP": "0"}, "SAM_KILL_GROUP is ignored"),
+    ("", {"SAM_INTERVAL": "5s"}, "SAM_INTERVAL is ignored: use the option --interval"),
+    ("--restart-delay 5", {}, "--restart-delay 5 means 5ms"),
+    ("--no-restart-on 139", {}, "--no-restart-on 139 matches only the exit code"),
+])
+def test_ignored_or_misread_setting_gets_a_warning_and_the_program_still_runs(options, variables, warning):
+    run = Run(f"--restart on-failure {options}", ["echo", "ran"], {"SAM_LOG": "off", **variables})
+    run.says("ran")
+    run.ends(0, f"sam-run: warning: {warning}")
+
+
+def test_warning_that_cannot_be_written_changes_nothing_for_the_program():
+    def ignored_signals(stderr, *options):
+        words = [SAM_RUN, "--restart=on-failure", *options, "grep", "SigIgn", "/proc/self/status"]
+        return subprocess.check_output(words, stderr=stderr, env={**os.environ, "SAM_LOG": "off"})
+
+    expected = ignored_signals(subprocess.DEVNULL)
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as broken_pipe, open("/dev/full", "wb") as full:
+        assert ignored_signals(broken_pipe, "--restart-delay=5") == expected
+        assert ignored_signals(full, "--restart-delay=5") == expected
+
+
+@pytest.mark.parametrize("option", ["-h", "--help"])
+def test_help_ends_with_valid_examples_and_the_exit_status(option):
+    text = capture(SAM_RUN, option).stdout
+
+    headings = re.findall(r"^(\w.*):$", text, re.MULTILINE)
+    assert "Detecting hangs" in headings and headings[-2:] == ["Examples", "Exit status"]
+
+    examples = re.findall(r"^ +sam-run (--.*) -- \S+$", text, re.MULTILINE)
+    assert len(examples) == 2
+    for options in examples:
+        assert capture(SAM_RUN, *shlex.split(options), "--version").returncode == 0

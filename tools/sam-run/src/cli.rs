@@ -2,8 +2,10 @@
 //! call.
 
 pub mod exit_code;
+mod host;
 pub mod options;
 pub mod program_name;
 pub mod url;
 pub mod usage_hints;
 pub mod values;
+pub mod warnings;

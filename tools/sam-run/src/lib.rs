@@ -25,23 +25,28 @@ mod sys;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
+use std::io::{self, Write};
 
-use clap::Parser;
+use clap::ArgMatches;
+use libsam::engine::environment::variable;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
+use libsam::engine::signal::{Signal, is_ignored};
 use libsam::engine::{self, wrapper};
+use nix::sys::signal::SIGPIPE;
 
 use crate::cli::exit_code::FAILED;
 use crate::cli::options::{Options, Restart};
 use crate::cli::usage_hints::{StrayWord, find_stray_word, with_tip};
+use crate::cli::warnings::warnings;
 use crate::setup::Setup;
 
 /// Runs sam-run. Returns an exit code only if no supervisor was started.
 ///
 /// The calling process must have only one thread.
 pub fn start(arguments: &[OsString]) -> i32 {
-    let options = match Options::try_parse_from(arguments).map_err(with_tip) {
-        Ok(options) => options,
+    let (options, matches) = match Options::read(arguments).map_err(with_tip) {
+        Ok(parsed) => parsed,
         Err(error) => {
             let _ = error.print();
             return if error.use_stderr() { FAILED } else { 0 };
@@ -49,15 +54,15 @@ pub fn start(arguments: &[OsString]) -> i32 {
     };
 
     // `supervise` returns only if it fails.
-    let Err(error) = validate(&options, arguments).and_then(|()| supervise(options));
+    let Err(error) = validate(&options, &matches, arguments).and_then(|()| supervise(options));
     eprintln!("sam-run: {error}");
     FAILED
 }
 
-fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
+fn validate(options: &Options, matches: &ArgMatches, arguments: &[OsString]) -> Result<(), String> {
     match find_stray_word(arguments, &options.command) {
         Some(StrayWord::Error(text)) => return Err(text),
-        Some(StrayWord::Warning(text)) => eprintln!("sam-run: warning: {text}"),
+        Some(StrayWord::Warning(text)) => warn(&text),
         None => {}
     }
 
@@ -68,7 +73,21 @@ fn validate(options: &Options, arguments: &[OsString]) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    options.validate()
+    options.validate()?;
+
+    for text in warnings(options, matches, &variable) {
+        warn(&text);
+    }
+    Ok(())
+}
+
+/// Prints a warning. A standard error that is full or has no reader must not prevent the start, so
+/// errors and SIGPIPE are ignored.
+fn warn(text: &str) {
+    let was_ignored = is_ignored(Signal::PIPE);
+    let _ = sys::set_ignored(SIGPIPE, true);
+    let _ = io::stderr().write_all(format!("sam-run: warning: {text}\n").as_bytes());
+    let _ = sys::set_ignored(SIGPIPE, was_ignored);
 }
 
 /// Becomes the supervisor, and runs a guard in each instance.

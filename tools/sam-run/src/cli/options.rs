@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{ArgGroup, Parser, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{ArgGroup, ArgMatches, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use libsam::engine::environment::script;
 use libsam::engine::settings::values::{name, restart_delay, restart_limit, signal, time};
 use libsam::engine::settings::{Choices, Notify, RestartLimit, Settings};
@@ -27,6 +28,30 @@ pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
 /// times per second.
 const DEFAULT_RESTART_DELAY: (Duration, Duration) =
     (Duration::from_millis(1), Duration::from_secs(10));
+
+// The headings of `--help`, as in sam-run(1).
+const HANGS: &str = "Detecting hangs";
+const RESTARTING: &str = "Restarting";
+const STOPPING: &str = "Stopping";
+const SOCKETS: &str = "Sockets";
+const CLUSTER: &str = "Cluster";
+
+const END_OF_HELP: &str = "\
+Examples:
+  Restart redis-server when it crashes or does not answer:
+    sam-run --interval 10s --check 'redis-cli ping' -- redis-server
+
+  Start a server that was written for systemd:
+    sam-run --ready --watchdog --listen 8080 -- ./server
+
+Exit status:
+  sam-run exits with the program's status or dies of its signal, except:
+  124  the program hung, and exited with 0 after the warning
+  125  sam-run itself failed
+  126  the program could not be executed
+  127  the program was not found
+
+See sam-run(1) for details.";
 
 /// The processes whose notifications are accepted, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -64,6 +89,7 @@ pub struct CheckTimes {
     name = "sam-run",
     version,
     override_usage = "sam-run [OPTIONS] -- PROGRAM [ARGUMENT]...",
+    after_help = END_OF_HELP,
     group = ArgGroup::new("any_check").args(["check", "check_http"])
 )]
 pub struct Options {
@@ -73,31 +99,44 @@ pub struct Options {
 
     /// Longest time allowed between two heartbeats, such as 10s [default: 30s with --watchdog or a
     /// check]
-    #[arg(short, long, value_name = "TIME", value_parser = time)]
+    #[arg(short, long, value_name = "TIME", value_parser = time, help_heading = HANGS)]
     pub interval: Option<Duration>,
 
     /// Count the program's WATCHDOG=1 notifications as heartbeats
-    #[arg(long)]
+    #[arg(long, help_heading = HANGS)]
     pub watchdog: bool,
 
     /// Run this shell command regularly, and count exit status 0 as a heartbeat
     #[arg(
         long,
         value_name = "COMMAND",
-        value_parser = OsStringValueParser::new().try_map(values::check)
+        value_parser = OsStringValueParser::new().try_map(values::check),
+        help_heading = HANGS
     )]
     pub check: Option<OsString>,
 
     /// Request this http:// URL regularly, and count a status from 200 to 399 as a heartbeat
-    #[arg(long, value_name = "URL", value_parser = Url::parse)]
+    #[arg(long, value_name = "URL", value_parser = Url::parse, help_heading = HANGS)]
     pub check_http: Option<Url>,
 
     /// How often to start the check [default: a third of the interval]
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = time,
+        requires = "any_check",
+        help_heading = HANGS
+    )]
     pub check_every: Option<Duration>,
 
     /// Time after which a check is aborted [default: half the interval]
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "any_check")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        value_parser = time,
+        requires = "any_check",
+        help_heading = HANGS
+    )]
     pub check_timeout: Option<Duration>,
 
     /// Time that a starting program has to pass its first check
@@ -106,24 +145,76 @@ pub struct Options {
         value_name = "TIME",
         value_parser = time,
         requires = "any_check",
-        default_value = "30s"
+        default_value = "30s",
+        help_heading = HANGS
     )]
     pub check_start: Duration,
 
     /// Which processes may send notifications
-    #[arg(long, value_name = "WHOSE", default_value = "main", ignore_case = true)]
+    #[arg(
+        long,
+        value_name = "WHOSE",
+        default_value = "main",
+        ignore_case = true,
+        help_heading = HANGS
+    )]
     pub notify_access: NotifyAccess,
 
     /// Wait for the program's READY=1 before expecting heartbeats
-    #[arg(long)]
+    #[arg(long, help_heading = HANGS)]
     pub ready: bool,
 
-    /// Kill a program that has not sent READY=1 within this time [default: 90s]
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    /// Time that a starting program has to send READY=1 [default: 90s] or, without --ready, to pass
+    /// its first check
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = HANGS)]
     pub start_timeout: Option<Duration>,
 
+    /// Signal that warns a silent program, or none [default: TERM]
+    #[arg(long, value_name = "SIGNAL", value_parser = values::warn_signal, help_heading = HANGS)]
+    pub warn_signal: Option<i32>,
+
+    /// Signal to send to a hung program before SIGKILL, such as ABRT
+    #[arg(long, value_name = "SIGNAL", value_parser = signal, help_heading = HANGS)]
+    pub hang_signal: Option<Signal>,
+
+    /// When to restart the program
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "always",
+        ignore_case = true,
+        help_heading = RESTARTING
+    )]
+    pub restart: Restart,
+
+    /// Do not restart after these exit codes, such as 2,78
+    #[arg(
+        long,
+        value_name = "CODES",
+        value_parser = values::exit_code,
+        value_delimiter = ',',
+        help_heading = RESTARTING
+    )]
+    pub no_restart_on: Vec<u8>,
+
+    /// Give up after more than N restarts within TIME
+    #[arg(long, value_name = "N/TIME", value_parser = restart_limit, help_heading = RESTARTING)]
+    pub restart_limit: Option<RestartLimit>,
+
+    /// Wait before a restart, twice as long each time [default: none at first, then up to 10s]
+    #[arg(long, value_name = "MIN..MAX", value_parser = restart_delay, help_heading = RESTARTING)]
+    pub restart_delay: Option<(Duration, Duration)>,
+
+    /// Signal to send to the program instead of SIGTERM
+    #[arg(long, value_name = "SIGNAL", value_parser = signal, help_heading = STOPPING)]
+    pub stop_signal: Option<Signal>,
+
+    /// Treat this signal as a request to stop for good, like TERM and INT; repeatable
+    #[arg(long, value_name = "SIGNAL", value_parser = signal, help_heading = STOPPING)]
+    pub end_signal: Vec<Signal>,
+
     /// Kill a program that takes longer than this to stop [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = STOPPING)]
     pub stop_timeout: Option<Duration>,
 
     /// Open a socket and pass it to every instance: PORT, ADDR:PORT or unix:PATH, optionally
@@ -131,63 +222,33 @@ pub struct Options {
     #[arg(
         long,
         value_name = "ADDRESS",
-        value_parser = OsStringValueParser::new().try_map(values::listen)
+        value_parser = OsStringValueParser::new().try_map(values::listen),
+        help_heading = SOCKETS
     )]
     pub listen: Vec<Listen>,
 
     /// Permissions of the Unix sockets of --listen [default: 0666, minus the umask if that denies
     /// others read access]
-    #[arg(long, value_name = "MODE", value_parser = values::mode, requires = "listen")]
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_parser = values::mode,
+        requires = "listen",
+        help_heading = SOCKETS
+    )]
     pub socket_mode: Option<u32>,
 
     /// Pass the sockets with O_NONBLOCK, as nginx expects them
-    #[arg(long)]
+    #[arg(long, help_heading = SOCKETS)]
     pub non_blocking: bool,
 
     /// Run the program only while the cluster partition is quorate
-    #[arg(long)]
+    #[arg(long, help_heading = CLUSTER)]
     pub quorum: bool,
 
     /// Publish the program's state in cmap, for corosync's watchdog
-    #[arg(long)]
+    #[arg(long, help_heading = CLUSTER)]
     pub cmap: bool,
-
-    /// When to restart the program
-    #[arg(
-        long,
-        value_name = "WHEN",
-        default_value = "always",
-        ignore_case = true
-    )]
-    pub restart: Restart,
-
-    /// Do not restart after these exit codes, such as 2,78
-    #[arg(long, value_name = "CODES", value_parser = values::exit_code, value_delimiter = ',')]
-    pub no_restart_on: Vec<u8>,
-
-    /// Give up after more than N restarts within TIME
-    #[arg(long, value_name = "N/TIME", value_parser = restart_limit)]
-    pub restart_limit: Option<RestartLimit>,
-
-    /// Wait before a restart, twice as long each time [default: none at first, then up to 10s]
-    #[arg(long, value_name = "MIN..MAX", value_parser = restart_delay)]
-    pub restart_delay: Option<(Duration, Duration)>,
-
-    /// Signal to send to the program instead of SIGTERM
-    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
-    pub stop_signal: Option<Signal>,
-
-    /// Treat this signal as a request to stop for good, like TERM and INT; repeatable
-    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
-    pub end_signal: Vec<Signal>,
-
-    /// Signal that warns a silent program, or none [default: TERM]
-    #[arg(long, value_name = "SIGNAL", value_parser = values::warn_signal)]
-    pub warn_signal: Option<i32>,
-
-    /// Signal to send to a hung program before SIGKILL, such as ABRT
-    #[arg(long, value_name = "SIGNAL", value_parser = signal)]
-    pub hang_signal: Option<Signal>,
 
     /// Accepted for existing scripts. Leftover processes are always terminated.
     #[arg(long, hide = true)]
@@ -199,6 +260,26 @@ pub struct Options {
 }
 
 impl Options {
+    /// Parses a command line. Also returns its matches, which tell what was given and how.
+    ///
+    /// # Errors
+    /// The command line is invalid, or asks for the help or the version.
+    pub fn read<Word: Into<OsString> + Clone>(
+        arguments: impl IntoIterator<Item = Word>,
+    ) -> Result<(Options, ArgMatches), clap::Error> {
+        let matches = Options::command().try_get_matches_from(arguments)?;
+        let mut options = Options::from_arg_matches(&matches)?;
+
+        // Without --ready, the start ends with the first check that passes. A short --start-timeout
+        // may be meant only as the limit after STOPPING=1, so it does not shorten that period.
+        let is_default = matches.value_source("check_start") == Some(ValueSource::DefaultValue);
+        if is_default && !options.ready {
+            let start_timeout = options.start_timeout.unwrap_or_default();
+            options.check_start = options.check_start.max(start_timeout);
+        }
+        Ok((options, matches))
+    }
+
     pub fn has_check(&self) -> bool {
         self.check.is_some() || self.check_http.is_some()
     }
@@ -351,7 +432,8 @@ mod tests {
 
     fn options(arguments: &str) -> Options {
         let words = ["sam-run"].into_iter().chain(arguments.split(' '));
-        Options::try_parse_from(words).unwrap_or_else(|error| panic!("{error}"))
+        let (options, _) = Options::read(words).unwrap_or_else(|error| panic!("{error}"));
+        options
     }
 
     /// Returns the settings that follow from arguments and variables, such as `SAM_NOTIFY=1`.
@@ -471,6 +553,25 @@ mod tests {
         // The supervisor sends READY=1 itself, unless --ready relays the program's.
         assert_eq!(notify("x", &[socket]), with_ready);
         assert_eq!(notify("--ready x", &[socket]), without_ready);
+    }
+
+    #[test]
+    fn start_timeout_lengthens_only_the_default_of_check_start() {
+        for (arguments, seconds) in [
+            ("--check true x", 30),
+            ("--check true --start-timeout 5min x", 300),
+            ("--check-http :80 --start-timeout 5min x", 300),
+            ("--check true --start-timeout 5s x", 30),
+            ("--check true --start-timeout 5min --check-start 30s x", 30),
+            // With --ready, the timeout is for READY=1, and the first check is timed from then on.
+            ("--check true --start-timeout 5min --ready x", 30),
+        ] {
+            assert_eq!(
+                options(arguments).check_start.as_secs(),
+                seconds,
+                "{arguments}"
+            );
+        }
     }
 
     #[test]

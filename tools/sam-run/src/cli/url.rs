@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use super::host;
+
 const DEFAULT_PORT: u16 = 80;
 
 /// The URL of a check.
@@ -41,6 +43,8 @@ impl Url {
         };
         let (host, port) = split_authority(&authority)
             .ok_or("expected a URL such as http://127.0.0.1:8080/health")?;
+        check_host(host)?;
+
         Ok(Url {
             host: host.to_owned(),
             port,
@@ -85,6 +89,13 @@ impl fmt::Display for Url {
 
 /// Removes `http://` from the start of `url`, and rejects any other scheme.
 fn strip_scheme(url: &str) -> Result<&str, &'static str> {
+    const EXPECTED: &str = "expected a URL that begins with http://";
+
+    // Without its colon, the scheme would be taken for the host.
+    let lowercase = url.to_ascii_lowercase();
+    if lowercase.starts_with("http//") || lowercase.starts_with("https//") {
+        return Err(EXPECTED);
+    }
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(url);
     };
@@ -97,7 +108,7 @@ fn strip_scheme(url: &str) -> Result<&str, &'static str> {
     } else if scheme.eq_ignore_ascii_case("https") {
         Err("https is not supported: use --check with a client, such as --check 'curl -fs URL'")
     } else {
-        Err("expected a URL that begins with http://")
+        Err(EXPECTED)
     }
 }
 
@@ -124,6 +135,20 @@ fn split_authority(authority: &str) -> Option<(&str, u16)> {
     // getaddrinfo(3) would take it for an address.
     let is_number = host.bytes().all(|byte| byte.is_ascii_digit());
     (!is_number && port != 0).then_some((host, port))
+}
+
+/// Refuses a host that no lookup could find, because every check would fail.
+fn check_host(host: &str) -> Result<(), String> {
+    let is_address = host.parse::<Ipv6Addr>().is_ok() || host::ipv4_address(host).is_some();
+    if is_address || host::is_name(host) {
+        Ok(())
+    } else if host.contains('$') {
+        Err(format!(
+            "{host} is not a host name: sam-run does not expand variables"
+        ))
+    } else {
+        Err(format!("{host} is neither a host name nor an IP address"))
+    }
 }
 
 #[cfg(test)]
@@ -180,6 +205,10 @@ mod tests {
             "x:",
             "[x]",
             "a:b@x",
+            "http//x:80/",
+            "http://$HOST:80/",
+            "x;80",
+            "127.0.0.1.80",
             "x/a b",
             "x/\r\nA: b",
         ] {

@@ -2,8 +2,11 @@
 
 use std::ffi::OsString;
 
+use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use libsam::engine::settings::values::{switch, time};
+
+use super::options::Options;
 
 /// Options of sam-run, each with the names that users of other supervisors may try for it.
 const GUESSES: [(&str, &[&str]); 7] = [
@@ -27,7 +30,7 @@ const GUESSES: [(&str, &[&str]); 7] = [
         "--check",
         &["-c", "--health", "--healthcheck", "--health-cmd"],
     ),
-    ("--interval", &["-t", "--timeout"]),
+    ("--interval", &["-t", "--timeout", "--interval-ms"]),
     ("--listen", &["-l", "-p", "--port", "--bind", "--socket"]),
 ];
 
@@ -63,6 +66,31 @@ fn intended_option(unknown: &str) -> Option<&'static str> {
         .iter()
         .find(|(_, guesses)| guesses.contains(&unknown))
         .map(|&(option, _)| option)
+}
+
+/// Returns the variables that a user may expect to exist, such as SAM_INTERVAL, each with the option
+/// that it resembles.
+pub fn option_variables() -> Vec<(String, String)> {
+    let mut spellings = Vec::new();
+    for long in Options::command()
+        .get_arguments()
+        .filter_map(|option| option.get_long())
+    {
+        spellings.push((long.to_owned(), format!("--{long}")));
+    }
+
+    // Names such as SAM_PORT are more likely meant for the program than for --listen.
+    for (option, guesses) in GUESSES.iter().filter(|(option, _)| *option != "--listen") {
+        for long in guesses.iter().filter_map(|guess| guess.strip_prefix("--")) {
+            spellings.push((long.to_owned(), (*option).to_owned()));
+        }
+    }
+
+    let variable = |long: String| format!("SAM_{}", long.to_ascii_uppercase().replace('-', "_"));
+    spellings
+        .into_iter()
+        .map(|(long, option)| (variable(long), option))
+        .collect()
 }
 
 /// A word before `--` that has been taken for the program, but was probably meant for an option.
@@ -109,10 +137,9 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory, Parser};
+    use clap::Parser;
 
     use super::*;
-    use crate::cli::options::Options;
 
     #[test]
     fn unknown_option_is_not_a_program_and_gets_a_tip() {

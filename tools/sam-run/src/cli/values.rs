@@ -53,7 +53,8 @@ impl fmt::Display for Address {
 
 /// Parses `PORT`, `ADDR:PORT` or an absolute path, each with an optional scheme.
 pub fn address(text: &OsStr) -> Result<Address, String> {
-    let bytes = text.as_bytes();
+    // An environment file may add blanks or a carriage return, which no client has in its path.
+    let bytes = text.as_bytes().trim_ascii();
     let path = match bytes.strip_prefix(b"unix:") {
         // unix:///run/x is Docker's spelling. Only the last of the three slashes starts the path.
         Some(path) if path.starts_with(b"///") => &path[2..],
@@ -117,7 +118,7 @@ pub struct Listen {
 
 /// Parses an address, preceded by `NAME=` if the socket has a name (sd_listen_fds_with_names(3)).
 pub fn listen(text: OsString) -> Result<Listen, String> {
-    let bytes = text.as_bytes();
+    let bytes = text.as_bytes().trim_ascii();
     // An equals sign after a colon or a slash is part of a path.
     let separator = bytes.iter().position(|byte| b"=:/".contains(byte));
     let Some(end) = separator.filter(|&index| bytes[index] == b'=') else {
@@ -151,17 +152,22 @@ pub fn mode(text: &str) -> Result<u32, String> {
 /// The shell that runs checks.
 pub const SHELL: &str = "/bin/sh";
 
-/// Returns the command of a check.
+/// Returns the command of a check, without the carriage return that an environment file from Windows
+/// leaves at its end. The shell would take that character for part of the last word.
 ///
 /// # Errors
 /// The command is blank, as when a shell variable is not set. Such a check would always pass.
 pub fn check(text: OsString) -> Result<OsString, String> {
     let is_blank = text.as_bytes().iter().all(u8::is_ascii_whitespace);
     if is_blank {
-        Err("expected a command".to_owned())
-    } else {
-        Ok(text)
+        return Err("expected a command".to_owned());
     }
+
+    let command = text
+        .as_bytes()
+        .strip_suffix(b"\r")
+        .unwrap_or(text.as_bytes());
+    Ok(OsStr::from_bytes(command).to_owned())
 }
 
 /// Returns the program and the arguments that run a check. Without a shell, the command is split
@@ -247,6 +253,25 @@ mod tests {
                 assert_eq!(address(text.as_ref()), Ok(expected.clone()), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn whitespace_around_a_socket_path_is_removed() {
+        for text in [
+            "/run/a b\r",
+            " unix:/run/a b ",
+            "\tweb=/run/a b\r\n",
+            "web= /run/a b",
+        ] {
+            let address = listen(text.into()).unwrap().address;
+
+            assert_eq!(address, Address::Unix("/run/a b".into()), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn carriage_return_after_a_check_is_removed() {
+        assert_eq!(check("true\r".into()), Ok("true".into()));
     }
 
     #[test]
