@@ -161,7 +161,7 @@ fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
         8 => Act::Sleep(input.short_duration()),
         9 => Act::Event(Event::Died(any_exit_status(input.byte()))),
         10 => Act::Event(Event::Signal {
-            received: Received::by_supervisor(any_signal(input.byte())),
+            received: any_received_signal(input.byte()),
             shared: input.one_in(2),
         }),
         11 => Act::Event(input.choose(&[
@@ -184,6 +184,15 @@ fn any_act(input: &mut Input<'_>, now_ns: u64) -> Act {
         14 => Act::Quorum(input.choose(&[QuorumState::Yes, QuorumState::No, QuorumState::Gone])),
         _ => Act::CmapShows,
     }
+}
+
+/// Maps a byte to a signal that the supervisor receives.
+fn any_received_signal(byte: u8) -> Received {
+    let mut received = Received::by_supervisor(any_signal(byte));
+    // The world takes every termination signal as final, but whether SIGQUIT is depends on how the
+    // instance exits. `machine/tests/signal_forwarding.rs` tests that rule.
+    received.ends_program &= received.signal != Signal::QUIT;
+    received
 }
 
 /// Maps even bytes to exit codes, and odd bytes to deaths by a signal.
