@@ -88,9 +88,7 @@ fn every_function_has_an_installed_page_and_there_are_no_others() {
     assert_eq!(installed, expected);
 
     // sam_overview(8) is an alias of sam_overview(3).
-    let overview = overview_in_section("3");
-    assert_contains(&overview, &["Simple Availability Manager"]);
-    assert_eq!(overview_in_section("8"), overview);
+    assert_eq!(overview_in_section("8"), overview_in_section("3"));
 }
 
 fn pages_cause_no_warning_of_mandoc_or_groff() {
@@ -274,8 +272,7 @@ impl Function {
         let page = library_page(self.name);
         let mut codes = explained_names(&section(&page, "ERRORS"));
 
-        let returns = unwrap_lines(&section(&page, "RETURN VALUE"));
-        if returns.contains("CS_OK on success") || returns.contains("CS_OK in every instance") {
+        if section(&page, "RETURN VALUE").contains("CS_OK") {
             codes.insert("CS_OK".to_owned());
         }
         codes

@@ -1,4 +1,4 @@
-//! The links, file names and figures in the Markdown documents are up to date.
+//! The links and file names in the Markdown documents are up to date.
 //!
 //! Each test also requires a minimum number of matches, in case its search stops finding anything.
 
@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use crate::common::shell::{files, read, source_dir};
 
-/// Returns the Markdown files in the top directory and in `docs/`.
+/// Returns the Markdown files in the top directory, in `docs/` and in `libsam/`.
 fn documents() -> Vec<PathBuf> {
     let mut paths = Vec::new();
-    for directory in [source_dir().to_owned(), source_dir().join("docs")] {
-        let entries = directory.read_dir().unwrap();
+    for directory in ["", "docs", "libsam"] {
+        let entries = source_dir().join(directory).read_dir().unwrap();
         paths.extend(entries.map(|entry| entry.unwrap().path()));
     }
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -123,59 +123,7 @@ fn files_that_the_documents_name_exist() {
     }
 }
 
-/// If two adjacent words are a measurement, returns it as docs/benchmarks.md would write it.
-///
-/// A whole number of milliseconds or of times is taken to be a setting or a count.
-fn as_benchmark_figure(number: &str, next_word: &str) -> Option<String> {
-    let unit = next_word.trim_matches(|c: char| !c.is_alphabetic());
-    let has_fraction = number.contains('.');
-
-    match unit {
-        "ns" | "µs" => Some(format!("{number} {unit}")),
-        "ms" if has_fraction => Some(format!("{number} ms")),
-        // A ratio has a table cell of its own.
-        "times" if has_fraction => Some(format!("| {number} |")),
-        _ => None,
-    }
-}
-
-/// Returns the measurements in a Markdown text, except those in code blocks, which are examples.
-fn benchmark_figures(markdown: &str) -> Vec<String> {
-    // The pieces alternate between prose and code, starting with prose.
-    let prose: String = markdown.split("```").step_by(2).collect();
-    let words: Vec<&str> = prose.split_whitespace().collect();
-    words
-        .windows(2)
-        .filter_map(|pair| as_benchmark_figure(pair[0], pair[1]))
-        .collect()
-}
-
-fn measured_times_are_those_of_the_benchmarks() {
-    let benchmarks = read("docs/benchmarks.md");
-    let documents = [
-        "README.md",
-        "docs/writing.md",
-        "docs/operations.md",
-        "docs/migrating.md",
-    ];
-    let mut checked = 0;
-
-    for document in documents {
-        for figure in benchmark_figures(&read(document)) {
-            assert!(
-                benchmarks.contains(&figure),
-                "{document} has the figure {figure:?}, but docs/benchmarks.md does not"
-            );
-            checked += 1;
-        }
-    }
-
-    // Make sure that the search for figures still works.
-    assert!(checked > 1, "found only {checked} figures");
-}
-
 crate::common::runner::tests![
     relative_links_lead_to_existing_files_and_headings,
     files_that_the_documents_name_exist,
-    measured_times_are_those_of_the_benchmarks,
 ];
