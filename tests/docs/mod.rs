@@ -3,6 +3,7 @@
 mod examples;
 mod man;
 mod man_reader;
+mod reader;
 mod readme;
 mod references;
 
