@@ -142,6 +142,9 @@ cs_error_t sam_stop(void);
  instance is killed when it would have been killed after a warning. SIGKILL means no warning and
  no further wait: the instance is killed when the warning would have been sent.
 
+ A program that shuts down on SIGTERM must choose another signal, such as SIGUSR1, or a single
+ stall stops it for good. See sam_warn_signal_set(3).
+
  Returns:
  - CS_OK: the signal is set, for this instance and for later ones.
  - CS_ERR_BAD_HANDLE: there is no session, or it is closed. The call has no effect.
@@ -157,6 +160,8 @@ cs_error_t sam_warn_signal_set(int warn_signal);
  instance.
 
  The call never returns in the supervisor. After each restart, it returns in the next instance.
+ Every instance begins as a copy of the process at this call; sam_register(3) lists what to set
+ up before and after it.
 
  instance_id: where the instance id is stored, or NULL. The id is 1 for the first instance and is
  incremented at each restart; after INT_MAX it wraps around to 0.
