@@ -127,6 +127,33 @@ fn hang_is_noticed_where_proc_shows_another_pid_namespace() {
     assert_eq!(outcome.log_events(), expected, "{outcome}");
 }
 
+/// By chance, the supervisor has the same pid in its own namespace as in the outer one, whose /proc
+/// it sees. That says nothing about the pids of other processes.
+fn outer_proc_is_not_trusted_if_the_supervisor_has_the_same_pid_there() {
+    // In the outer namespace, unshare(1) gets pid 1000, the inner shell 1001 and the supervisor
+    // 1002. The final `exit` keeps a shell from executing its last command without a fork.
+    const OUTER: &str = r#"echo 999 >/proc/sys/kernel/ns_last_pid && "$@"; exit"#;
+    const INNER: &str = r#"echo 1001 >/proc/sys/kernel/ns_last_pid && "$@"; exit"#;
+    require(&[Ability::Container]);
+    let mut wrapper = unshare(CONTAINER);
+    wrapper.extend(["sh", "-c", OUTER, "sh"]);
+    wrapper.extend(["unshare", "--pid", "--fork", "sh", "-c", INNER, "sh"]);
+    let program = supervised(1000, &["hang", "exec grep NSpid /proc/1002/status"]);
+
+    let outcome = program
+        .wrapped_by(&wrapper)
+        .envs(&[("SAM_RESTART_LIMIT", "1/3600")])
+        .run();
+
+    assert_eq!(
+        outcome.stdout_lines(),
+        ["instance 1", "instance 2", "NSpid:\t1002\t1002"],
+        "{outcome}"
+    );
+    assert_eq!(outcome.logged("warned").len(), 1, "{outcome}");
+    assert!(outcome.logged("diagnosis").is_empty(), "{outcome}");
+}
+
 fn program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason() {
     // The first call that forks is refused. With a quorum policy, that is sam_initialize.
     let cases = [
@@ -193,6 +220,7 @@ crate::common::runner::tests![
     process_1_restarts_without_proc_in_a_read_only_root,
     exit_with_0_after_a_fork_is_restarted_without_proc,
     hang_is_noticed_where_proc_shows_another_pid_namespace,
+    outer_proc_is_not_trusted_if_the_supervisor_has_the_same_pid_there,
     program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason,
     program_in_a_time_namespace_is_supervised_as_usual,
     supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen,

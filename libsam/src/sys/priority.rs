@@ -73,7 +73,9 @@ pub fn highest() -> i32 {
     if thread::was_always_single_threaded() {
         return own;
     }
-    proc::threads().into_iter().map(of).fold(own, i32::max)
+
+    let threads = proc::threads_of(Pid::this());
+    threads.into_iter().map(of).fold(own, i32::max)
 }
 
 /// Returns `true` if the calling thread runs under `SCHED_DEADLINE`.

@@ -33,10 +33,17 @@ const STAT_EXIT_CODE: usize = 52;
 /// Returns `true` if /proc belongs to this process's PID namespace. After `unshare --pid` without a
 /// new mount of /proc, the pids there refer to different processes.
 pub fn shows_our_pids() -> bool {
-    let Ok(link) = fs::read_link("/proc/self") else {
-        return false;
-    };
-    link.as_os_str() == std::process::id().to_string().as_str()
+    is_known_only_as(&read_text("/proc/self/status"), Pid::this())
+}
+
+/// Returns `true` if `status` describes a process that has `pid` in the PID namespace of /proc, and
+/// is not a member of a nested one. The pid alone proves nothing, because a process can have the
+/// same number in two namespaces.
+fn is_known_only_as(status: &str, pid: Pid) -> bool {
+    // `NSpid` has one pid for each namespace, from that of /proc inwards. It is missing before
+    // Linux 4.1.
+    let mut pids = values_of(status, "NSpid").chain(values_of(status, "Pid"));
+    pids.next() == Some(&pid.to_string())
 }
 
 /// Returns the contents of /proc/PID/`name`, or an empty string if it cannot be read.
@@ -383,6 +390,23 @@ mod tests {
         let child = Command::new("sleep").arg("100").spawn().unwrap();
         let pid = Pid::from_raw(child.id() as i32);
         (child, pid)
+    }
+
+    #[test]
+    fn proc_of_an_outer_namespace_is_recognised_even_if_the_pids_are_equal() {
+        for (status, expected) in [
+            ("Pid:\t7\nPPid:\t1\nNSpid:\t7\n", true),
+            ("Pid:\t7\nPPid:\t1\nNSpid:\t7\t7\n", false),
+            ("Pid:\t9\nPPid:\t1\nNSpid:\t9\t7\n", false),
+            // The kernel is older than Linux 4.1.
+            ("Pid:\t7\nPPid:\t1\n", true),
+            ("Pid:\t9\nPPid:\t7\n", false),
+            // /proc is not mounted.
+            ("", false),
+        ] {
+            let pid = Pid::from_raw(7);
+            assert_eq!(is_known_only_as(status, pid), expected, "{status:?}");
+        }
     }
 
     #[test]
