@@ -8,8 +8,9 @@ use std::io::Read;
 use std::sync::OnceLock;
 
 unsafe extern "C" {
-    static program_invocation_short_name: *const c_char;
-    static environ: *const *const c_char;
+    // The program may assign to both variables, and setenv(3) changes `environ`.
+    static mut program_invocation_short_name: *const c_char;
+    static mut environ: *const *const c_char;
     fn secure_getenv(name: *const c_char) -> *const c_char;
 }
 
@@ -98,10 +99,11 @@ pub fn variables() -> impl Iterator<Item = String> {
         // iterator stops at the terminator. As with getenv(3), the application must not change the
         // environment in the meantime.
         unsafe {
-            if environ.is_null() {
+            let entries = environ;
+            if entries.is_null() {
                 None
             } else {
-                truncated_bytes(*environ.add(index))
+                truncated_bytes(*entries.add(index))
             }
         }
     });
