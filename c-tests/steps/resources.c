@@ -52,10 +52,30 @@ COMMAND(priority_of, "<process>")
 	static const char *const names[] = {"SCHED_OTHER", "SCHED_FIFO", "SCHED_RR"};
 	struct sched_param parameters;
 	pid_t target = existing_process(&at);
+	long policy = syscall(SYS_sched_getscheduler, target);
 
 	syscall(SYS_sched_getparam, target, &parameters);
-	observe("%s %d", names[syscall(SYS_sched_getscheduler, target) % 3], parameters.sched_priority);
+	observe("%s %d%s", names[(policy & ~SCHED_RESET_ON_FORK) % 3], parameters.sched_priority,
+		policy & SCHED_RESET_ON_FORK ? " reset-on-fork" : "");
 }
+
+/* Sets SCHED_RESET_ON_FORK for the calling thread, and keeps its policy and priority. */
+COMMAND(reset_on_fork, "")
+{
+	struct sched_param parameters;
+	long policy = syscall(SYS_sched_getscheduler, 0);
+
+	syscall(SYS_sched_getparam, 0, &parameters);
+	EXPECT(syscall(SYS_sched_setscheduler, 0, policy | SCHED_RESET_ON_FORK, &parameters) == 0);
+}
+
+COMMAND(tune, "<nice> <slack_ns>")
+{
+	NEED(setpriority(PRIO_PROCESS, 0, (int)number(&at)) == 0, "set the nice value");
+	EXPECT(prctl(PR_SET_TIMERSLACK, number(&at), 0, 0, 0) == 0);
+}
+
+BRIEF(tuning, "", observe("nice %d slack %d", getpriority(PRIO_PROCESS, 0), prctl(PR_GET_TIMERSLACK, 0, 0, 0, 0)))
 
 /* Locks all future mappings, with a limit of 1 MiB that applies to an unprivileged user. */
 COMMAND(lock_memory, "")

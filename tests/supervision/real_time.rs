@@ -6,7 +6,13 @@ use crate::common::host::NOBODY;
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
-    [spinning_instances(), choice_of_priority(), log_messages()].concat()
+    [
+        spinning_instances(),
+        choice_of_priority(),
+        inheritance(),
+        log_messages(),
+    ]
+    .concat()
 }
 
 /// Instance 1 spins on the only CPU, and is killed long before it can print `late`.
@@ -69,6 +75,48 @@ fn choice_of_priority() -> Vec<Row> {
             )
             .env("SAM_PRIORITY", "off")
             .libsam_rs(Exit(0), "instance 1, SCHED_RR 10"),
+    ]
+}
+
+/// The supervisor's priority leaves no trace in an instance. The command `priority` skips a row on
+/// a host that does not allow real-time priorities.
+fn inheritance() -> Vec<Row> {
+    vec![
+        // The last line comes from the supervisor's exit handler.
+        row("an instance and an exit handler keep the timer slack of the program")
+            .script(
+                "tune 19 70000; atexit tuning; initialize 0; register; \
+                 tuning; priority 10; quick_exit",
+            )
+            .env("SAM_PRIORITY", "20")
+            .libsam_rs(
+                Exit(0),
+                "instance 1, nice 19 slack 70000, nice 19 slack 70000",
+            ),
+        row("a spare keeps the timer slack of a program that becomes real-time in the instance")
+            .script("tune 19 70000; initialize 0; register")
+            .instance(1, "priority 10; start; raise KILL")
+            .instance(2, "start; children 2; raise KILL")
+            .instance(3, "tuning")
+            .env("SAM_STANDBY", "1")
+            .env("SAM_LOG", "off")
+            .libsam_rs(
+                Exit(0),
+                "instance 1, instance 2, instance 3, nice 19 slack 70000",
+            ),
+        row("the supervisor and a real-time instance keep SCHED_RESET_ON_FORK")
+            .script(
+                "priority 10; reset_on_fork; initialize 0; register; \
+                 priority_of supervisor; priority_of self",
+            )
+            .libsam_rs(
+                Exit(0),
+                "instance 1, SCHED_FIFO 11 reset-on-fork, SCHED_RR 10 reset-on-fork",
+            ),
+        row("an instance keeps its nice value under SCHED_RESET_ON_FORK")
+            .script("tune 19 70000; reset_on_fork; initialize 0; register; tuning; priority 10")
+            .env("SAM_PRIORITY", "20")
+            .libsam_rs(Exit(0), "instance 1, nice 19 slack 70000"),
     ]
 }
 
