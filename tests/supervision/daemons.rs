@@ -25,6 +25,8 @@ pub fn rows() -> Vec<Row> {
         supervisor_is_killed(),
         workers_after_a_final_exit(),
         helpers(),
+        detached_helpers(),
+        daemons_whose_parent_waits(),
         pid_namespaces(),
     ]
     .concat()
@@ -252,6 +254,88 @@ fn helpers() -> Vec<Row> {
             .instance(2, "exit 0")
             .both(Exit(0), "instance 1, alive"),
     ]
+}
+
+/// A helper leaves the session and closes its descriptors, long before the instance exits with 0.
+fn detached_helpers() -> Vec<Row> {
+    let detach = "setsid; close 3 63";
+    vec![
+        restarted_despite_helper("a detached helper", detach)
+            .corosync(Exit(0), "instance 1, instance 2"),
+        restarted_despite_helper(
+            "a detached helper that reuses the numbers of our descriptors",
+            &format!("{detach}; files 40"),
+        ),
+        exits_despite_helper("after sam_stop", detach, "start; stop"),
+        exits_despite_helper("before sam_start", detach, "exit 0"),
+    ]
+}
+
+/// Instance 1 forks a helper that runs `detach`, and later exits with 0. Instance 2 kills the
+/// helper. D: the helper has detached itself.
+fn restarted_despite_helper(name: &str, detach: &str) -> Row {
+    row(format!("{name}, then an exit with 0"))
+        .script("initialize 0; register")
+        .instance(
+            1,
+            format!("fork {{ {detach}; set D; sleep }}; await D; start; sleep 2500; exit 0"),
+        )
+        .instance(2, "kill child KILL")
+        .libsam_rs(Exit(0), "instance 1, instance 2")
+}
+
+/// The instance forks a helper that runs `detach`, and later runs `finally` and exits with 0. The
+/// helper waits until the supervisor has exited (event `E`), so adopting it would be a deadlock.
+fn exits_despite_helper(when: &str, detach: &str, finally: &str) -> Row {
+    row(format!("a detached helper, then an exit with 0 {when}"))
+        .script(format!(
+            "subreaper; \
+             fork {{ \
+                 initialize 0; register; \
+                 fork {{ {detach}; set D; await E }}; \
+                 await D; sleep 2500; {finally} \
+             }}; \
+             wait; set E; wait"
+        ))
+        .both(Exit(0), "instance 1")
+}
+
+/// These daemons are as old as a helper when their parent exits, but must still be followed.
+fn daemons_whose_parent_waits() -> Vec<Row> {
+    let stay_alive = "orphan; sleep 2500; say alive";
+    vec![
+        followed_after_late_exit(
+            "keeps our descriptor",
+            &format!("start; go_on 2500; setsid; {stay_alive}; exit 0"),
+        )
+        .corosync(Exit(0), ALIVE_THEN_RESTARTED),
+        followed_after_late_exit(
+            "keeps our descriptor but not its main thread",
+            "start; go_on 2500; setsid; thread { sleep 5000; say alive; exit 0 }; end_thread",
+        ),
+        followed_after_late_exit(
+            "closes our descriptor and then calls sam_start",
+            "go_on 2500; setsid; close 3 63; orphan; sleep 100; start; \
+             sleep 2500; say alive; exit 0",
+        ),
+        // E: the worker may exit.
+        followed_after_late_exit(
+            "closes our descriptor and leaves the heartbeats to a worker",
+            &format!(
+                "go_on 2500; setsid; close 3 63; start; \
+                 fork {{ heartbeat; await E }}; {stay_alive}; set E; wait; exit 0"
+            ),
+        ),
+    ]
+}
+
+/// Instance 1 runs `script`, in which the daemon prints `alive` before it exits.
+fn followed_after_late_exit(habit: &str, script: &str) -> Row {
+    row(format!("a daemon whose parent exits late {habit}"))
+        .script("initialize 0; register")
+        .instance(1, script)
+        .instance(2, "exit 0")
+        .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED)
 }
 
 /// The program unshares its PID namespace, so the instances run in another one than the supervisor.

@@ -14,6 +14,7 @@ use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper}
 use crate::sys::robust_futex::RobustList;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
+use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, proc, signals};
 
 /// The longest wait for a spare to become the instance, which usually takes about 50 µs. After this
@@ -24,8 +25,9 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// stuck in the kernel.
 const SPARE_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The time that the child of daemon(3) has to leave the session after its parent has exited.
-const SETSID_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that a daemonized child has to show what it is after its parent has exited, by leaving
+/// the session or by calling `sam_start`.
+const DAEMON_GRACE: Duration = Duration::from_secs(1);
 
 /// The two ways in which a fork returns.
 pub enum ForkResult {
@@ -367,8 +369,12 @@ impl Children {
     }
 
     /// Looks among the orphans for the process that continues after daemon(3). `known_children` are
-    /// those that are not orphans, such as the spare.
-    pub fn find_daemonized_child(&self, known_children: &[Pid]) -> DaemonizedChild {
+    /// those that are not orphans, such as the spare. `waker` is the instance's descriptor.
+    pub fn find_daemonized_child(
+        &self,
+        waker: Option<SocketWaker>,
+        known_children: &[Pid],
+    ) -> DaemonizedChild {
         let Some(instance) = &self.instance else {
             return DaemonizedChild::None;
         };
@@ -389,24 +395,27 @@ impl Children {
 
         // After sam_stop, a process that has only sent heartbeats is probably a worker that is
         // about to exit, so only the stronger claim of an heir counts.
-        let is_stopped = page.view().phase == Phase::Stopped;
+        let phase = page.view().phase;
+        let is_stopped = phase == Phase::Stopped;
         let claimant = if is_stopped {
             page.heir()
         } else {
             page.claimant()
         };
+        let is_grace_over = clock::since_boot() > exit.at + DAEMON_GRACE;
         let exited = ExitedInstance {
             user: exit.user,
             exited_at: exit.at,
             claimant: claimant.map(Pid::from_raw),
+            expects_start: phase != Phase::Started && !is_grace_over,
         };
-        let Some(mut orphans) = orphans::list(page, instance.born, known_children) else {
+        let Some(mut orphans) = orphans::list(page, instance.born, waker, known_children) else {
             return self.choose_without_proc(exited, known_children);
         };
 
         // Do not wait long for such a worker, which may itself be waiting for getppid() to return
         // 1. A daemon has left the session by now.
-        if is_stopped && clock::since_boot() > exit.at + SETSID_TIMEOUT {
+        if is_stopped && is_grace_over {
             let may_be_daemon =
                 |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);
             orphans.retain(|orphan| orphan.is_none_or(|orphan| may_be_daemon(orphan.pid)));

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::shared::control_page::SupervisorSide;
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
+use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, heap, process, signals, wait};
 
 /// The longest wait for killed processes to exit. The kernel may hold one indefinitely, for example
@@ -21,10 +22,11 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// just exited. Returns `None` if /proc does not list them.
 ///
 /// `page` and `born` belong to the last instance. Only its descendants count as forks of the
-/// program.
+/// program. `waker` is the descriptor that they have inherited from the library.
 pub fn list(
     page: &SupervisorSide,
     born: Duration,
+    waker: Option<SocketWaker>,
     known_children: &[Pid],
 ) -> Option<Vec<Option<ChildInfo>>> {
     let children = proc::children();
@@ -35,12 +37,19 @@ pub fn list(
     let orphans = children
         .into_iter()
         .filter(|pid| !known_children.contains(pid));
-    Some(heap::gather(orphans.map(|pid| inspect(pid, page, born))))
+    Some(heap::gather(
+        orphans.map(|pid| inspect(pid, page, born, waker)),
+    ))
 }
 
 /// Describes the child `pid`. It counts as a fork of the program only if it is younger than the
 /// instance, which was started at `born`, and maps the instance's control `page`.
-fn inspect(pid: Pid, page: &SupervisorSide, born: Duration) -> Option<ChildInfo> {
+fn inspect(
+    pid: Pid,
+    page: &SupervisorSide,
+    born: Duration,
+    waker: Option<SocketWaker>,
+) -> Option<ChildInfo> {
     let mut info = ChildInfo::of(pid)?;
     // /proc rounds the start time down to a clock tick.
     let is_younger = info.started + proc::tick() > born;
@@ -49,7 +58,19 @@ fn inspect(pid: Pid, page: &SupervisorSide, born: Duration) -> Option<ChildInfo>
     // privileges. Such a process is assumed to map the page.
     info.has_not_execed =
         info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
+
+    let may_be_daemon = info.has_not_execed && info.leads_session;
+    info.is_detached = may_be_daemon
+        && !has_last_caller_in_session(pid, page)
+        && waker.is_some_and(|waker| waker.is_closed_in(pid));
     Some(info)
+}
+
+/// Returns `true` if the last fork to call the library is `leader` or a member of its session. The
+/// page names only that one, so the heartbeats of a daemon's workers can hide the daemon's own.
+fn has_last_caller_in_session(leader: Pid, page: &SupervisorSide) -> bool {
+    page.claimant()
+        .is_some_and(|caller| process::is_in_session_of(Pid::from_raw(caller), leader))
 }
 
 /// Kills all children of this process except those in `exempt`.

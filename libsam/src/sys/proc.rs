@@ -3,7 +3,7 @@
 
 use std::ffi::{CStr, CString};
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, ErrorKind};
 use std::mem::offset_of;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::path::Path;
@@ -113,6 +113,24 @@ pub fn is_memfd(link: &Path, name: &CStr) -> bool {
     fs::read_link(link).is_ok_and(|target| target.as_os_str() == memfd_path(name).as_str())
 }
 
+/// Returns `true` if the descriptor `fd` of `process` is known not to refer to the socket with this
+/// inode number.
+pub fn has_closed_socket(process: Pid, fd: RawFd, inode: u64) -> bool {
+    let socket = format!("socket:[{inode}]");
+    let is_closed_in = |thread: &Pid| {
+        match fs::read_link(format!("/proc/{process}/task/{thread}/fd/{fd}")) {
+            Ok(target) => target.as_os_str() != socket.as_str(),
+            // Root in a container may not read the links of another user's process, but still
+            // sees which of them exist.
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        }
+    };
+
+    // Ask every thread, because a main thread that has exited shows no descriptors.
+    let threads = threads_of(process);
+    !threads.is_empty() && threads.iter().all(is_closed_in)
+}
+
 /// Returns the parent of `process`, or `None` if it has none in this PID namespace.
 pub fn parent_of(process: Pid) -> Option<Pid> {
     let stat = read(process, "stat");
@@ -206,6 +224,9 @@ pub struct ChildInfo {
     pub has_not_execed: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,
+    /// `true` if the child has closed the library's descriptor, and shows no sign of having called
+    /// the library. Only the supervisor sets this.
+    pub is_detached: bool,
     /// When the child was forked, as the time since boot, rounded down to a [`tick`].
     pub started: Duration,
     /// The real and the saved user id. A process with one of these ids may signal the child.
@@ -229,6 +250,7 @@ impl ChildInfo {
         Some(ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
+            is_detached: false,
             has_not_execed: stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC != 0,
             started: duration_of_ticks(stat_field(stat, STAT_START_TIME)?),
             users: [uid(0)?, uid(2)?],

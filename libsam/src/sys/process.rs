@@ -312,6 +312,11 @@ pub fn shares_session_with(process: Pid) -> bool {
     nix::unistd::getsid(Some(process)) == nix::unistd::getsid(None)
 }
 
+/// Returns `true` if `process` is a member of the session that `leader` has created.
+pub fn is_in_session_of(process: Pid, leader: Pid) -> bool {
+    nix::unistd::getsid(Some(process)) == Ok(leader)
+}
+
 /// Returns `true` if `process` is in our process group, so that a terminal signals both at once.
 pub fn shares_group_with(process: Pid) -> bool {
     nix::unistd::getpgid(Some(process)) == Ok(nix::unistd::getpgrp())

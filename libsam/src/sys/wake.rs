@@ -7,7 +7,8 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType};
 
 use super::atomic::{AtomicU32, Ordering};
-use super::{clock, futex, large_file};
+use super::{clock, futex, large_file, proc};
+use crate::signal::Pid;
 use crate::time::MonotonicTime;
 
 /// An event counter in a word that may be shared between processes.
@@ -104,6 +105,12 @@ impl SocketWaker {
         if self.is_open() {
             let _ = nix::unistd::close(self.fd);
         }
+    }
+
+    /// Returns `true` if `process`, which has inherited the socket, is known to have closed it.
+    pub fn is_closed_in(self, process: Pid) -> bool {
+        let (_, inode) = self.identity;
+        proc::has_closed_socket(process, self.fd, inode)
     }
 
     /// Returns `true` if the descriptor still refers to our socket.

@@ -166,7 +166,8 @@ impl Supervisor {
             self.children.reap_killed_spare();
         }
 
-        self.children.find_daemonized_child(&self.known_children())
+        self.children
+            .find_daemonized_child(self.waker, &self.known_children())
     }
 
     fn release_listeners(&mut self) {

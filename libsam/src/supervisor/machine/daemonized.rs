@@ -54,6 +54,9 @@ pub struct ExitedInstance {
     /// The process that has asked to take the place of the instance. A hostile instance may name
     /// any process.
     pub claimant: Option<Pid>,
+    /// `true` shortly after an exit while health checking was off. A daemon whose parent has waited
+    /// for it to initialise may be about to call `sam_start`.
+    pub expects_start: bool,
 }
 
 impl ExitedInstance {
@@ -62,6 +65,9 @@ impl ExitedInstance {
     pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
         let mut daemon = None;
         let mut daemon_count = 0;
+        // An orphan that has just exited may have left children, which the next search will find.
+        let mut may_find_more = orphans.iter().any(Option::is_none);
+
         for orphan in orphans.iter().flatten() {
             if !self.may_be_replaced_by(orphan) {
                 continue;
@@ -72,11 +78,11 @@ impl ExitedInstance {
             if self.looks_like_daemon(orphan) {
                 daemon = Some(orphan.pid);
                 daemon_count += 1;
+            } else if orphan.is_detached && self.expects_start {
+                may_find_more = true;
             }
         }
 
-        // An orphan that has just exited may have left children, which the next search will find.
-        let may_find_more = orphans.iter().any(Option::is_none);
         match daemon_count {
             0 if !may_find_more => DaemonizedChild::None,
             1 => DaemonizedChild::Silent(daemon),
@@ -92,9 +98,13 @@ impl ExitedInstance {
         orphan.has_not_execed && could_signal
     }
 
-    /// Returns `true` if `orphan` has called setsid(2), or was forked shortly before the exit.
+    /// Returns `true` if `orphan` was forked shortly before the exit, or has called setsid(2).
+    ///
+    /// A helper may call setsid(2) too, so an old orphan must also have kept our descriptor.
+    /// Corosync's libsam likewise follows a child only while that keeps its pipe open.
     fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
-        orphan.leads_session || orphan.started + MAX_DAEMON_AGE >= self.exited_at
+        let is_young = orphan.started + MAX_DAEMON_AGE >= self.exited_at;
+        is_young || (orphan.leads_session && !orphan.is_detached)
     }
 }
 
@@ -263,6 +273,7 @@ mod tests {
         pid: PID,
         has_not_execed: true,
         leads_session: false,
+        is_detached: false,
         started: Duration::from_secs(199),
         users: [1, DAEMON_USER],
     };
@@ -283,6 +294,11 @@ mod tests {
         leads_session: true,
         ..WORKER
     };
+    const DETACHED_HELPER: ChildInfo = ChildInfo {
+        pid: Pid::from_raw(69),
+        is_detached: true,
+        ..SESSION_LEADER
+    };
 
     #[test]
     fn claimant_is_chosen_if_it_is_a_fork_that_the_instance_could_signal() {
@@ -298,6 +314,7 @@ mod tests {
                 user,
                 exited_at: EXITED_AT,
                 claimant: Some(PID),
+                expects_start: false,
             };
 
             assert_eq!(instance.choose(&orphans), expected, "{user}, {orphans:?}");
@@ -310,6 +327,7 @@ mod tests {
             user: ROOT,
             exited_at: EXITED_AT,
             claimant: None,
+            expects_start: false,
         };
 
         for (orphans, expected) in [
@@ -324,6 +342,37 @@ mod tests {
             // An orphan that has just exited may have left a daemon.
             (vec![None], Silent(None)),
         ] {
+            assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");
+        }
+    }
+
+    #[test]
+    fn detached_orphan_is_chosen_only_if_it_is_young() {
+        let detached_daemon = ChildInfo {
+            leads_session: true,
+            is_detached: true,
+            ..DAEMON
+        };
+
+        for (expects_start, orphans, expected) in [
+            (false, vec![Some(DETACHED_HELPER)], DaemonizedChild::None),
+            // The search goes on, in case the orphan calls `sam_start`.
+            (true, vec![Some(DETACHED_HELPER)], Silent(None)),
+            (false, vec![Some(detached_daemon)], Silent(Some(PID))),
+            // The helper does not keep the supervisor from choosing the daemon.
+            (
+                true,
+                vec![Some(DETACHED_HELPER), Some(DAEMON)],
+                Silent(Some(PID)),
+            ),
+        ] {
+            let instance = ExitedInstance {
+                user: ROOT,
+                exited_at: EXITED_AT,
+                claimant: None,
+                expects_start,
+            };
+
             assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");
         }
     }
