@@ -17,11 +17,9 @@ COMMAND(fill_heap, "")
 {
 	void *volatile block;
 
-#ifndef __GLIBC__
-	/* glibc grows its heap by 128 KiB or more, and leaves a smaller rest of RLIMIT_AS unused. musl would take the last
-	 * page, which sam_register needs for shared memory. RLIMIT_DATA stops malloc, and does not count shared memory. */
+	/* Under RLIMIT_AS alone, malloc could take the last pages, which sam_register needs for shared memory. RLIMIT_DATA
+	 * stops malloc, and does not count shared memory. */
 	EXPECT(setrlimit(RLIMIT_DATA, &(struct rlimit){.rlim_cur = 1, .rlim_max = 1}) == 0);
-#endif
 	for (size_t size = 1 << 16; size > 0; size /= 2) {
 		while ((block = malloc(size)) != NULL) {
 		}

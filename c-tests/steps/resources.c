@@ -13,14 +13,17 @@ COMMAND(user, "<id> [<saved_id>]")
 	}
 }
 
-/* limit PROCESS NPROC|NOFILE|AS VALUE, or max for no limit. For AS, `more` VALUE counts from the present size. */
+/* limit PROCESS NPROC|NOFILE|AS VALUE, or max for no limit. For AS, `more` VALUE adds pages to the present size. */
 COMMAND(limit, "<process> NPROC|NOFILE|AS [more] max|<value>")
 {
 	pid_t target = existing_process(&at);
 	int resource = is(&at, "NPROC") ? RLIMIT_NPROC : is(&at, "AS") ? RLIMIT_AS : (is(&at, "NOFILE"), RLIMIT_NOFILE);
-	rlim_t from = is(&at, "more") ? address_space() : 0;
 
-	set_limit(target, resource, is(&at, "max") ? RLIM_INFINITY : from + (rlim_t)number(&at));
+	if (is(&at, "more")) {
+		set_limit(target, resource, address_space() + (rlim_t)number(&at) * (rlim_t)getpagesize());
+	} else {
+		set_limit(target, resource, is(&at, "max") ? RLIM_INFINITY : (rlim_t)number(&at));
+	}
 }
 
 /* Keeps the program on the first processor that it may use. */

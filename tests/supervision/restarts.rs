@@ -121,7 +121,7 @@ fn full_heap() -> Row {
     row("a full heap, then a crash and a hang")
         .script(
             "on TERM say warned; initialize 1500; \
-             limit self AS more 65536; fill_heap; register; start",
+             limit self AS more 16; fill_heap; register; start",
         )
         .instance(1, "raise KILL")
         .instance(2, "hang")
