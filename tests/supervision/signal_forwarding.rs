@@ -2,13 +2,21 @@
 //!
 //! The event `S` means that the instance has handled a signal.
 
+use std::time::Duration;
+
 use nix::sys::signal::Signal::SIGTERM;
 
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
-    [termination_signals(), other_signals(), job_control()].concat()
+    [
+        termination_signals(),
+        other_signals(),
+        held_signals(),
+        job_control(),
+    ]
+    .concat()
 }
 
 /// The supervisor forwards a termination signal, and the exit that follows is final.
@@ -60,6 +68,42 @@ fn handled_signal(signal: &str) -> Row {
         .instance(1, format!("start; send {signal}; await S; exit 6"))
         .instance(2, "exit 5")
         .corosync(Exit(5), "instance 1, in the supervisor, instance 2")
+}
+
+/// A signal that has to wait for `sam_start` arrives soon after that call. The supervisor would
+/// otherwise look only when the instance is a second old, or at its next search for a daemon.
+fn held_signals() -> Vec<Row> {
+    vec![
+        reload_row("SIGHUP just before the sam_start of a restarted instance")
+            .instance(1, "start; raise KILL")
+            .instance(
+                2,
+                "settle; send HUP; sleep 100; start; within 400 await S; stop",
+            )
+            .libsam_rs(Exit(0), "instance 1, instance 2"),
+        reload_row("SIGHUP just after the sam_start of a restarted instance")
+            .instance(1, "start; raise KILL")
+            .instance(2, "sleep 100; start; send HUP; within 400 await S; stop")
+            .libsam_rs(Exit(0), "instance 1, instance 2"),
+        // The supervisor searches about 1.3 s and 2.3 s after the exit of the instance.
+        reload_row("SIGHUP before the sam_start of a daemon that has not been adopted")
+            .instance(
+                1,
+                "start; stop; daemon; sleep 1500; send HUP; start; within 400 await S; stop",
+            )
+            .libsam_rs(Exit(0), "instance 1"),
+        reload_row("the supervisor does not spin while it holds a signal")
+            .instance(1, "start; raise KILL")
+            .instance(2, "mark; send HUP; await S; idle")
+            .libsam_rs(Exit(0), "instance 1, instance 2, the supervisor is idle"),
+    ]
+}
+
+/// Returns a row for a program that handles SIGHUP.
+fn reload_row(name: &str) -> Row {
+    row(name)
+        .script("on HUP set S; initialize 0; register")
+        .allow_lateness(Duration::from_millis(150))
 }
 
 /// `c-tests/terminal` starts the program in a terminal, and performs the action in its argument

@@ -51,6 +51,8 @@ pub(super) struct Supervisor {
     /// `true` if there may be more children to reap. The supervisor does not sleep then.
     has_more_to_reap: bool,
     was_woken_by_socket: bool,
+    /// `true` while a pending signal is known to wait for a call of `sam_start`.
+    holds_signal: bool,
 }
 
 impl Supervisor {
@@ -96,6 +98,7 @@ impl Supervisor {
             finalize_socket,
             has_more_to_reap: false,
             was_woken_by_socket: false,
+            holds_signal: false,
         })
     }
 

@@ -27,6 +27,10 @@ const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 /// debugger may be holding the zombie.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
+/// How often to look at the control page while a signal is held back. `sam_start` does not wake the
+/// supervisor, because that would slow down every restart.
+const HELD_SIGNAL_PAUSE: Duration = Duration::from_millis(50);
+
 impl Supervisor {
     /// Returns the time from which the signals that can wait are forwarded too.
     fn takes_signals_from(&self) -> Option<MonotonicTime> {
@@ -56,6 +60,7 @@ impl Supervisor {
             self.baseline_due(now),
             lacks_pidfd.then_some(now + NO_PIDFD_PAUSE),
             takes_signals_from.filter(|&from| from > now),
+            self.holds_signal.then_some(now + HELD_SIGNAL_PAUSE),
         ];
         let earliest = deadlines.into_iter().flatten().min()?;
         Some(earliest.saturating_since(now))
@@ -74,11 +79,15 @@ impl Supervisor {
     pub(super) fn wait(&mut self) -> bool {
         let now = clock::now();
         let takes_signals_from = self.takes_signals_from();
+        let takes_signals = takes_signals_from.is_some_and(|from| from <= now);
+        let awaits_start = !takes_signals && self.machine.may_see_start();
+        self.holds_signal &= awaits_start;
         let timeout = self.timeout(now, takes_signals_from);
 
-        let takes_signals = takes_signals_from.is_some_and(|from| from <= now);
+        // A signal that is held back keeps its descriptor readable, so it may wake us only once.
+        let polls_other_signals = takes_signals || (awaits_start && !self.holds_signal);
         let urgent_signals = self.signals.urgent.as_fd();
-        let other_signals = takes_signals.then_some(self.signals.deferred.as_fd());
+        let other_signals = polls_other_signals.then_some(self.signals.deferred.as_fd());
         let helper = self.helper.as_ref().map(ClusterHelper::notifier);
         let exit = self.children.living().and_then(Child::exit_notifier);
         let finalize = self.finalize_notifier();
@@ -93,9 +102,11 @@ impl Supervisor {
             std::thread::sleep(timeout.unwrap_or(NO_POLL_PAUSE).min(NO_POLL_PAUSE));
         }
 
-        let [_, _, exit_result, finalize_result, _] = fds;
+        let [signal_result, _, exit_result, finalize_result, _] = fds;
+        let has_signal = other_signals.is_some() && signal_result.any() == Some(true);
         let has_exited = exit.is_some() && exit_result.any() == Some(true);
         let has_finalized = finalize.is_some() && finalize_result.any() == Some(true);
+        self.holds_signal |= awaits_start && has_signal;
         self.was_woken_by_socket |= has_finalized;
         if has_exited {
             self.children.note_zombie();

@@ -35,6 +35,12 @@ impl Machine {
         }
     }
 
+    /// Returns `true` if a process exists whose call of `sam_start` may bring that time forward:
+    /// the instance, or a daemonized child that has not been adopted yet.
+    pub fn may_see_start(&self) -> bool {
+        matches!(self.state, State::Watching | State::Searching(_))
+    }
+
     /// Forwards a signal to the instance, and remembers it if it is a termination signal. `shared`
     /// is `true` if the instance has received the signal too.
     pub(super) fn handle_signal(
