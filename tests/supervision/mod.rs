@@ -21,6 +21,7 @@ mod signal_state;
 mod stalls;
 mod table;
 mod warnings;
+mod without_pidfd;
 
 use std::{env, thread};
 
@@ -72,6 +73,7 @@ fn rows_by_subject() -> Vec<(&'static str, Vec<Row>)> {
         ("signal_state", signal_state::rows()),
         ("stalls", stalls::rows()),
         ("warnings", warnings::rows()),
+        ("without_pidfd", without_pidfd::rows()),
     ]
 }
 
