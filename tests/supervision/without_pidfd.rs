@@ -13,6 +13,13 @@ pub fn rows() -> Vec<Row> {
     vec![
         crash_and_hang("a crash and a hang"),
         crash_and_hang("a crash and a hang, with a spare").env("SAM_STANDBY", "1"),
+        // A fork handler that unblocks SIGCHLD for a moment can lose it too, but only by chance.
+        // The kernel discards the exit status as well, so the supervisor exits with 255.
+        without_pidfd("a crash for which no SIGCHLD arrives")
+            .script("atfork ignore CHLD; initialize 0; register")
+            .instance(1, "start; raise KILL")
+            .instance(2, "settle; exit 5")
+            .libsam_rs(Exit(255), "instance 1, instance 2"),
         without_pidfd("SIGTERM to the supervisor")
             .script("initialize 0; register; start; send TERM; sleep")
             .libsam_rs(KilledBy(SIGTERM), "instance 1"),

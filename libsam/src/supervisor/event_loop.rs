@@ -132,10 +132,12 @@ impl Supervisor {
             self.children.prepare_control_page();
             self.schedule_observation();
 
-            // Another thread of the application may consume a SIGCHLD, so with threads the
-            // supervisor also collects after a timeout.
+            // Another thread of the application may consume a SIGCHLD, and a fork handler may lose
+            // one by unblocking it. Where that matters, the supervisor also collects after a
+            // timeout.
             let was_woken = self.wait();
-            if was_woken || self.has_more_to_reap || !is_only_thread {
+            let may_miss_exit = !is_only_thread || self.lacks_pidfd();
+            if was_woken || self.has_more_to_reap || may_miss_exit {
                 self.collect(&mut events);
             }
             self.check_helper(&mut events);

@@ -39,6 +39,12 @@ impl Supervisor {
             .takes_signals_from(&instance.control_page.view())
     }
 
+    /// Returns `true` if there is an instance whose exit may not wake the supervisor.
+    pub(super) fn lacks_pidfd(&self) -> bool {
+        let instance = self.children.living();
+        instance.is_some_and(|instance| instance.exit_notifier().is_none())
+    }
+
     /// Returns the time until the next deadline, or `None` if there is none.
     fn timeout(
         &self,
@@ -49,16 +55,12 @@ impl Supervisor {
             return Some(Duration::ZERO);
         }
 
-        let lacks_pidfd = self
-            .children
-            .living()
-            .is_some_and(|instance| instance.exit_notifier().is_none());
         let deadlines = [
             self.machine.wake_at(),
             self.helper.as_ref().and_then(|helper| helper.wake_at),
             self.reporter.due(now),
             self.baseline_due(now),
-            lacks_pidfd.then_some(now + NO_PIDFD_PAUSE),
+            self.lacks_pidfd().then_some(now + NO_PIDFD_PAUSE),
             takes_signals_from.filter(|&from| from > now),
             self.holds_signal.then_some(now + HELD_SIGNAL_PAUSE),
         ];
