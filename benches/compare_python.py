@@ -32,11 +32,11 @@ TIMEOUT_S = 120
 
 # Every server runs this module, which adds a model to the example.
 SERVICE = """
-import asyncio, gc, os
+import gc, os
 import pandas
 from sklearn.datasets import load_iris
 from sklearn.linear_model import LogisticRegression
-from fastapi_service import app, main, thread_pool_responds
+from fastapi_service import app, main
 
 flowers = load_iris(as_frame=True)
 model = LogisticRegression(max_iter=1000).fit(flowers.data, flowers.target)
@@ -48,7 +48,7 @@ def predict():
 
 # As docs/python.md recommends. gunicorn --preload gains from these steps, too.
 predict()
-asyncio.run(thread_pool_responds())
+import anyio._backends._asyncio
 gc.freeze()
 
 if __name__ == "__main__":
@@ -117,7 +117,7 @@ class Service:
                 if pid not in other_than:
                     return pid
             time.sleep(POLL_S)
-        sys.exit(f"{self.server.name} does not reply:\n{(self.directory / 'log').read_text()}")
+        sys.exit(f"{self.server.name} does not reply:\n{(self.directory / 'log').read_text()[-3000:]}")
 
     def recovery_ms(self) -> float:
         """Kills every worker, and returns the time until a new one has replied."""
