@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
-import inspect
 import math
 import os
 import signal
 import threading
-from collections.abc import AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Callable, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
+from ._event_loop import HealthCheck, HeartbeatTimer
 from ._failure import exit_for
 from ._library import (
     BAD_HANDLE,
@@ -31,10 +31,6 @@ from ._library import (
 
 if TYPE_CHECKING:
     from typing_extensions import Self
-
-HealthCheck = Callable[[], "bool | None | Awaitable[bool | None]"]
-
-HEARTBEATS_PER_INTERVAL = 4
 
 # These exceptions usually mean that somebody has asked the program to stop, but only the supervisor knows.
 INTERRUPTIONS = (KeyboardInterrupt, asyncio.CancelledError, GeneratorExit)
@@ -146,6 +142,7 @@ class Instance:
             raise Error("cannot suspend health checking: this process has not entered `with instance:`")
 
         with self._lock:
+            self._send_heartbeat()
             if self._suspensions == 0:
                 self._set_callback(ALWAYS_HEALTHY)
             self._suspensions += 1
@@ -230,57 +227,43 @@ class Instance:
         if self._is_async:
             raise Error("cannot enter `async with instance:` twice")
 
-        loop = asyncio.get_running_loop()
-        with contextlib.nullcontext() if self._is_in_block else self:
-            task = loop.create_task(self._send_heartbeats(health_check), name="libsam_rs heartbeats")
-            self._is_async, self._has_health_check = True, health_check is not None
+        with contextlib.ExitStack() as stack:
+            if not self._is_in_block:
+                stack.enter_context(self)
+            if self._interval is not None:
+                timer = HeartbeatTimer(self._interval, self._send_heartbeat, health_check, self._is_suspended)
+                stack.callback(timer.stop)
+
+            self._is_async = True
+            self._has_health_check = health_check is not None
             try:
                 yield self
             finally:
-                self._is_async, self._has_health_check = False, False
-                task.cancel()
+                self._is_async = False
+                self._has_health_check = False
 
-    async def _send_heartbeats(self, health_check: HealthCheck | None) -> None:
-        # If the supervisor dies, the program receives SIGTERM and may shut down in its own time.
-        with contextlib.suppress(Error):
-            while self._interval is not None:
-                for _ in range(HEARTBEATS_PER_INTERVAL):
-                    self._send_heartbeat()
-                    await asyncio.sleep(self._interval / HEARTBEATS_PER_INTERVAL)
-
-                if health_check is not None and self._suspensions == 0:
-                    await self._exit_unless_healthy(health_check)
-
-    async def _exit_unless_healthy(self, health_check: HealthCheck) -> None:
-        try:
-            result = health_check()
-            if inspect.isawaitable(result):
-                result = await result
-            if result is not None and not result:
-                raise Error(f"the health check {health_check!r} returned {result!r}")
-        except Exception as error:  # noqa: BLE001
-            # A long step that has begun during the check may be the reason.
-            if self._suspensions == 0:
-                exit_for(error)
+    def _is_suspended(self) -> bool:
+        return self._suspensions > 0
 
     def _send_heartbeat(self) -> None:
+        sent_at = monotonic()
         code = sam_hc_send()
         if code == OK:
-            self._note_heartbeat()
+            self._note_heartbeat(sent_at)
         elif self._owner_pid is None:
             raise Error("cannot send a heartbeat before `with instance:` has started health checking")
         # BAD_HANDLE means that supervision has ended, or that another thread is in `_set_callback`.
         elif code != BAD_HANDLE:
             check(code, "send a heartbeat", HEALTH_CHECKING_ERRORS)
 
-    def _note_heartbeat(self) -> None:
+    def _note_heartbeat(self, sent_at: float) -> None:
         if self._interval is None or self._suspensions > 0:
             return
 
-        now = monotonic()
-        if now > self._heartbeat_due:
-            self._last_late_heartbeat = now
-        self._heartbeat_due = now + self._interval
+        # The library has read the clock between `sent_at` and now. When in doubt, the heartbeat counts as late.
+        if monotonic() > self._heartbeat_due:
+            self._last_late_heartbeat = sent_at
+        self._heartbeat_due = sent_at + self._interval
 
     def _may_have_been_warned(self) -> bool:
         """Returns True if a warning may have caused the shutdown, in which case one stall must not end the service.
@@ -294,7 +277,7 @@ class Instance:
     def _start(self) -> None:
         check(libsam.sam_start(), "start health checking", HEALTH_CHECKING_ERRORS)
         self._heartbeat_due = math.inf
-        self._note_heartbeat()
+        self._send_heartbeat()
 
     def _set_callback(self, callback: ctypes.c_void_p | None) -> None:
         """Hands the heartbeats over to a thread of the library, or with None takes them back.
@@ -304,7 +287,6 @@ class Instance:
         if self._interval is None or self._has_ended or self._owner_pid != os.getpid():
             return
 
-        self._note_heartbeat()
         check(libsam.sam_stop(), "suspend or resume health checking", HEALTH_CHECKING_ERRORS)
         try:
             check(libsam.sam_hc_callback_register(callback), "start the thread that sends heartbeats")

@@ -194,6 +194,17 @@ def test_graceful_shutdown_after_a_warning_restarts():
     run.ends(0)
 
 
+def test_long_suspension_is_not_mistaken_for_a_warning():
+    run = run_python("""
+        with sam.register(1, warn_signal=signal.SIGTERM, restart_limit=(1, 60)) as instance:
+            with instance.suspended():
+                time.sleep(1.5)
+            say("instance", instance.id)
+    """)
+
+    assert run.output() == "instance 1\n"
+
+
 def test_lost_supervisor_is_an_error():
     run = run_python("""
         signal.signal(signal.SIGTERM, signal.SIG_IGN)

@@ -88,15 +88,23 @@ asyncio.run(serve())
 """)
 
 
-@pytest.mark.parametrize("check", ["lambda: say('checked') or True", "lambda: asyncio.to_thread(say, 'checked')"])
-def test_passing_check_is_called_once_per_interval(check):
-    run = run_async("await asyncio.sleep(2.9)", f"instance.checked_by({check})")
+@pytest.mark.parametrize("check", [
+    "lambda: say(time.monotonic()) or True",
+    "lambda: asyncio.to_thread(say, time.monotonic())",
+])
+def test_passing_check_is_called_at_most_once_per_interval(check):
+    run = run_async("await asyncio.sleep(1000)", f"instance.checked_by({check})")
 
-    assert run.output() == "checked\nchecked\ninstance 1\n"
+    times = [float(run.line()) for _ in range(3)]
+
+    assert times[2] - times[0] >= 2
+    assert run.status()["instance"] == 1
 
 
-def test_event_loop_sends_heartbeats():
-    assert run_async("await asyncio.sleep(2.5)").output() == "instance 1\n"
+def test_event_loop_sends_heartbeats_even_if_the_program_cancels_all_tasks():
+    cancel = "[task.cancel() for task in asyncio.all_tasks() - {asyncio.current_task()}]"
+
+    assert run_async(f"{cancel}; await asyncio.sleep(2.5)").output() == "instance 1\n"
 
 
 def test_blocked_event_loop_is_a_hang():
@@ -123,7 +131,7 @@ def test_failing_check_restarts_despite_other_heartbeats(definition, logged):
 
 
 def test_check_is_not_called_while_suspended():
-    run = run_async("with instance.suspended(): await asyncio.sleep(2.5)", "instance.checked_by(lambda: False)")
+    run = run_async("with instance.suspended(): await asyncio.sleep(2.5)", "instance.checked_by(lambda: say(0))")
 
     assert run.output() == "instance 1\n"
 
