@@ -6,7 +6,7 @@ import shlex
 import subprocess
 
 import pytest
-from harness.basics import capture
+from harness.basics import capture, sh
 from harness.paths import SAM_RUN
 from harness.run import Run
 
@@ -33,9 +33,12 @@ def test_name_loses_quotes_and_whitespace(value):
     Run(env={"SAM_NAME": value}).shown(program="Web")
 
 
-def test_carriage_return_is_not_part_of_a_socket_path_or_a_check():
-    run = Run(f"--listen '{os.getcwd()}/web.sock\r' --check 'test -S web.sock\r'")
-    run.shown(state="running")
+def test_carriage_return_is_not_part_of_a_socket_path():
+    Run(f"--listen '{os.getcwd()}/web.sock\r'", sh("test -S web.sock; echo $?; exec sleep 1000")).says("0")
+
+
+def test_carriage_return_is_not_part_of_a_check():
+    Run("--check 'true\r'").shown(state="running")
 
 
 @pytest.mark.parametrize(("url", "message"), [
