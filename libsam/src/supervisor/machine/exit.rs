@@ -46,6 +46,12 @@ impl Exit {
         self.status != ExitStatus::Exited(0) || self.reason.is_some()
     }
 
+    fn has_crashed(&self) -> bool {
+        self.status
+            .signal()
+            .is_some_and(|signal| !Signal::TERMINATION.contains(&signal))
+    }
+
     /// Returns `true` if the instance obeyed a termination signal, or exited with 0 while health
     /// checking was off.
     fn is_intended(&self) -> bool {
@@ -53,12 +59,8 @@ impl Exit {
             return false;
         }
 
-        let has_crashed = self
-            .status
-            .signal()
-            .is_some_and(|signal| !Signal::TERMINATION.contains(&signal));
         let has_finished = self.phase != Phase::Started && self.status == ExitStatus::Exited(0);
-        (self.on_request && !has_crashed) || has_finished
+        (self.on_request && !self.has_crashed()) || has_finished
     }
 }
 
@@ -256,8 +258,14 @@ impl Machine {
     /// Returns what cmap shows after an exit that calls for no restart.
     fn final_cmap_state(&self, exit: &Exit) -> CmapState {
         let has_obeyed = exit.on_request && matches!(exit.reason, None | Some(WarnReason::Aborted));
-        let failed_under_quit =
-            self.rules.policy.recovery == Recovery::Quit && exit.phase == Phase::Started;
+        let is_lost = match exit.phase {
+            Phase::Started => true,
+            // An instance that gives up waiting for quorum cannot call sam_stop, and its exit must
+            // not reset the node.
+            Phase::Waiting => exit.has_crashed(),
+            Phase::Registered | Phase::Stopped | Phase::Finalized => false,
+        };
+        let failed_under_quit = self.rules.policy.recovery == Recovery::Quit && is_lost;
         if exit.marked_failed || (failed_under_quit && !has_obeyed) {
             CmapState::Failed
         } else {

@@ -59,6 +59,9 @@ impl Machine {
         // Withdraw a warning for the loss of quorum now, because by the next check the instance may
         // have started again.
         self.catch_up(cx);
+
+        // The wait was not a silence, so the instance's first interval begins now.
+        self.watch.note_activity(cx.now);
         cx.effects.push(Effect::GrantStart(since));
     }
 }

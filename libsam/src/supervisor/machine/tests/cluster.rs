@@ -7,7 +7,7 @@ use crate::cluster::record::CmapState::{Failed, Gone, Running, Stopped, Waiting}
 use crate::policy::Recovery::{Quit, Restart};
 use crate::settings::{RestartLimit, Rules};
 use crate::shared::control_page::{Phase, View};
-use crate::signal::Signal;
+use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::machine::{Effect, Event};
 
 /// Returns the cluster helper's report that cmap shows `state`.
@@ -138,6 +138,29 @@ fn supervisor_publishes_the_final_state_and_waits_up_to_a_second_for_it() {
             [Effect::Finish(FAILURE)],
             "{case}"
         );
+    }
+}
+
+#[test]
+fn only_a_crash_during_the_wait_for_quorum_is_published_as_a_failure() {
+    let killed_by = |signal| ExitStatus::Killed {
+        signal,
+        core: false,
+    };
+
+    for (status, expected) in [
+        (CRASHED, publish(Failed, Some(1050))),
+        (killed_by(Signal::KILL), publish(Failed, Some(1050))),
+        (killed_by(Signal::TERM), publish(Gone, None)),
+        (FAILURE, publish(Gone, None)),
+    ] {
+        let page = view(Phase::Waiting, 1001, 1001);
+        let mut machine = machine_of(clustered(Quit));
+        machine.tick(1002, &page);
+
+        let effects = machine.step(1050, Event::Died(status), &page);
+
+        assert_eq!(actions(effects), [expected], "{status}");
     }
 }
 

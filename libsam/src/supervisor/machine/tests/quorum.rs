@@ -29,6 +29,21 @@ fn instance_that_stops_for_quorum_and_starts_again_is_not_killed() {
 }
 
 #[test]
+fn first_interval_after_a_wait_for_quorum_begins_with_the_grant() {
+    let waiting = view(Phase::Waiting, 1001, 1001);
+    let mut machine = machine_of(clustered(Restart));
+    machine.step(1002, cluster_report(QuorumState::No, None), &waiting);
+    machine.tick(4950, &waiting);
+    machine.step(5000, cluster_report(QuorumState::Yes, None), &waiting);
+
+    // The instance hangs, so it stores neither a new time nor a heartbeat.
+    let granted = view(Phase::Started, 1001, 1001);
+    let warning = Effect::Send(Signal::TERM);
+    assert!(!machine.tick(5050, &granted).contains(&warning));
+    assert!(machine.tick(5100, &granted).contains(&warning));
+}
+
+#[test]
 fn instance_is_warned_at_the_loss_of_quorum_and_killed_an_interval_later() {
     let mut machine = machine_of(clustered(Restart));
     machine.tick(1040, &started(1040));

@@ -558,7 +558,9 @@ impl World {
         let is_healthy = self.stage == Stage::Healthy;
         if record.state == CmapState::Failed {
             let has_obeyed = self.stop_requested && is_healthy;
-            let has_failed = self.counts_as_started() && !has_obeyed;
+            let has_crashed_waiting =
+                self.page.phase == Phase::Waiting && self.last_status.signal().is_some();
+            let has_failed = (self.counts_as_started() || has_crashed_waiting) && !has_obeyed;
             assert!(has_failed || self.page.marked_failed, "{CMAP}: no failure");
         }
 
