@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
+use crate::common::rows::finish_with_corosync;
 use crate::common::{Built, Library, Program, Status::Exit, TEST_TIMEOUT, prefix};
 
 const ALL_LIBRARIES: [Library; 3] = [
@@ -35,7 +36,10 @@ fn unchanged_program_behaves_the_same() {
     ];
 
     for library in ALL_LIBRARIES {
-        let outcome = program.start_with(library).finish(TEST_TIMEOUT);
+        let outcome = match library {
+            Library::Corosync => finish_with_corosync("abi::relink", &program),
+            _ => program.start_with(library).finish(TEST_TIMEOUT),
+        };
         outcome.expect(Exit(5), &expected);
     }
 }

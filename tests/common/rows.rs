@@ -26,6 +26,8 @@ use super::{Library, Outcome, Program, Status, TEST_TIMEOUT, has_corosync_libsam
 const EXPECTED_FAILURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for corosync's libsam in a row that asserts nothing about it.
 const UNCHECKED_RUN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a program may run with corosync's libsam if it times out although it should finish.
+const REFERENCE_ATTEMPTS: u32 = 3;
 
 /// How a program must terminate, and what it must print.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +94,26 @@ pub fn row(name: impl Into<String>) -> Row {
 /// Returns `true` if every row is to run with corosync's libsam as well.
 pub fn compares_all() -> bool {
     env::var_os("SAM_COMPARE").is_some_and(|rows| rows == "all")
+}
+
+/// Runs a program that should finish with corosync's libsam, for the test `name`.
+///
+/// A timeout says nothing about libsam-rs, so the run is repeated, with a line for
+/// scripts/ci/run-tests.
+pub fn finish_with_corosync(name: &str, program: &Program) -> Outcome {
+    let run = || program.start_with(Library::Corosync).finish(TEST_TIMEOUT);
+
+    for attempt in 1..REFERENCE_ATTEMPTS {
+        let outcome = run();
+        if outcome.status != Status::TimedOut {
+            return outcome;
+        }
+        println!(
+            "repeated {name}: the run with corosync's libsam timed out \
+             (attempt {attempt} of {REFERENCE_ATTEMPTS})"
+        );
+    }
+    run()
 }
 
 /// Methods that build a row.
@@ -221,12 +243,12 @@ impl Row {
             return None;
         }
 
-        let running = program.start_with(Library::Corosync);
+        let start = || program.start_with(Library::Corosync);
         let outcome = match self.corosync {
-            Corosync::Finishes(_) => running.finish(TEST_TIMEOUT),
-            Corosync::Hangs(_) => running.finish_when_stuck(),
-            Corosync::Misbehaves => running.finish(EXPECTED_FAILURE_TIMEOUT),
-            Corosync::Unchecked => running.finish(UNCHECKED_RUN_TIMEOUT),
+            Corosync::Finishes(_) => finish_with_corosync(&self.name, program),
+            Corosync::Hangs(_) => start().finish_when_stuck(),
+            Corosync::Misbehaves => start().finish(EXPECTED_FAILURE_TIMEOUT),
+            Corosync::Unchecked => start().finish(UNCHECKED_RUN_TIMEOUT),
         };
         Some(outcome)
     }
