@@ -1,21 +1,32 @@
-"""Builds the daemon, and finds the two libraries."""
+"""Builds the programs, and finds the two libraries."""
 
+import functools
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from harness.basics import capture, require
 from harness.paths import PREFIX, REPOSITORY
 
 from drop_in.corosync import Corosync, can_run
+from drop_in.repetition import repeat_after_timeout
+
+SOURCES = REPOSITORY / "c-tests/habits"
+
+
+def compile_program(program: Path, *sources: Path) -> None:
+    subprocess.check_call(["cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-pthread",
+                           f"-I{PREFIX}/include", *sources, f"-L{PREFIX}/lib", "-lsam", "-o", program])
+    program.chmod(0o755)
 
 
 @pytest.fixture(scope="session")
 def build() -> Iterator[Path]:
-    """Returns a directory that every user can read: the program `habits`, and the libraries in `ours` and `theirs`."""
+    """Returns a directory that every user can read: the programs, and the libraries in `ours` and `theirs`."""
     with tempfile.TemporaryDirectory(prefix="sam-habits-") as name:
         directory = Path(name)
         directory.chmod(0o755)
@@ -29,10 +40,8 @@ def build() -> Iterator[Path]:
             (directory / side).chmod(0o755)
             shutil.copy(library, directory / side)
 
-        sources = sorted(REPOSITORY.glob("c-tests/habits/*.c"))
-        subprocess.check_call(["cc", "-std=c11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-pthread",
-                               f"-I{PREFIX}/include", *sources, f"-L{PREFIX}/lib", "-lsam", "-o", directory / "habits"])
-        (directory / "habits").chmod(0o755)
+        compile_program(directory / "habits", *sorted(SOURCES.glob("*.c")))
+        compile_program(directory / "member", SOURCES / "cluster/member.c", SOURCES / "journal.c")
         yield directory
 
 
@@ -45,4 +54,13 @@ def corosync(build: Path) -> Iterator[Corosync | None]:
 
     daemon = Corosync(build)
     yield daemon
-    daemon.stop()
+    daemon.close()
+
+
+@pytest.fixture
+def run_reference(request: pytest.FixtureRequest) -> Callable[[Callable[[], Any]], Any]:
+    """Returns a function that performs a run with corosync's libsam, and reports it if it had to be repeated."""
+    def report(reason: str) -> None:
+        request.node.user_properties.append(("repeated", reason))
+
+    return functools.partial(repeat_after_timeout, report=report)

@@ -2,7 +2,9 @@
 
 import contextlib
 import ctypes
+import functools
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -13,6 +15,9 @@ from harness.paths import TARGET
 
 CLONE_NEWNET = 0x40000000
 SEARCH_PATH = f"{TARGET}/corosync/usr/sbin:/usr/sbin:{os.environ['PATH']}"
+
+# The cmap keys of each supervisor, by its pid. A value has the form "(str) = running".
+Keys = dict[int, dict[str, str]]
 
 CONFIGURATION = """
 totem {
@@ -51,43 +56,82 @@ logging {
 START = 'mount -t tmpfs tmpfs /run && ip link set lo up && exec corosync -f -c "$0"'
 
 
-def enter_network_of(path: str) -> None:
-    with open(path) as namespace:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
-            raise OSError(ctypes.get_errno(), "setns")
+def enter_network(namespace: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).setns(namespace, CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "setns")
 
 
+@functools.cache
 def can_run() -> bool:
     is_installed = shutil.which("corosync", path=SEARCH_PATH) is not None
     return is_installed and capture("unshare", "--net", "--mount", "true").returncode == 0
 
 
 class Corosync:
+    """A cluster of one node, which is quorate at first."""
+
     def __init__(self, directory: Path) -> None:
-        configuration = directory / "corosync.conf"
-        configuration.write_text(CONFIGURATION)
-        command = ["setpriv", "--pdeathsig", "TERM", "unshare", "--net", "--mount", "sh", "-c", START, str(configuration)]
-        with (directory / "corosync.log").open("w") as log:
+        self.configuration = directory / "corosync.conf"
+        self.configuration.write_text(CONFIGURATION)
+        self.log = directory / "corosync.log"
+
+        self.spawn("--net", "--mount")
+        # Keeps the network namespace across a restart of corosync, even if it has no clients.
+        self.namespace = os.open(f"/proc/{self.process.pid}/ns/net", os.O_RDONLY)
+        self.wait_for_quorum("Yes")
+
+    def spawn(self, *namespaces: str) -> None:
+        command = ["setpriv", "--pdeathsig", "TERM", "unshare", *namespaces, "sh", "-c", START, str(self.configuration)]
+        with self.log.open("a") as log:
             self.process = subprocess.Popen(command, env={"PATH": SEARCH_PATH}, stdin=subprocess.DEVNULL,
                                             stdout=log, stderr=log, start_new_session=True)
-
         wait_for("corosync to run", lambda: read(f"/proc/{self.process.pid}/comm") == "corosync\n")
-        with self.network():
-            wait_for("quorum", lambda: "Quorate:          Yes" in self.tool("corosync-quorumtool", "-s"))
 
     def tool(self, *words: str) -> str:
-        return capture(*words, env={"PATH": SEARCH_PATH}).stdout
+        with self.network():
+            return capture(*words, env={"PATH": SEARCH_PATH}).stdout
 
     @contextlib.contextmanager
     def network(self) -> Iterator[None]:
         """Moves the calling thread, and the processes that it starts, to the network namespace of corosync."""
         with open("/proc/thread-self/ns/net") as own:
-            enter_network_of(f"/proc/{self.process.pid}/ns/net")
+            enter_network(self.namespace)
             try:
                 yield
             finally:
-                enter_network_of(f"/proc/self/fd/{own.fileno()}")
+                enter_network(own.fileno())
+
+    def wait_for_quorum(self, answer: str) -> None:
+        line = f"Quorate:          {answer}"
+        wait_for(line, lambda: line in self.tool("corosync-quorumtool", "-s"))
+
+    def lose_quorum(self) -> None:
+        self.tool("corosync-cmapctl", "-s", "quorum.expected_votes", "u32", "3")
+        self.wait_for_quorum("No")
+
+    def restore(self) -> None:
+        """Undoes `lose_quorum` or `stop`."""
+        if self.process.poll() is None:
+            self.tool("corosync-cmapctl", "-s", "quorum.expected_votes", "u32", "1")
+        else:
+            with self.network():
+                self.spawn("--mount")
+        self.wait_for_quorum("Yes")
+
+    def keys(self) -> Keys:
+        listing = self.tool("corosync-cmapctl", "-b", "resources.process.")
+        keys: Keys = {}
+        for pid, name, value in re.findall(r"^resources\.process\.(\d+)\.(\S+) (.*)$", listing, re.MULTILINE):
+            keys.setdefault(int(pid), {})[name] = value
+
+        # If cmap is listed while programs create their keys, corosync 3.1.7 sometimes keeps a program's first key
+        # after its deletion, with either library.
+        return {pid: own for pid, own in keys.items() if list(own) != ["recovery"]}
 
     def stop(self) -> None:
         self.process.terminate()
         self.process.wait()
+
+    def close(self) -> None:
+        self.stop()
+        os.close(self.namespace)

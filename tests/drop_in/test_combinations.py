@@ -9,8 +9,8 @@ import re
 
 import pytest
 from harness.basics import require
-from harness.paths import REPOSITORY
 
+from drop_in import guide
 from drop_in.combinations import (
     REGRESSIONS,
     all_pairs,
@@ -42,11 +42,14 @@ def chosen_combinations():
     return pairwise(SEED) + [parse(words) for words in REGRESSIONS]
 
 
-def run_both(build, corosync, habits):
+def run_both(build, corosync, run_reference, habits):
     """Returns the observations with corosync's libsam and with libsam-rs, and the two journals."""
+    def play_reference():
+        daemon = Daemon(build / "habits", build / "theirs", habits_for_corosync(habits))
+        return daemon, play(daemon)
+
     with allowed(habits, corosync):
-        reference = Daemon(build / "habits", build / "theirs", habits_for_corosync(habits))
-        theirs = play(reference)
+        reference, theirs = run_reference(play_reference)
 
         patience = {"expects_release": "yes"} if finalize_releases_sockets(habits) else {}
         subject = Daemon(build / "habits", build / "ours", habits | patience)
@@ -56,8 +59,8 @@ def run_both(build, corosync, habits):
 
 
 @pytest.mark.parametrize("habits", chosen_combinations(), ids=describe)
-def test_every_difference_is_listed(build, corosync, habits):
-    theirs, ours, journals = run_both(build, corosync, habits)
+def test_every_difference_is_listed(build, corosync, run_reference, habits):
+    theirs, ours, journals = run_both(build, corosync, run_reference, habits)
     print(journals)
 
     # A daemon that fails in the same way with both libraries would prove nothing.
@@ -72,18 +75,18 @@ def test_every_difference_is_listed(build, corosync, habits):
 
 
 @pytest.mark.parametrize("difference", [entry for entry in DIFFERENCES if entry.rule], ids=lambda entry: entry.rule.__name__)
-def test_listed_difference_exists(build, corosync, difference):
+def test_listed_difference_exists(build, corosync, run_reference, difference):
     habits = parse(difference.example)
     require(habits["real_time"] == "no" or not TESTS_RUN_UNDER_FILTER, "the tests run under a seccomp filter")
-    theirs, ours, _ = run_both(build, corosync, habits)
+    theirs, ours, _ = run_both(build, corosync, run_reference, habits)
 
     assert ours == expect(habits, theirs, ours)
     assert ours != expect(habits, theirs, ours, without=difference)
 
 
 def test_migration_guide_lists_the_same_differences():
-    guide = (REPOSITORY / "docs/migrating.md").read_text()
-    assert re.findall(r"^### (.*)$", guide, re.MULTILINE) == [difference.title for difference in DIFFERENCES]
+    titles = re.findall(r"^### (.*)$", guide.section("Differences that a program can notice"), re.MULTILINE)
+    assert titles == [difference.title for difference in DIFFERENCES]
 
 
 def test_default_combinations_cover_every_pair():
