@@ -1,0 +1,125 @@
+"""The section "Switching a program" of docs/migrating.md, with a program that was built for corosync's libsam.
+
+tests/systemd runs the block for a systemd service.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from harness.basics import capture, read, require, wait_for
+from harness.paths import PREFIX, REPOSITORY
+
+from drop_in import guide
+from drop_in.requirements import PRIVILEGE_CHECKS, succeeds
+
+PRELOAD, SEARCH_PATH, RELINK = "Preload the library", "Set the search path", "Relink the program"
+AS_NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+# The guide calls the program `daemon`, which is also the name of programs that other tests run at the same time.
+NAME = f"switch-{os.getpid()}"
+
+
+@pytest.fixture(autouse=True)
+def installation(build):
+    """Installs libsam-rs where every user can read it, and builds the program for corosync's libsam."""
+    require(Path("/usr/include/corosync/sam.h").exists(), "corosync's libsam (package libsam-dev) is not installed")
+    Path("libsam/lib/pkgconfig").mkdir(parents=True)
+    for directory in ["libsam", "libsam/lib"]:
+        Path(directory).chmod(0o755)
+    shutil.copy(build / "ours/libsam.so.4", "libsam/lib")
+    shutil.copy(f"{PREFIX}/lib/pkgconfig/libsam.pc", "libsam/lib/pkgconfig")
+    Path("libsam/bin").symlink_to(f"{PREFIX}/bin")
+
+    shutil.copy(REPOSITORY / "examples/daemon.c", f"{NAME}.c")
+    compile_for_corosync()
+
+
+def compile_for_corosync(*options):
+    subprocess.check_call(["cc", f"{NAME}.c", "-lsam", *options, "-o", NAME], umask=0o022)
+
+
+def block(title):
+    return guide.commands(title).replace("daemon", NAME).replace("/opt/libsam", f"{Path.cwd()}/libsam")
+
+
+def paste(script, launcher=()):
+    """Runs a script to its end, and returns its output so far. A program that it has started may still run."""
+    with open("output", "w") as output:
+        status = subprocess.call([*launcher, "bash", "-euc", script], env={"PATH": os.environ["PATH"]},
+                                 stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
+    assert status == 0, read("output")
+    return read("output")
+
+
+def library_of(pid):
+    """Returns whose libsam a process has loaded."""
+    [path] = set(re.findall(r"/.*/libsam\.so.*", read(f"/proc/{pid}/maps")))
+    return "ours" if Path(path) == Path("libsam/lib/libsam.so.4").resolve() else "theirs"
+
+
+def library_after(script, launcher=()):
+    """Runs a script that starts the program in the background. Returns whose libsam the program has loaded."""
+    pid = re.search(r"started (\d+)", paste(f"{script}echo started $!", launcher))[1]
+    wait_for("the first instance", lambda: "instance 1 works" in read("output"))
+    return library_of(pid)
+
+
+def require_pkg_config(way):
+    require(way != RELINK or shutil.which("pkg-config"), "pkg-config is not installed")
+
+
+@pytest.mark.parametrize("way", [PRELOAD, SEARCH_PATH, RELINK])
+def test_switched_program_recovers_from_a_crash_and_a_hang(way):
+    require_pkg_config(way)
+    printed = paste(block(way) + block("Check the result") + "wait")
+
+    assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
+
+
+def test_check_fails_if_the_loader_has_fallen_back_to_corosyncs_libsam():
+    os.remove("libsam/lib/libsam.so.4")
+
+    assert library_after(block(SEARCH_PATH)) == "theirs"
+    assert capture("libsam/bin/sam-status", NAME).returncode != 0
+
+
+@pytest.mark.parametrize(("way", "library"), [(PRELOAD, "ours"), (SEARCH_PATH, "theirs")])
+def test_only_preloading_overrides_a_built_in_search_path(build, way, library):
+    compile_for_corosync(f"-Wl,--disable-new-dtags,-rpath,{build}/theirs")
+
+    assert library_after(block(way)) == library
+
+
+@pytest.mark.parametrize(("way", "library"), [(PRELOAD, "theirs"), (SEARCH_PATH, "theirs"), (RELINK, "ours")])
+@pytest.mark.parametrize("mode", [0o4755, 0o2755], ids=["setuid", "setgid"])
+def test_privileged_program_must_be_relinked(mode, way, library):
+    require_pkg_config(way)
+    is_honoured = not os.statvfs(".").f_flag & os.ST_NOSUID and "NoNewPrivs:\t1" not in read("/proc/self/status")
+    require(is_honoured and succeeds(PRIVILEGE_CHECKS["setuid"]), "no privilege for a set-user-ID program")
+    *preparation, start = block(way).splitlines(keepends=True)
+    paste("".join(preparation))
+    os.chmod(NAME, mode)
+
+    assert library_after(start, AS_NOBODY) == library
+    assert read("output").count("\n") == 2, "the loader does not warn"
+
+
+@pytest.mark.parametrize(("way", "library"), [(PRELOAD, "theirs"), (SEARCH_PATH, "theirs"), (RELINK, "ours")])
+def test_new_environment_loses_the_variable(way, library):
+    require_pkg_config(way)
+
+    assert library_after(block(way).replace(f"./{NAME} &", f"env -i ./{NAME} &")) == library
+
+
+@pytest.mark.parametrize(("way", "is_loaded_everywhere"), [(PRELOAD, True), (SEARCH_PATH, False)])
+def test_child_processes_inherit_the_variable(way, is_loaded_everywhere):
+    # The program is now a script, which runs an unrelated program and then one that uses libsam.
+    os.rename(NAME, "child")
+    Path(NAME).write_text("#!/bin/sh\ncat /proc/self/maps >maps\nexec ./child\n")
+    os.chmod(NAME, 0o755)
+
+    assert library_after(block(way)) == "ours"
+    assert ("libsam.so" in read("maps")) == is_loaded_everywhere
