@@ -1,4 +1,4 @@
-//! What the engine knows about sam-run.
+//! What the engine knows about sam-run, and the rules that apply in both.
 //!
 //! Under sam-run, the instance is a *wrapper*: it calls the library on behalf of a program that
 //! runs as its descendant. Users care about the program, so the supervisor and sam-status report
@@ -49,6 +49,24 @@ pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
 /// The time that a program is given to shut down. It is the default of systemd's
 /// `DefaultTimeoutStopSec=`.
 pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);
+
+/// The age below which an instance is new, and may not have installed its signal handlers yet.
+pub const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
+
+/// The longest time from the fork of a daemon to the exit of its parent, unless the parent waits
+/// for the daemon to become ready. The parent in daemon(3) exits right after the fork.
+pub const MAX_DAEMON_AGE: Duration = Duration::from_secs(2);
+
+/// The time that the child of daemon(3) has to leave the session after its parent has exited. It
+/// needs about 100 µs.
+pub const SETSID_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The longest wait for killed processes to exit. The kernel may hold one indefinitely, for example
+/// if a disk does not respond.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The pause before a message is sent again after the service manager's queue was full.
+pub const NOTIFY_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The settings of a supervisor whose instance is a wrapper.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
