@@ -18,8 +18,8 @@ impl Agent {
                 return;
             };
 
-            // systemd-notify(1) waits until the descriptor that it has sent is closed (BARRIER=1),
-            // so `received` keeps it open until the sender has been looked up.
+            // systemd-notify(1) waits until a second message (BARRIER=1) has been received, so it
+            // can still be looked up as the sender of the first.
             match self.accept(&received) {
                 Ok(message) => self.handle_message(message),
                 Err(reason) => self.log_rejection(received.sender.pid, reason),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use nix::fcntl::{Flock, FlockArg};
-use nix::sys::socket::{MsgFlags, UnixAddr, setsockopt, sockopt};
+use nix::sys::socket::{UnixAddr, setsockopt, sockopt};
 use nix::unistd::geteuid;
 
 use super::message::MAX_BYTES;
@@ -165,7 +165,7 @@ impl NotifySocket {
     /// Returns the next message, or `None` if there is none.
     pub fn receive(&self) -> Option<Received> {
         // One more byte shows that a message is too long, and another is for a trailing NUL.
-        sys::datagram::receive(&self.socket, MAX_BYTES + 2, MsgFlags::empty())
+        sys::datagram::receive_without_fds(&self.socket, MAX_BYTES + 2)
     }
 }
 

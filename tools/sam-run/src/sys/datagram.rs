@@ -1,7 +1,7 @@
 //! Receiving datagrams together with credentials and descriptors, see unix(7).
 
 use std::mem;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
 use nix::sys::socket::MsgFlags;
 
@@ -30,6 +30,24 @@ pub struct Received {
 /// nix's `recvmsg` would leak the descriptors of a message whose list the kernel has cut off,
 /// which happens when this process is short of descriptors.
 pub fn receive(socket: impl AsFd, max_bytes: usize, flags: MsgFlags) -> Option<Received> {
+    receive_with(socket.as_fd(), max_bytes, CONTROL_BYTES, flags)
+}
+
+/// Like [`receive`], but lets the kernel drop the descriptors. Closing one would flush its file,
+/// which waits for a file system that may be hung. The socket must have `SO_PASSCRED` set.
+pub fn receive_without_fds(socket: impl AsFd, max_bytes: usize) -> Option<Received> {
+    // The credentials come first, and leave no room for anything else.
+    // SAFETY: the function only calculates.
+    let control_bytes = unsafe { libc::CMSG_SPACE(size_of::<libc::ucred>() as u32) } as usize;
+    receive_with(socket.as_fd(), max_bytes, control_bytes, MsgFlags::empty())
+}
+
+fn receive_with(
+    socket: BorrowedFd<'_>,
+    max_bytes: usize,
+    control_bytes: usize,
+    flags: MsgFlags,
+) -> Option<Received> {
     let mut bytes = vec![0_u8; max_bytes];
     // An array of u64 has the alignment that control messages need.
     let mut control = [0_u64; CONTROL_BYTES.div_ceil(8)];
@@ -43,12 +61,11 @@ pub fn receive(socket: impl AsFd, max_bytes: usize, flags: MsgFlags) -> Option<R
     header.msg_iov = &raw mut buffer;
     header.msg_iovlen = 1;
     header.msg_control = control.as_mut_ptr().cast();
-    header.msg_controllen = size_of_val(&control) as _;
+    header.msg_controllen = control_bytes.min(size_of_val(&control)) as _;
 
     let flags = flags | MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC;
     // SAFETY: the buffers that the header points to outlive the call.
-    let length =
-        unsafe { libc::recvmsg(socket.as_fd().as_raw_fd(), &raw mut header, flags.bits()) };
+    let length = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut header, flags.bits()) };
     bytes.truncate(usize::try_from(length).ok()?);
 
     let mut received = Received {
@@ -92,5 +109,31 @@ unsafe fn read_control_messages(header: &libc::msghdr, received: &mut Received) 
             }
             next = libc::CMSG_NXTHDR(header, next);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::IoSlice;
+    use std::os::unix::net::UnixDatagram;
+
+    use nix::sys::socket::{ControlMessage, sendmsg, setsockopt, sockopt};
+
+    use super::*;
+
+    #[test]
+    fn message_can_be_received_with_its_sender_but_without_its_descriptors() {
+        let (sender, receiver) = UnixDatagram::pair().unwrap();
+        setsockopt(&receiver, sockopt::PassCred, &true).unwrap();
+        let fd = sender.as_raw_fd();
+        let text = [IoSlice::new(b"FDSTORE=1")];
+        let rights = [ControlMessage::ScmRights(&[fd])];
+        sendmsg::<()>(fd, &text, &rights, MsgFlags::empty(), None).unwrap();
+
+        let received = receive_without_fds(&receiver, 100).unwrap();
+
+        assert_eq!(received.bytes, b"FDSTORE=1");
+        assert_eq!(received.sender.pid, std::process::id() as i32);
+        assert!(received.fds.is_empty());
     }
 }
