@@ -138,3 +138,28 @@ def test_giving_up_on_a_hung_program_that_exits_with_0_is_exit_status_124(option
     run = acting(f"{WATCHDOG} {options}", TERM="leave()")
     Path("stuck").touch()
     run.ends(124)
+
+
+@pytest.mark.parametrize(("options", "message"), [
+    (WATCHDOG, "EXTEND_TIMEOUT_USEC=600000000"),
+    (CHECK, "EXTEND_TIMEOUT_USEC=600000000"),
+    (WATCHDOG, "WATCHDOG_USEC=0"),
+])
+def test_program_that_announces_a_long_job_completes_it(options: str, message: str) -> None:
+    job = f"say('{message}'); {HANG}; time.sleep({PAST_THE_KILL}); leave(7)"
+    run = acting(f"{options} --restart never", USR1=job)
+    os.kill(run.pid, SIGUSR1)
+    run.ends(7)
+    assert "silent" not in run.log()
+
+
+def test_hang_is_noticed_after_an_extension_has_expired() -> None:
+    run = acting(WATCHDOG, USR1="say('EXTEND_TIMEOUT_USEC=3000000'); time.sleep(1000)")
+    os.kill(run.pid, SIGUSR1)
+    run.logged("silent for", "restarted as instance 2")
+
+
+def test_extension_postpones_the_first_check() -> None:
+    script = f'"$@" EXTEND_TIMEOUT_USEC=600000000; sleep {PAST_THE_KILL + 1}; exit 7'
+    run = Run("--check false --check-start 1s -i 2s --restart never", sh(script, PYTHON, "-c", NOTIFY))
+    run.ends(7)

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Condition, ExitReport};
+use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
 
 use self::health::Health;
 use self::quit::{Probe, Quit};
@@ -37,9 +37,6 @@ use crate::notify::message::Notification;
 /// The time since the program was started. It stands still while the agent is suspended, and
 /// during a [`Hold`].
 pub type Time = Duration;
-
-/// The time after a restart in which most programs have installed their signal handlers.
-const SETTLING_TIME: Duration = Duration::from_secs(1);
 
 /// An input of the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,6 +150,8 @@ pub struct State {
     terminated_at: Option<Time>,
     /// The interval that the program has requested with WATCHDOG_USEC.
     watchdog_interval: Option<Duration>,
+    /// The program has to send WATCHDOG=1. It can clear this with WATCHDOG_USEC=0.
+    expects_watchdog: bool,
     stopping: Option<Stopping>,
     quit: Quit,
     /// The time for a shutdown that the program has requested with EXTEND_TIMEOUT_USEC.
@@ -193,13 +192,14 @@ impl State {
             warning: Warning::None,
             terminated_at: None,
             watchdog_interval: None,
+            expects_watchdog: rules.watchdog,
             stopping: None,
             quit: Quit::default(),
             extension: None,
             can_excuse_shutdown: true,
             hold: None,
             next_substitute: Time::ZERO,
-            settled_at: (!rules.is_first && !rules.ready).then_some(SETTLING_TIME),
+            settled_at: (!rules.is_first && !rules.ready).then_some(NEW_INSTANCE_AGE),
             deferred_signals: Vec::new(),
             shown: State::initial_condition(&rules),
             effects: Vec::new(),
@@ -237,6 +237,8 @@ impl State {
         match event {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
             Event::Exited(_) | Event::Held(_) => !self.has_exited(),
+            // A program that shuts down may need more time, and so may what it has left behind.
+            Event::Notified(Notification::Extend(_)) => !self.is_killed(),
             // The health of a program no longer matters once it has to exit, or has exited.
             Event::Notified(_) | Event::CheckPassed { .. } | Event::CheckFailed | Event::Warned => {
                 let has_to_exit = self.is_stop_requested || self.is_killed();

@@ -18,7 +18,9 @@ pub enum Notification {
     Trigger,
     /// WATCHDOG_USEC: the longest silence allowed from now on.
     Interval(Duration),
-    /// EXTEND_TIMEOUT_USEC: the start or the shutdown takes this much longer.
+    /// WATCHDOG_USEC=0: the program sends no more WATCHDOG=1.
+    WatchdogOff,
+    /// EXTEND_TIMEOUT_USEC: the current deadline is at least this far away.
     Extend(Duration),
     /// MAINPID: another process is the main process of the program from now on.
     MainPid(i32),
@@ -28,7 +30,8 @@ pub enum Notification {
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Message {
     /// The notifications in their original order, except that MAINPID comes first, because the
-    /// others refer to that process.
+    /// others refer to that process. EXTEND_TIMEOUT_USEC comes last, because it applies to the
+    /// deadline that the others have set.
     pub notifications: Vec<Notification>,
     /// The lines to forward to the service manager of sam-run, see [`RELAYED`].
     pub relayed: Vec<u8>,
@@ -67,6 +70,10 @@ impl Message {
         for line in text.split(|&byte| byte == b'\n') {
             message.add_line(line);
         }
+        let is_extension = |notification: &_| matches!(notification, Notification::Extend(_));
+        let (extensions, others): (Vec<_>, _) =
+            message.notifications.into_iter().partition(is_extension);
+        message.notifications = [others, extensions].concat();
         Some(message)
     }
 
@@ -102,6 +109,9 @@ impl Notification {
             (b"WATCHDOG", b"trigger") => Some(Notification::Trigger),
             (b"WATCHDOG_USEC", _) => {
                 let interval = Duration::from_micros(parse_number(value)?);
+                if interval.is_zero() {
+                    return Some(Notification::WatchdogOff);
+                }
                 (interval >= MIN_INTERVAL).then_some(Notification::Interval(interval))
             }
             (b"EXTEND_TIMEOUT_USEC", _) => {
@@ -161,11 +171,30 @@ mod tests {
         let ms = Duration::from_millis;
 
         assert_eq!(
-            notifications(b"EXTEND_TIMEOUT_USEC=5000\nWATCHDOG_USEC=2000000"),
+            notifications(b"WATCHDOG_USEC=2000000\nEXTEND_TIMEOUT_USEC=5000"),
             [
-                Notification::Extend(ms(5)),
-                Notification::Interval(ms(2000))
+                Notification::Interval(ms(2000)),
+                Notification::Extend(ms(5))
             ]
+        );
+    }
+
+    #[test]
+    fn extension_follows_the_other_lines_of_its_message() {
+        assert_eq!(
+            notifications(b"EXTEND_TIMEOUT_USEC=1000000\nWATCHDOG=1"),
+            [
+                Notification::Watchdog,
+                Notification::Extend(Duration::from_secs(1))
+            ]
+        );
+    }
+
+    #[test]
+    fn watchdog_usec_of_zero_turns_the_watchdog_off() {
+        assert_eq!(
+            notifications(b"WATCHDOG_USEC=0"),
+            [Notification::WatchdogOff]
         );
     }
 

@@ -12,8 +12,8 @@ use crate::cli::options::Restart;
 /// The time from SIGTERM to SIGKILL for the processes that the program leaves behind.
 const CLEANUP_TIME: Duration = Duration::from_secs(1);
 
-/// Replaces [`CLEANUP_TIME`] after a requested stop, when no restart is being delayed. It has to
-/// fit into the 10 s that Docker allows for the whole stop.
+/// Replaces [`CLEANUP_TIME`] after a requested stop without `--stop-timeout`. It has to fit into
+/// the 10 s that Docker allows for the whole stop.
 const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
 
 impl State {
@@ -33,14 +33,29 @@ impl State {
             has_cleaned_up: false,
         }));
 
-        let cleanup_time = if self.is_stop_requested {
-            CLEANUP_TIME_AFTER_STOP
+        let cleanup_until = if self.is_stop_requested {
+            self.cleanup_deadline_after_stop(now)
         } else {
-            CLEANUP_TIME
+            self.within_stop_timeout(now + CLEANUP_TIME)
         };
-        let cleanup_until = self.within_stop_timeout(now + cleanup_time);
         self.phase = Phase::Exited { cleanup_until };
         self.hold = None;
+    }
+
+    /// Returns the time until which leftover processes may run after a requested stop. One of them
+    /// may be the real server, so they get all the time that the program was granted.
+    pub(super) fn cleanup_deadline_after_stop(&self, now: Time) -> Time {
+        let extended_until = self.extension.map_or(Time::ZERO, |excuse| excuse.until);
+        let default = extended_until.max(now + CLEANUP_TIME_AFTER_STOP);
+        self.stop_deadline.unwrap_or(default)
+    }
+
+    /// Postpones the kill of leftover processes, if the program has exited.
+    pub(super) fn extend_cleanup(&mut self, until: Time) {
+        let until = self.within_stop_timeout(until);
+        if let Phase::Exited { cleanup_until } = &mut self.phase {
+            *cleanup_until = until.max(*cleanup_until);
+        }
     }
 
     /// Handles an exit without a stop request, and stops supervision if the exit is final. Returns
@@ -76,7 +91,7 @@ impl State {
     }
 
     /// Returns `true` if the program has exited because of a warning, not of its own accord.
-    fn follows_warning(&self, now: Time, status: ExitStatus) -> bool {
+    pub(super) fn follows_warning(&self, now: Time, status: ExitStatus) -> bool {
         if self.warning != Warning::None {
             return true;
         }

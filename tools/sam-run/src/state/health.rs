@@ -23,6 +23,8 @@ pub(super) struct Health {
     pub last_heartbeat: Time,
     /// The time of the last WATCHDOG=1, or the time since which one has been expected.
     pub last_watchdog: Time,
+    /// The time until which EXTEND_TIMEOUT_USEC has postponed the next heartbeat.
+    pub extended_until: Time,
     has_watchdog_since_heartbeat: bool,
     has_check_since_heartbeat: bool,
     pub has_sent_heartbeat: bool,
@@ -42,15 +44,24 @@ impl State {
         self.health.has_sent_watchdog = true;
         self.health.has_watchdog_since_heartbeat = true;
 
-        // A draining server may keep sending WATCHDOG=1. If there is a check, only the check can
-        // show that the program has ignored SIGQUIT.
+        // WATCHDOG=1 shows that the program has ignored SIGQUIT, and ends an extension as it does
+        // under systemd. That does not hold if there is a check, which may fail while a draining or
+        // busy server keeps sending WATCHDOG=1.
         if !self.rules.check {
             self.quit.note_health(now);
+            self.health.extended_until = Time::ZERO;
         }
         self.send_heartbeat_if_healthy(now);
     }
 
     pub(super) fn on_check_passed(&mut self, now: Time, started: Time) {
+        // A check ends only an extension of the start. The program cannot know when checks run, so
+        // one may pass just before the job for which the program has asked for time.
+        let completes_start = !self.health.has_passed_check && !self.health.has_sent_ready;
+        if completes_start {
+            self.end_extension(now);
+        }
+
         self.health.has_passed_check = true;
         self.health.has_check_since_heartbeat = true;
         self.quit.note_health(started);
@@ -61,7 +72,7 @@ impl State {
 
     /// Sends a heartbeat if every source has reported health since the previous heartbeat.
     fn send_heartbeat_if_healthy(&mut self, now: Time) {
-        let lacks_watchdog = self.rules.watchdog && !self.health.has_watchdog_since_heartbeat;
+        let lacks_watchdog = self.expects_watchdog && !self.health.has_watchdog_since_heartbeat;
         let lacks_check = self.rules.check && !self.health.has_check_since_heartbeat;
         if lacks_watchdog || lacks_check {
             return;
@@ -77,7 +88,7 @@ impl State {
         if self.has_outlived_announced_shutdown(now) {
             self.stopping = None;
         }
-        // Extra time from EXTEND_TIMEOUT_USEC survives a heartbeat only during a shutdown.
+        // Extra time for a shutdown survives a heartbeat only after STOPPING=1.
         if self.stopping.is_none() {
             self.extension = None;
         }
@@ -121,7 +132,7 @@ impl State {
         self.finish_probe(now, Probe::Failed);
         self.quit.note_warning();
 
-        if !is_excused && self.rules.watchdog && !self.health.has_sent_watchdog {
+        if !is_excused && self.expects_watchdog && !self.health.has_sent_watchdog {
             self.effects.push(Effect::Log(NO_WATCHDOG));
         }
         self.send_warning_signal(now);
@@ -149,7 +160,7 @@ impl State {
     }
 
     /// Returns `true` while the supervisor would warn the program for silence.
-    fn expects_heartbeats(&self) -> bool {
+    pub(super) fn expects_heartbeats(&self) -> bool {
         self.is_supervised && !self.is_stop_requested && self.rules.interval.is_some()
     }
 
@@ -169,7 +180,7 @@ impl State {
     }
 
     /// Keeps the supervisor from acting for one more interval, without cancelling a warning.
-    fn send_substitute(&mut self) {
+    pub(super) fn send_substitute(&mut self) {
         if self.warning == Warning::Unanswered {
             self.effects.push(Effect::Postpone);
         } else {

@@ -13,10 +13,8 @@ impl State {
             Notification::Ready => self.on_ready(now),
             Notification::Stopping => self.on_stopping(now),
             Notification::Watchdog => self.on_watchdog(now),
-            Notification::Interval(interval) => {
-                self.watchdog_interval = Some(interval);
-                self.on_watchdog(now);
-            }
+            Notification::Interval(interval) => self.on_watchdog_interval(now, Some(interval)),
+            Notification::WatchdogOff => self.on_watchdog_interval(now, None),
             Notification::Extend(extra_time) => self.on_extend_timeout(now, extra_time),
             Notification::Trigger => {
                 self.kill(now, Fault::Unhealthy, "program reported WATCHDOG=trigger");
@@ -26,9 +24,18 @@ impl State {
         }
     }
 
+    /// Handles WATCHDOG_USEC, which also counts as WATCHDOG=1. `None` turns the watchdog off, but
+    /// not the check.
+    fn on_watchdog_interval(&mut self, now: Time, interval: Option<Duration>) {
+        self.watchdog_interval = interval;
+        self.expects_watchdog = self.rules.watchdog && interval.is_some();
+        self.on_watchdog(now);
+    }
+
     /// Handles READY=1.
     fn on_ready(&mut self, now: Time) {
         self.health.has_sent_ready = true;
+        self.end_extension(now);
 
         // A container's entrypoint may start and stop a temporary server before the real one.
         if self.stopping.is_some() {
@@ -95,20 +102,51 @@ impl State {
         }
     }
 
-    /// Handles EXTEND_TIMEOUT_USEC, which can only move a deadline later.
+    /// Handles EXTEND_TIMEOUT_USEC, which can only move the current deadline later.
     fn on_extend_timeout(&mut self, now: Time, extra_time: Duration) {
         let Some(until) = now.checked_add(extra_time) else {
             return;
         };
-        self.extend_start_deadline(until);
 
+        match self.phase {
+            Phase::Starting { .. } => self.extend_start_deadline(until),
+            Phase::Running => self.extend_heartbeat_deadline(until),
+            Phase::Exited { .. } => self.extend_cleanup(until),
+            Phase::Killed { .. } => {}
+        }
+        self.extend_shutdown(until);
+    }
+
+    /// Lets the program be silent until `until`.
+    fn extend_heartbeat_deadline(&mut self, until: Time) {
+        if self.stopping.is_some() || until <= self.health.extended_until {
+            return;
+        }
+        self.health.extended_until = until;
+
+        // The supervisor's deadline may be only a moment away.
+        if self.expects_heartbeats() && until > self.overdue_at() {
+            self.send_substitute();
+        }
+    }
+
+    /// Gives back the rest of an extension, except for the time that the program normally has until
+    /// its next sign of health.
+    pub(super) fn end_extension(&mut self, now: Time) {
+        let normal_deadline = now.saturating_add(self.allowed_silence());
+        self.health.extended_until = self.health.extended_until.min(normal_deadline);
+    }
+
+    fn extend_shutdown(&mut self, until: Time) {
         // The stop deadline moves too, unless it comes from --stop-timeout, which is a hard limit.
         if self.rules.stop_timeout.is_none() {
             self.stop_deadline = self.stop_deadline.map(|deadline| deadline.max(until));
         }
 
-        let may_be_stopping =
-            self.stopping.is_some() || self.quit.is_pending() || self.warning != Warning::None;
+        let may_be_stopping = self.is_stop_requested
+            || self.stopping.is_some()
+            || self.quit.is_pending()
+            || self.warning != Warning::None;
         let is_later = self.extension.is_none_or(|current| current.until < until);
         if may_be_stopping && is_later {
             self.extension = Some(Excuse::new(Reason::Extended, until));

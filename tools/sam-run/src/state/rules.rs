@@ -100,11 +100,6 @@ impl Rules {
         }
     }
 
-    /// Returns `true` if the program has to give signs of health.
-    pub fn has_health_source(&self) -> bool {
-        self.watchdog || self.check
-    }
-
     /// Returns `true` if `signal` stops the program for good.
     pub(super) fn is_stop_request(&self, signal: Signal) -> bool {
         self.end_signals.contains(&signal)
@@ -117,7 +112,7 @@ impl Rules {
 
     /// Returns `true` if the program counts as starting until it has shown that it works.
     pub fn needs_startup_confirmation(&self) -> bool {
-        self.ready || self.has_health_source()
+        self.ready || self.watchdog || self.check
     }
 
     /// Returns `true` if `--no-restart-on` names this exit code.

@@ -81,5 +81,9 @@ impl State {
         let timeout = self.rules.stop_timeout;
         self.stop_deadline = timeout.map(|timeout| self.stop_deadline.unwrap_or(now + timeout));
         self.effects.push(Effect::Stop);
+
+        // If the sender signals every process, a wrapper script may exit before the request arrives
+        // here.
+        self.extend_cleanup(self.cleanup_deadline_after_stop(now));
     }
 }

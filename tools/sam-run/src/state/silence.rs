@@ -28,13 +28,14 @@ pub const NEVER: Time = Duration::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// There is neither `--watchdog` nor a check, so no heartbeat is ever expected. No deadline.
+    /// There is no check, and no watchdog or one that the program has turned off. No deadline.
     NoHealthSource,
     /// The program has not sent READY=1 yet.
     NotReady,
     /// The check has not passed yet (`--check-start`).
     FirstCheck,
-    /// WATCHDOG_USEC or the timing of the check allows more silence than the interval.
+    /// WATCHDOG_USEC, EXTEND_TIMEOUT_USEC or the timing of the check allows more silence than the
+    /// interval.
     LongInterval,
     /// The program has sent STOPPING=1 without being asked to stop.
     Stopping,
@@ -44,7 +45,7 @@ pub enum Reason {
     /// nginx does. The only deadline is `--stop-timeout`, but sam-status does not report the
     /// program as healthy.
     Draining,
-    /// The program has asked for more time with EXTEND_TIMEOUT_USEC.
+    /// The program has asked for more time to shut down with EXTEND_TIMEOUT_USEC.
     Extended,
     /// The program has exited, and the processes that it left behind are being terminated.
     Cleanup,
@@ -72,8 +73,13 @@ impl State {
         (now < longest.until).then_some(longest)
     }
 
+    /// Returns `true` if the program has to give signs of health.
+    fn has_health_source(&self) -> bool {
+        self.expects_watchdog || self.rules.check
+    }
+
     fn longest_excuse_while_running(&self) -> Option<Excuse> {
-        if !self.rules.has_health_source() {
+        if !self.has_health_source() {
             return Some(Excuse::new(Reason::NoHealthSource, NEVER));
         }
         // After a warning, only EXTEND_TIMEOUT_USEC postpones the kill.
@@ -115,20 +121,19 @@ impl State {
     /// Returns an excuse if the program may be silent for longer than the supervisor's interval.
     fn long_interval_excuse(&self) -> Option<Excuse> {
         let interval = self.rules.interval?;
-        let allowed = self.allowed_silence();
-        if allowed <= interval {
+        let deadline = self.overdue_at().max(self.health.extended_until);
+        if deadline <= self.health.last_heartbeat + interval {
             return None;
         }
 
         // The supervisor adds its interval to the agent's last heartbeat, which comes up to a
         // quarter of the interval before the excuse expires.
-        let excused = allowed - interval * 3 / 4;
-        let until = self.health.last_heartbeat.saturating_add(excused);
+        let until = deadline - interval * 3 / 4;
         Some(Excuse::new(Reason::LongInterval, until))
     }
 
     /// Returns the longest time between two signs of health.
-    fn allowed_silence(&self) -> Duration {
+    pub(super) fn allowed_silence(&self) -> Duration {
         let interval = self.rules.interval.max(self.watchdog_interval);
         let interval = interval.unwrap_or_default();
 
@@ -143,7 +148,7 @@ impl State {
 
     /// Returns the time from which the program does not count as healthy, even if it is excused.
     pub(super) fn overdue_at(&self) -> Time {
-        if self.rules.has_health_source() {
+        if self.has_health_source() {
             self.health
                 .last_heartbeat
                 .saturating_add(self.allowed_silence())
@@ -171,6 +176,7 @@ impl State {
         // The interval does not run while a shutdown is excused.
         let excused_until = self.shutdown_excuses().map(|excuse| excuse.until);
         let silent_since = excused_until.fold(self.health.last_watchdog, Time::max);
-        silent_since.checked_add(watchdog_interval)
+        let deadline = silent_since.checked_add(watchdog_interval)?;
+        Some(deadline.max(self.health.extended_until))
     }
 }

@@ -4,7 +4,7 @@ use libsam::engine::process::ExitStatus;
 
 use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS, TERM};
 use super::ms;
-use crate::notify::message::Notification::{Trigger, Watchdog};
+use crate::notify::message::Notification::{Extend, Trigger, Watchdog};
 use crate::state::Effect::{ExplainHowToStop, Heartbeat, Stop};
 use crate::state::Event;
 use crate::state::silence::Reason;
@@ -107,4 +107,54 @@ fn leftovers_of_a_requested_stop_get_five_seconds() {
     program.exits(exit_ms, SUCCESS);
 
     assert_eq!(program.state.cleanup_deadline(), Some(ms(exit_ms + 5000)));
+}
+
+#[test]
+fn leftovers_of_a_requested_stop_get_the_rest_of_the_stop_timeout() {
+    for timeout_ms in [2000, 30_000] {
+        let mut program = Program::first(&format!("--stop-timeout {timeout_ms}ms"));
+        program.handle(0, TERM);
+        program.exits(1000, SUCCESS);
+        assert_eq!(program.state.cleanup_deadline(), Some(ms(timeout_ms)));
+
+        // The timeout is a hard limit.
+        program.notifies(1001, Extend(ms(60_000)));
+        assert_eq!(program.state.cleanup_deadline(), Some(ms(timeout_ms)));
+    }
+}
+
+#[test]
+fn stop_request_just_after_the_exit_gives_leftovers_the_time_for_a_stop() {
+    for (arguments, time_ms) in [("", 5000), ("--stop-timeout 30s", 30_000)] {
+        let mut program = Program::first(arguments);
+        program.exits(0, CRASH);
+        assert_eq!(program.state.cleanup_deadline(), Some(ms(1000)));
+
+        program.handle(10, TERM);
+
+        assert_eq!(program.state.cleanup_deadline(), Some(ms(10 + time_ms)));
+    }
+}
+
+#[test]
+fn extension_before_or_after_the_exit_postpones_the_kill_of_leftovers() {
+    let mut program = Program::first("");
+    program.handle(0, TERM);
+
+    program.notifies(0, Extend(ms(20_000)));
+    program.exits(1000, SUCCESS);
+    assert_eq!(program.state.cleanup_deadline(), Some(ms(20_000)));
+
+    program.notifies(19_000, Extend(ms(20_000)));
+    assert_eq!(program.state.cleanup_deadline(), Some(ms(39_000)));
+}
+
+#[test]
+fn extension_for_a_job_does_not_delay_the_restart_after_a_crash() {
+    let mut program = Program::first("--watchdog");
+    program.notifies(0, Extend(ms(600_000)));
+
+    program.exits(1000, CRASH);
+
+    assert_eq!(program.state.cleanup_deadline(), Some(ms(2000)));
 }

@@ -1,11 +1,13 @@
-//! Tests of READY=1, STOPPING=1 and WATCHDOG_USEC.
+//! Tests of READY=1, STOPPING=1, WATCHDOG_USEC and EXTEND_TIMEOUT_USEC.
 
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::{DEFAULT_INTERVAL_MS, Program, SHUTDOWN_MS};
+use super::fixtures::{DEFAULT_INTERVAL_MS, ONE_DAY_MS, Program, SHUTDOWN_MS};
 use super::ms;
-use crate::notify::message::Notification::{Interval, Ready, Stopping, Watchdog};
+use crate::notify::message::Notification::{
+    Extend, Interval, Ready, Stopping, Watchdog, WatchdogOff,
+};
 use crate::state::Effect::{CheckAt, Heartbeat, Send, Start};
 use crate::state::Event;
 use crate::state::silence::Reason;
@@ -104,4 +106,91 @@ fn ready_after_stopping_brings_the_normal_rules_back() {
 
     // The program is not killed when --start-timeout has passed since STOPPING=1.
     assert_eq!(program.tick(1000 + 10_000), []);
+}
+
+#[test]
+fn watchdog_usec_of_zero_turns_the_watchdog_off_until_the_next_watchdog_usec() {
+    let mut program = Program::first("--watchdog");
+    program.handle(0, Event::Warned);
+
+    // The message is a heartbeat, so it cancels the warning.
+    assert_eq!(program.notifies(0, WatchdogOff), [Heartbeat]);
+    program.tick(ONE_DAY_MS);
+    assert!(program.is_excused(ONE_DAY_MS));
+    assert_eq!(program.shown(), Condition::Running);
+
+    program.notifies(ONE_DAY_MS, Interval(ms(DEFAULT_INTERVAL_MS)));
+    assert!(!program.is_excused(ONE_DAY_MS));
+}
+
+#[test]
+fn watchdog_usec_of_zero_leaves_the_check_in_force() {
+    let mut program = Program::first("--watchdog --check true");
+    program.notifies(0, WatchdogOff);
+
+    assert_eq!(program.passes_check(1000), [Heartbeat]);
+    assert_eq!(program.passes_check(2000), [Heartbeat]);
+    assert!(!program.is_excused(2000));
+}
+
+#[test]
+fn extension_postpones_the_next_heartbeat_whatever_its_source() {
+    for arguments in ["--watchdog", "--check true", "--watchdog --check true"] {
+        let mut program = Program::first(&format!("-i 4s {arguments}"));
+        program.notifies(0, Watchdog);
+        program.passes_check(0);
+
+        // The heartbeat is sent at once, because the supervisor is about to warn the program.
+        assert_eq!(program.notifies(3900, Extend(ms(60_000))), [Heartbeat]);
+
+        // The supervisor allows at least 3 s after the excuse.
+        let excused_until = ms(3900 + 60_000 - 3000);
+        assert_eq!(
+            program.excuse(5000),
+            Some((Reason::LongInterval, excused_until))
+        );
+        program.tick(60_000);
+        assert_eq!(program.shown(), Condition::Running);
+    }
+}
+
+#[test]
+fn extension_postpones_a_short_watchdog_usec_until_the_next_watchdog() {
+    let mut program = Program::first("--watchdog");
+    program.notifies(0, Interval(ms(500)));
+    program.notifies(0, Extend(ms(60_000)));
+    assert_eq!(program.tick(50_000), []);
+
+    program.notifies(50_000, Watchdog);
+
+    assert!(program.tick(50_500).contains(&Send(Signal::KILL)));
+}
+
+#[test]
+fn check_does_not_end_the_extension_of_a_running_program() {
+    let mut program = Program::first("-i 4s --watchdog --check true");
+    program.passes_check(0);
+    program.notifies(0, Extend(ms(60_000)));
+
+    program.passes_check(1);
+    program.notifies(1, Watchdog);
+
+    assert!(program.is_excused(50_000));
+}
+
+#[test]
+fn extension_of_the_start_ends_when_the_start_is_complete() {
+    let started = ms(50_000);
+    for completion in [Event::CheckPassed { started }, Event::Notified(Ready)] {
+        let mut program = Program::first("-i 4s --check true");
+        program.notifies(0, Extend(ms(600_000)));
+        // --check-start has expired by now.
+        program.tick(50_000);
+        assert!(program.is_excused(50_000));
+        assert_eq!(program.shown(), Condition::Starting);
+
+        program.handle(50_000, completion);
+
+        assert!(!program.is_excused(51_000), "{completion:?}");
+    }
 }

@@ -1,8 +1,9 @@
 //! An exhaustive search of every sequence of actions up to a given length, with a model of the
 //! supervisor.
 //!
-//! From each state that the search reaches, the program falls silent, stays healthy, or shuts down.
-//! The promises that must hold in every case are the messages at the top of this file.
+//! From each state that the search reaches, the program falls silent, stays healthy, asks for time,
+//! or shuts down. The promises that must hold in every case are the messages at the top of this
+//! file.
 
 use std::collections::HashSet;
 use std::env;
@@ -22,11 +23,14 @@ const HEALTHY_IS_SPARED: &str = "a program that stays healthy is never killed";
 const STATUS_IS_TRUE: &str = "a silent program is not reported as healthy past its deadline";
 const WARNING_PERSISTS: &str = "after a warning, only a sign of health cancels the kill";
 const SHUTDOWN_HAS_TIME: &str = "a healthy program that begins to shut down has 90 s";
+const EXTENSION_IS_HONOURED: &str = "a program that asks for more time is not killed within it";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
 /// The longest of the excuses: `--start-timeout`, STOPPING=1 and SIGQUIT.
 const GRACE: Duration = ms(90_000);
+/// An EXTEND_TIMEOUT_USEC that outlasts GRACE, the warning and the kill.
+const LONG_EXTENSION: Duration = ms(200_000);
 
 /// The time after SIGQUIT in which STOPPING=1 turns that signal into a stop request.
 const QUIT_ANSWER_TIME: Duration = ms(10_000);
@@ -59,6 +63,7 @@ const ACTIONS: &[Action] = &[
     // One WATCHDOG_USEC is shorter than INTERVAL, and one is longer.
     Action::Notify(Notification::Interval(ms(20_000))),
     Action::Notify(Notification::Interval(ms(80_000))),
+    Action::Notify(Notification::WatchdogOff),
     Action::PassCheck,
     Action::FailCheck,
     Action::Signal(Signal::QUIT),
@@ -84,6 +89,9 @@ struct World {
     last_activity: Time,
     /// The longest silence that the program has asked for.
     allowed_silence: Duration,
+    /// The latest time that the program has asked for with EXTEND_TIMEOUT_USEC.
+    extended_until: Time,
+    is_watchdog_off: bool,
     is_stop_requested: bool,
     last_quit: Option<Time>,
     /// The time of a SIGQUIT that followed a passing check, until a later check passes.
@@ -100,6 +108,8 @@ impl World {
             warned_at: None,
             last_activity: Time::ZERO,
             allowed_silence: INTERVAL.max(state.rules.check_period),
+            extended_until: Time::ZERO,
+            is_watchdog_off: false,
             is_stop_requested: false,
             last_quit: None,
             draining_since: None,
@@ -124,7 +134,10 @@ impl World {
 
         let is_sign_of_health = matches!(
             action,
-            Action::PassCheck | Action::Notify(Notification::Watchdog | Notification::Interval(_))
+            Action::PassCheck
+                | Action::Notify(
+                    Notification::Watchdog | Notification::Interval(_) | Notification::WatchdogOff
+                )
         );
         if was_warned && !is_sign_of_health && !self.is_stop_requested {
             assert!(self.warned_at.is_some(), "{WARNING_PERSISTS}");
@@ -133,8 +146,16 @@ impl World {
 
     fn notify(&mut self, notification: Notification) {
         self.last_activity = self.now;
-        if let Notification::Interval(interval) = notification {
-            self.allowed_silence = self.allowed_silence.max(interval);
+        match notification {
+            Notification::Interval(interval) => {
+                self.allowed_silence = self.allowed_silence.max(interval);
+                self.is_watchdog_off = false;
+            }
+            Notification::WatchdogOff => self.is_watchdog_off = true,
+            Notification::Extend(time) => {
+                self.extended_until = self.extended_until.max(self.now + time);
+            }
+            _ => {}
         }
 
         let follows_quit = self
@@ -267,13 +288,40 @@ impl World {
         self.condition == Condition::Running && self.warned_at.is_none()
     }
 
+    /// Returns `true` if the program has turned off its only source of heartbeats.
+    fn is_unwatched(&self) -> bool {
+        self.is_watchdog_off && !self.state.rules.check
+    }
+
     /// Asserts that sam-status does not report the program as healthy after too long a silence.
     fn check_report(&self) {
+        let due = self
+            .extended_until
+            .max(self.last_activity + self.allowed_silence);
         // The agent's heartbeats for a long interval are a quarter of the interval apart.
-        let deadline = self.last_activity + self.allowed_silence + INTERVAL / 4;
+        let is_overdue = self.now > due + INTERVAL / 4 && !self.is_unwatched();
         assert!(
-            self.now <= deadline || !self.is_reported_healthy(),
+            !is_overdue || !self.is_reported_healthy(),
             "{STATUS_IS_TRUE}"
+        );
+    }
+
+    /// Asserts that the program survives a long silence for which it has asked, and that it is not
+    /// even warned.
+    fn ask_for_time(mut self) {
+        // --stop-timeout is a hard limit.
+        if self.state.rules.stop_timeout.is_some() && self.state.stop_deadline.is_some() {
+            return;
+        }
+        let was_warned = self.warned_at.is_some();
+
+        self.apply(Action::Notify(Notification::Extend(LONG_EXTENSION)));
+        self.apply(Action::Wait(LONG_EXTENSION - ms(1)));
+
+        let is_newly_warned = self.warned_at.is_some() && !was_warned;
+        assert!(
+            !self.is_killed && !is_newly_warned,
+            "{EXTENSION_IS_HONOURED}"
         );
     }
 
@@ -288,7 +336,10 @@ impl World {
         // A requested stop or a drain may take any time, unless --stop-timeout limits it.
         let is_shutting_down = self.is_stop_requested || self.draining_since.is_some();
         let is_exempt = is_shutting_down && self.state.rules.stop_timeout.is_none();
-        assert!(self.is_killed || is_exempt, "{SILENT_IS_KILLED}");
+        assert!(
+            self.is_killed || is_exempt || self.is_unwatched(),
+            "{SILENT_IS_KILLED}"
+        );
     }
 
     fn show_health(&mut self) {
@@ -358,6 +409,7 @@ fn step(world: &World, action: Action, seen: &mut HashSet<u64>) -> Option<World>
 
     next.clone().fall_silent();
     next.clone().stay_healthy();
+    next.clone().ask_for_time();
     Some(next)
 }
 
