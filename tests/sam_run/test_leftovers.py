@@ -1,14 +1,15 @@
 """The processes that the program leaves behind get SIGTERM and a moment before they are killed."""
 
 import os
+import time
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
 from harness.basics import read, sh, wait_for
-from harness.paths import SAM_RUN
+from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, is_alive, wait_for_end
-from harness.run import IDLE, SLEEP, Run, public_copy, run_as
-from harness.servers import NOBODY
+from harness.run import IDLE, NOTIFY, SLEEP, Run, public_copy, run_as
+from harness.servers import AS_USER, NOBODY
 
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 
@@ -20,6 +21,34 @@ def test_server_under_a_shell_saves_its_data_at_a_stop(prefix: str) -> None:
     assert run.end_by(SIGTERM) == -SIGTERM
     run.says("saved")
     run.logged("sent SIGTERM to what the program left behind: sh (pid ")
+
+
+# Needs longer than the 5 s that leftovers get by default.
+SLOW_SERVER = f"trap '\"$@\"; sleep 6; echo saved; exit' TERM; {IDLE}"
+
+
+def test_server_under_a_shell_and_its_filter_get_the_whole_stop_timeout() -> None:
+    run = Run("--stop-timeout 1h", sh('"$@" | cat; echo over', *sh(SLOW_SERVER)))
+    run.says("ready")
+    assert run.end_by(SIGTERM) == -SIGTERM
+    run.says("saved")
+
+
+def test_server_under_a_shell_can_extend_its_time_to_stop() -> None:
+    extend = [PYTHON, "-c", NOTIFY, "EXTEND_TIMEOUT_USEC=600000000"]
+    run = Run("", [*AS_USER, *sh('"$@"; echo over', *sh(SLOW_SERVER, *extend))])
+    run.says("ready")
+    assert run.end_by(SIGTERM) == -SIGTERM
+    run.says("saved")
+
+
+def test_kill_of_a_leftover_after_a_stop_names_the_option_that_allows_more_time() -> None:
+    run = Run("", sh('"$@"; echo over', *sh("trap '' TERM; echo ready; exec sleep 1000")))
+    run.says("ready")
+    began = time.monotonic()
+    run.stop()
+    assert time.monotonic() - began >= 5
+    run.logged("has not exited in time: sleep (pid ", "Use --stop-timeout")
 
 
 def test_stopped_leftover_is_continued_so_that_it_can_save_its_data() -> None:
@@ -38,6 +67,13 @@ def test_filter_writes_the_last_lines_of_the_program() -> None:
     wait_for("its trap", lambda: "up" in run.log().splitlines())
     assert run.end_by(SIGTERM) == 1
     assert read("log") == "reason\n"
+
+
+def test_filter_that_reads_from_a_fifo_writes_the_last_lines_of_the_server() -> None:
+    run = Run("", sh('mkfifo fifo; cat <fifo & "$@" >fifo; :', *sh(SERVER)))
+    run.says("ready")
+    run.end_by(SIGTERM)
+    run.says("saved")
 
 
 def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:

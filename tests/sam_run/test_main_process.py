@@ -2,9 +2,11 @@
 
 import os
 import shutil
-from signal import SIGKILL, SIGTERM, SIGUSR2
+import time
+from signal import SIGKILL, SIGTERM, SIGUSR1, SIGUSR2
 
-from harness.basics import require, sh
+from harness.basics import require, sh, wait_for
+from harness.paths import PYTHON
 from harness.processes import is_alive, wait_for_end
 from harness.run import IDLE, Run, Served, python_server, sam_status_prints, trapping
 from harness.servers import write
@@ -54,3 +56,48 @@ def test_program_that_is_told_to_end_while_it_goes_into_the_background_ends() ->
     run = Run("", sh("trap 'systemd-notify MAINPID=$!; exit 0' TERM; setsid sleep 1000 & wait"))
     *_, next_one = run.processes(sleeping=1)
     assert run.end_by(SIGTERM) in [-SIGTERM, 1] and not is_alive(next_one)
+
+
+# Starts a child in a session of its own on SIGUSR1, and exits with 0 on SIGTERM. With the argument `exec`, the child
+# executes the same interpreter.
+PARENT = """import os, signal, sys
+def start_child(*_):
+    if os.fork() == 0:
+        os.setsid()
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        code = "import os, signal; print(os.getpid(), flush=True); signal.pause()"
+        os.execv(sys.executable, [sys.executable, "-c", code]) if sys.argv[1] == "exec" else exec(code)
+signal.signal(signal.SIGUSR1, start_child)
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+print("up", flush=True)
+while True:
+    signal.pause()
+"""
+
+
+def test_child_is_taken_for_a_daemon_only_if_the_program_may_still_be_starting() -> None:
+    def start(options: str, style: str) -> Run:
+        run = Run(options, [PYTHON, "-c", PARENT, style])
+        run.says("up")
+        run.shown(state="running")
+        return run
+
+    def start_child(run: Run) -> int:
+        os.kill(run.program(), SIGUSR1)
+        return int(run.line())
+
+    def is_adopted(run: Run, child: int) -> bool:
+        os.kill(run.status()["pid"], SIGTERM)
+        adoption = f"pid {child} is the main process"
+        wait_for("a decision", lambda: adoption in run.log() or "restarted as instance 2" in run.log())
+        return adoption in run.log()
+
+    # All programs share one wait for the 10 s in which a program counts as starting.
+    healthy, with_session, waiting, late = start("--check true", "fork"), start("", "exec"), start("", "fork"), start("", "exec")
+    session, awaited = start_child(with_session), start_child(waiting)
+    time.sleep(10)
+
+    assert not is_adopted(healthy, start_child(healthy))
+    assert not is_adopted(with_session, session)
+    assert is_adopted(waiting, awaited)
+    assert is_adopted(late, start_child(late))

@@ -251,3 +251,9 @@ def test_systemd_notify_of_a_shell_script_is_heard() -> None:
     # They take longer than the interval.
     assert run.process.stdout.read(25) == "\n" * 25
     assert not re.search("restarted|ignored", run.log())
+
+
+def test_systemd_notify_is_heard_as_the_main_process() -> None:
+    require(shutil.which("systemd-notify"), "systemd-notify is not installed")
+    # As root, it sends in the name of its parent, which is the agent.
+    Run("--restart never", ["systemd-notify", "WATCHDOG=trigger"]).logged("program reported WATCHDOG=trigger")

@@ -2,12 +2,14 @@
 
 import os
 import signal
+import socket
+import time
 from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM
 
 import pytest
 from harness import servers
-from harness.basics import read, wait_for
+from harness.basics import PATIENCE, cleanup, read, wait_for
 from harness.network import ask, free_port
 from harness.packages import unpacked
 from harness.paths import HERE, STATIC_SERVER
@@ -103,3 +105,32 @@ def test_program_that_forks_into_the_background_stays_supervised() -> None:
     wait_for("an answer", lambda: ask(port, servers.HTTP, b"HTTP/1.1 200"))
     run.end_by(SIGTERM)
     assert not ask(port, servers.HTTP)
+
+
+def test_nginx_with_daemon_on_is_followed_in_every_instance() -> None:
+    port = free_port()
+    run = Run(f"--check-http http://127.0.0.1:{port}/", [*servers.nginx(unpacked, os.getcwd(), port), "-g", "daemon on;"])
+    master = int(wait_for("the pid file", lambda: read("pid")))
+    run.shown(pid=master, state="running", instance=1)
+
+    os.kill(master, SIGTERM)
+    run.logged("exited 0", "restarted as instance 2")
+    master = int(wait_for("the next pid file", lambda: read("pid")))
+    run.shown(pid=master, state="running", instance=2)
+
+
+def test_sshd_with_an_open_session_is_restarted_after_it_exits_with_0() -> None:
+    run = Daemon(Server("sshd", servers.sshd, b"", b"SSH-2.0"), "")
+    listener = run.program()
+
+    # sshd serves each connection in a process that has executed sshd again, in a session of its own.
+    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", run.port), PATIENCE))
+    assert client.recv(7) == b"SSH-2.0"
+    assert any(os.getsid(pid) == pid for pid in descendants(listener))
+
+    # Within its first 10 s, a program may still daemonize.
+    time.sleep(10)
+    os.kill(listener, SIGTERM)
+    run.recovers(2)
+    run.logged("exited 0")
+    assert "is the main process" not in run.log()

@@ -12,12 +12,12 @@ mod notifications;
 pub mod start;
 
 use std::os::fd::AsFd;
-use std::time::Duration;
 
 use libsam::engine::control_page::InstanceSide;
 use libsam::engine::process::{ProcessHandle, exit_now};
 use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::NOTIFY_RETRY_PAUSE;
 use nix::sys::prctl;
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
@@ -38,11 +38,10 @@ use crate::setup::Setup;
 use crate::state::{Effect, Event, Hold, Rules, State, Time};
 use crate::sys::process;
 
-/// The pause before a message is sent again after the service manager's queue was full.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
 /// What the agent inherits from the guard.
 pub struct Link {
+    /// `None` if the supervisor is in another PID namespace.
+    pub supervisor: Option<Pid>,
     pub guard: Pid,
     pub channel: AgentEnd,
     pub signals: SignalFd,
@@ -199,7 +198,11 @@ impl Agent {
 
     fn next_timer(&self) -> Option<Time> {
         let now = self.clock.now();
-        let mut timers = vec![self.state.next_tick(now), self.stage.due(now)];
+        let mut timers = vec![
+            self.state.next_tick(now),
+            self.stage.due(now),
+            self.main.next_poll(now),
+        ];
 
         if self.wants_checks() {
             timers.push(self.check.as_ref().map(Check::due));
@@ -210,7 +213,7 @@ impl Agent {
         }
         let manager = self.service_manager.as_ref();
         if manager.is_some_and(ServiceManager::has_unsent) {
-            timers.push(Some(now + RETRY_PAUSE));
+            timers.push(Some(now + NOTIFY_RETRY_PAUSE));
         }
         timers.into_iter().flatten().min()
     }

@@ -34,6 +34,21 @@ use crate::sys::{self, process};
 /// be started at once, and needs the program's ports.
 const ORPHAN_GRACE: Duration = Duration::from_millis(500);
 
+/// The time after a stop request in which the agent has to finish starting the program. It may be
+/// waiting for a hung mount that holds the program's file or working directory.
+const START_GRACE: Duration = Duration::from_secs(5);
+
+/// The agent's progress in starting the program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Pending,
+    /// A stop was requested, but the agent cannot act on it until the start is complete.
+    Unwanted {
+        deadline: Instant,
+    },
+    Complete,
+}
+
 struct Guard {
     setup: &'static Setup,
     session: &'static Session,
@@ -41,6 +56,9 @@ struct Guard {
     signals: SignalFd,
     channel: GuardEnd,
     agent: Pid,
+    /// The signals that stop the program for good.
+    end_signals: Vec<Signal>,
+    start: Start,
     /// The time at which the program is killed, once the supervisor is gone.
     kill_deadline: Option<Instant>,
     report: ExitReport,
@@ -128,6 +146,7 @@ impl Guard {
             setup.log().warn(problem);
         }
 
+        let supervisor = (getppid() == setup.supervisor).then_some(setup.supervisor);
         let guard = getpid();
         let agent = match sys::fork().map_err(|error| StartError::cannot("fork", error))? {
             ForkResult::Parent { child } => child,
@@ -135,6 +154,7 @@ impl Guard {
                 drop(channel);
                 // The agent can use the same signalfd, which yields the signals of its reader.
                 let link = agent::Link {
+                    supervisor,
                     guard,
                     channel: agent_end,
                     signals,
@@ -154,6 +174,8 @@ impl Guard {
             signals,
             channel,
             agent,
+            end_signals: rules.end_signals.clone(),
+            start: Start::Pending,
             kill_deadline: None,
             report: ExitReport::NONE,
         })
@@ -168,34 +190,50 @@ impl Guard {
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
             }
-            if self.is_kill_due() {
-                self.finish(ExitStatus::Killed {
-                    signal: Signal::KILL,
-                    core: false,
-                });
+            if self.deadline().is_some_and(|at| Instant::now() >= at) {
+                self.give_up();
             }
         }
     }
 
-    fn is_kill_due(&self) -> bool {
-        self.kill_deadline
-            .is_some_and(|deadline| Instant::now() >= deadline)
+    /// Returns the time at which the guard stops waiting for the agent.
+    fn deadline(&self) -> Option<Instant> {
+        match self.start {
+            Start::Unwanted { deadline } => self.kill_deadline.or(Some(deadline)),
+            Start::Pending | Start::Complete => self.kill_deadline,
+        }
     }
 
-    /// Waits for a signal, a request, the death of the supervisor, or the deadline after that.
+    /// Kills the agent and the program, and exits.
+    fn give_up(&mut self) -> ! {
+        if self.start != Start::Complete {
+            self.setup.log().warn(
+                "giving up on the start of the program: its file or its working directory may be \
+                 on a file system that does not answer",
+            );
+        }
+        self.finish(ExitStatus::Killed {
+            signal: Signal::KILL,
+            core: false,
+        })
+    }
+
+    /// Waits for a signal, a request, the death of the supervisor, or the deadline.
     fn wait(&mut self) {
         let mut fds = vec![self.signals.as_fd(), self.channel.as_fd()];
-        if let Some(deadline) = self.kill_deadline {
-            let timeout = deadline.saturating_duration_since(Instant::now());
-            process::wait_for_input(fds, Some(timeout));
+        let deadline = self.deadline();
+        let timeout = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        if self.kill_deadline.is_some() {
+            process::wait_for_input(fds, timeout);
             return;
         }
 
         let supervisor = self.setup.supervisor_pidfd.as_ref();
         fds.extend(supervisor.map(AsFd::as_fd));
-        process::wait_for_input(fds, None);
+        process::wait_for_input(fds, timeout);
 
-        if supervisor.is_some_and(process::has_exited) {
+        // Without a pidfd, it is the parent-death signal that wakes the guard.
+        if supervisor.is_some_and(process::has_exited) || self.page.supervisor_is_gone() {
             self.supervisor_died();
         }
     }
@@ -211,7 +249,7 @@ impl Guard {
 
     /// Passes the supervisor's signals on to the agent. They are dropped if the channel is full,
     /// because the agent has hung in that case, and the supervisor will kill it for its silence.
-    fn forward_signals(&self) {
+    fn forward_signals(&mut self) {
         while let Ok(Some(info)) = self.signals.read_signal() {
             let Some(signal) = Signal::from_number(info.ssi_signo as i32) else {
                 continue;
@@ -224,11 +262,21 @@ impl Guard {
                 self.channel.try_send(Notice::Warning);
             } else {
                 self.channel.try_send(Notice::Signal(signal));
+                self.limit_start(signal);
             }
         }
 
         if let Some(signal) = self.page.take_delivered() {
             self.channel.try_send(Notice::Delivered(signal));
+            self.limit_start(signal);
+        }
+    }
+
+    /// Sets a deadline for a start that is still under way, if `signal` is a stop request.
+    fn limit_start(&mut self, signal: Signal) {
+        if self.start == Start::Pending && self.end_signals.contains(&signal) {
+            let deadline = Instant::now() + START_GRACE;
+            self.start = Start::Unwanted { deadline };
         }
     }
 
@@ -268,6 +316,7 @@ impl Guard {
             }
             Request::Postpone => self.page.postpone_kill(time::now()),
             Request::SetProgram(pid) => {
+                self.start = Start::Complete;
                 self.page.set_program(pid);
                 self.wake_supervisor();
             }
@@ -305,7 +354,9 @@ impl Guard {
         self.page.report_exit(self.report);
 
         self.setup.terminal.return_foreground();
-        self.setup.remove_files_if_orphaned();
+        if self.page.supervisor_is_gone() {
+            self.setup.remove_files();
+        }
         process::exit_as(status)
     }
 }

@@ -9,7 +9,9 @@
 //! - `signals` and `quit`: which signals are forwarded, and which of them stop the program for good
 //! - `deadlines`: timers, and killing a program that misses a deadline
 //! - `exit`: whether an exit is final
+//! - `daemon`: whether the program continues in another process after an exit
 
+mod daemon;
 mod deadlines;
 mod exit;
 mod health;
@@ -28,6 +30,7 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
 
+pub use self::daemon::may_be_daemon;
 use self::health::Health;
 use self::quit::{Probe, Quit};
 pub use self::rules::Rules;

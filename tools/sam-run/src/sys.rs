@@ -5,6 +5,7 @@
 
 pub mod datagram;
 pub mod process;
+pub mod procfs;
 pub mod slot;
 
 use std::ffi::{CString, OsStr};

@@ -5,22 +5,20 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
+use libsam::engine::time;
+use libsam::engine::wrapper::SETSID_TIMEOUT;
 use nix::unistd::Pid;
 
 use super::Agent;
 use super::leftovers::{self, Leftovers};
-use super::main_process::{self, MainProcess};
+use super::main_process::{MainProcess, possible_daemons};
 use crate::channel::protocol::Request;
 use crate::check::Check;
 use crate::cli::exit_code;
 use crate::state::{Event, Time};
-use crate::sys::process;
+use crate::sys::{process, procfs};
 
-/// The longest wait for a leftover process to turn into a daemon. daemon(3) needs about 100 µs
-/// from the exit of the parent to setsid(2).
-const DAEMONIZE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often the agent looks for that daemon.
+/// How often the agent looks for a leftover process that has turned into a daemon.
 const DAEMONIZE_POLL: Duration = Duration::from_millis(5);
 
 /// The time in which a server finds out that its address is in use. Some retry for seconds.
@@ -40,7 +38,7 @@ pub enum Stage {
     /// The main process has exited with 0, and may continue in another process of this name.
     Daemonizing {
         name: String,
-        until: Time,
+        exited_at: Time,
     },
     /// The program has exited, and the processes that it left behind are being terminated.
     CleaningUp(Leftovers),
@@ -52,7 +50,7 @@ impl Stage {
         match self {
             Stage::Running => None,
             Stage::Daemonizing { .. } => Some(now + DAEMONIZE_POLL),
-            Stage::CleaningUp(leftovers) => Some(leftovers.due()),
+            Stage::CleaningUp(leftovers) => Some(leftovers.due(now)),
         }
     }
 }
@@ -65,19 +63,18 @@ impl Agent {
             self.read_notifications();
         }
 
-        // The kernel forgets the name of a process when it is reaped.
         let has_exited = self.main.has_unhandled_exit();
-        let name = if has_exited {
-            process::name_of(self.main.pid())
-        } else {
-            None
-        };
+        // The kernel forgets the name of a process when it is reaped.
+        let name = procfs::name_of(self.main.pid());
 
         let mut main_status = None;
-        while let Some((pid, _, change)) = next_change() {
+        while let Some((pid, uid, change)) = next_change() {
             let is_main = pid == self.main.pid() && self.main.status.is_none();
             match change {
-                ChildChange::Exited(status) if is_main => main_status = Some(status),
+                ChildChange::Exited(status) if is_main => {
+                    main_status = Some(status);
+                    self.main.last_uid = Some(uid);
+                }
                 ChildChange::Exited(status) => self.other_child_exited(pid, status),
                 ChildChange::Stopped(signal) if is_main => self.main_stopped(signal),
                 ChildChange::Stopped(_) => {}
@@ -112,12 +109,11 @@ impl Agent {
     fn main_exited(&mut self, status: ExitStatus, name: Option<String>) {
         self.main.status = Some(status);
 
-        let may_be_daemon =
-            status == ExitStatus::Exited(0) && !self.state.is_expected_to_exit() && has_children();
+        let exited_at = self.clock.now();
+        let may_be_daemon = self.state.may_have_daemonized(exited_at, status) && has_children();
         match name {
-            Some(name) if may_be_daemon && !main_process::children_named(&name).is_empty() => {
-                let until = self.clock.now() + DAEMONIZE_TIMEOUT;
-                self.stage = Stage::Daemonizing { name, until };
+            Some(name) if may_be_daemon && !possible_daemons(&name, exited_at).is_empty() => {
+                self.stage = Stage::Daemonizing { name, exited_at };
             }
             _ => self.clean_up(status),
         }
@@ -128,16 +124,14 @@ impl Agent {
         if pid == self.main.pid() || matches!(self.stage, Stage::CleaningUp(_)) {
             return;
         }
-        let handle = match process::open_descendant(pid) {
-            Ok(handle) => handle,
-            Err(reason) => {
-                self.log
-                    .warn(format_args!("ignored MAINPID={pid}: {reason}"));
-                return;
-            }
+        let Some(main) = MainProcess::open_descendant(pid) else {
+            self.log.warn(format_args!(
+                "ignored MAINPID={pid}: it is not part of the program, or /proc cannot be read"
+            ));
+            return;
         };
 
-        self.main = MainProcess::new(handle);
+        self.main = main;
         self.stage = Stage::Running;
         self.link.channel.send(Request::SetProgram(pid.as_raw()));
         self.log.warn(format_args!(
@@ -159,9 +153,9 @@ impl Agent {
 
         match &mut self.stage {
             Stage::Running => {}
-            Stage::Daemonizing { name, until } => {
-                let mut candidates = main_process::children_named(name).into_iter();
-                if now >= *until || !has_children() {
+            Stage::Daemonizing { name, exited_at } => {
+                let mut candidates = possible_daemons(name, *exited_at).into_iter();
+                if now >= *exited_at + SETSID_TIMEOUT || !has_children() {
                     self.clean_up(status);
                     return;
                 }
@@ -173,13 +167,15 @@ impl Agent {
                 if !has_children() {
                     process::exit_as(status);
                 }
-                if leftovers.is_kill_due(now) {
-                    leftovers.log_survivors(&mut self.log);
+                // A stop request or EXTEND_TIMEOUT_USEC may have moved the deadline.
+                leftovers.kill_deadline = self.state.cleanup_deadline().unwrap_or(now);
+                if now >= leftovers.kill_deadline {
+                    leftovers.log_survivors(self.state.is_stop_requested(), &mut self.log);
                     // The guard would kill them too, but it may be killed itself before then.
                     leftovers::kill(self.link.guard);
                     process::exit_as(status);
                 }
-                leftovers.terminate_filters_if_due(now, &mut self.log);
+                leftovers.advance(now, &mut self.log);
             }
         }
     }
@@ -222,12 +218,17 @@ impl Agent {
     pub(super) fn exit_without_guard(&self) -> ! {
         process::kill_descendants();
 
-        if let Some(supervisor) = &self.setup.supervisor_pidfd {
-            // A supervisor that was killed together with the guard may not have exited yet. A
-            // live supervisor cuts the wait short by killing the agent.
-            process::wait_for_input([supervisor.as_fd()], Some(SUPERVISOR_EXIT_TIMEOUT));
+        // A supervisor that was killed together with the guard may not have exited yet. A live
+        // supervisor cuts the wait short by killing the agent.
+        if let Some(pidfd) = &self.setup.supervisor_pidfd {
+            process::wait_for_input([pidfd.as_fd()], Some(SUPERVISOR_EXIT_TIMEOUT));
+            self.setup.remove_files_if_orphaned();
+        } else if let Some(supervisor) = self.link.supervisor {
+            time::poll_until(SUPERVISOR_EXIT_TIMEOUT, || procfs::has_exited(supervisor));
+            if procfs::has_exited(supervisor) {
+                self.setup.remove_files();
+            }
         }
-        self.setup.remove_files_if_orphaned();
         exit_now(exit_code::FAILED)
     }
 }

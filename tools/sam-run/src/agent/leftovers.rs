@@ -2,35 +2,50 @@
 //!
 //! One of them may be the real server, started by a shell or by `npm start`, with data to save.
 //! Another may be a filter such as tee(1), with the program's last lines still to write. So they
-//! get SIGTERM and a moment before SIGKILL, and a filter gets its SIGTERM only after half that
-//! time, by when it has usually exited by itself.
+//! get SIGTERM and a moment before SIGKILL. A filter gets its SIGTERM only some time after the
+//! other processes have exited, by when it has usually exited by itself.
 
-use std::collections::HashMap;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::{fmt, fs};
+use std::time::Duration;
+use std::{fmt, io};
 
+use libsam::engine::orphans;
+use libsam::engine::process::{ProcessHandle, exists};
+use libsam::engine::procfs::{children, shows_our_pids};
 use libsam::engine::signal::Signal;
-use libsam::engine::{orphans, procfs};
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, getpgrp, getpid};
 
 use crate::log::Log;
 use crate::state::Time;
 use crate::sys::process;
+use crate::sys::procfs::{self, Status, descendants};
 
 /// The most processes that a log line names.
 const MAX_NAMED: usize = 5;
 
+/// The longest time that a filter gets to exit by itself, and again to act on SIGTERM. It gets less
+/// if that is more than half of the time until the kill.
+const MAX_FILTER_GRACE: Duration = Duration::from_millis(2500);
+
+/// How often the agent looks at the leftovers. Only its own children announce their exit.
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+
 const DAEMON_HINT: &str = ". A program that continues in another process has to name it by \
                            MAINPID=, or to stay in the foreground";
+
+const STOP_TIMEOUT_HINT: &str = ". Use --stop-timeout to allow more time";
 
 /// The termination of the leftovers, from the first SIGTERM until SIGKILL.
 #[derive(Debug)]
 pub struct Leftovers {
-    /// The time at which filters get SIGTERM. `None` once they have.
-    filter_deadline: Option<Time>,
-    kill_deadline: Time,
+    pub kill_deadline: Time,
+    began: Time,
+    /// The last time at which a process that has got SIGTERM was still running, and may have been
+    /// writing to a filter. `None` once the filters have got SIGTERM too.
+    last_writer: Option<Time>,
     terminated: Vec<Pid>,
+    /// `true` if /proc hides one of the leftovers, whose children are then unknown.
+    has_hidden: bool,
     /// The process of an aborted check, which cleans up after itself.
     check: Option<Pid>,
 }
@@ -45,19 +60,20 @@ impl Leftovers {
         may_be_daemon: bool,
         log: &mut Log,
     ) -> Leftovers {
-        // Filters get SIGTERM halfway to the kill.
         let mut leftovers = Leftovers {
-            filter_deadline: Some(now + kill_deadline.saturating_sub(now) / 2),
             kill_deadline,
+            began: now,
+            last_writer: Some(now),
             terminated: Vec::new(),
+            has_hidden: false,
             check,
         };
 
-        if procfs::shows_our_pids() {
-            let mut non_filters = descendants(check);
-            non_filters.retain(|&pid| !is_filter(pid));
+        if shows_our_pids() {
+            let all = descendants(check);
+            leftovers.has_hidden = all.iter().any(|&pid| is_hidden(pid));
             let hint = if may_be_daemon { DAEMON_HINT } else { "" };
-            leftovers.send_sigterm(non_filters, hint, log);
+            leftovers.send_sigterm(&all, |pid| !is_filter(pid), hint, log);
         } else {
             // Without /proc, only the program's process group can be reached. The agent is a member
             // of that group, but has blocked both signals.
@@ -67,60 +83,101 @@ impl Leftovers {
         leftovers
     }
 
-    /// Returns the time of the next step: terminating the filters, or killing everything.
-    pub fn due(&self) -> Time {
-        self.filter_deadline.unwrap_or(self.kill_deadline)
+    /// Returns the time at which to call [`Self::advance`], or to kill the leftovers.
+    pub fn due(&self, now: Time) -> Time {
+        self.kill_deadline.min(now + POLL_PERIOD)
     }
 
-    /// Returns `true` once it is time for [`kill`].
-    pub fn is_kill_due(&self, now: Time) -> bool {
-        now >= self.kill_deadline
+    /// Sends SIGTERM to the processes whose turn has come.
+    pub fn advance(&mut self, now: Time, log: &mut Log) {
+        // The children of a hidden process turn up when it exits and the agent inherits them.
+        if self.has_hidden {
+            let mut orphans = children();
+            orphans.retain(|&pid| Some(pid) != self.check && !procfs::has_exited(pid));
+            self.send_sigterm(&orphans, is_hidden, "", log);
+        }
+
+        let Some(last_writer) = &mut self.last_writer else {
+            return;
+        };
+        if self.terminated.iter().any(|&pid| exists(pid)) {
+            *last_writer = now;
+        }
+        if now >= filter_deadline(self.began, *last_writer, self.kill_deadline) {
+            self.last_writer = None;
+            self.send_sigterm(&descendants(self.check), is_filter, "", log);
+        }
     }
 
     /// Logs the processes that [`kill`] is about to kill.
-    pub fn log_survivors(&self, log: &mut Log) {
-        let survivors = descendants(self.check);
-        if !survivors.is_empty() {
+    pub fn log_survivors(&self, is_stop_requested: bool, log: &mut Log) {
+        let survivors: Vec<_> = descendants(self.check)
+            .into_iter()
+            .map(Named::new)
+            .collect();
+        if survivors.is_empty() {
+            return;
+        }
+
+        let hint = if is_stop_requested {
+            STOP_TIMEOUT_HINT
+        } else {
+            ""
+        };
+        log.warn(format_args!(
+            "killing what the program left behind, which has not exited in time: {}{hint}",
+            ProcessList(&survivors)
+        ));
+    }
+
+    /// Sends SIGTERM to each process of `family` that `is_due` and has not had that signal yet, and
+    /// SIGCONT in case it is stopped. `hint` is appended to the log line.
+    fn send_sigterm(&mut self, family: &[Pid], is_due: fn(Pid) -> bool, hint: &str, log: &mut Log) {
+        // Look at all processes before the first one exits and takes others with it.
+        let due = family.iter().copied();
+        let due = due.filter(|&pid| !self.terminated.contains(&pid) && is_due(pid));
+        let due: Vec<_> = due.map(Named::new).collect();
+
+        let mut signalled = Vec::new();
+        for named in due {
+            let process = ProcessHandle::open(named.pid);
+            if is_reused(named.pid, family) {
+                continue;
+            }
+
+            self.terminated.push(named.pid);
+            let result = process.send(Signal::TERM);
+            if result.is_ok() {
+                let _ = process.send(Signal::CONT);
+                signalled.push(named);
+            }
+        }
+
+        if !signalled.is_empty() {
             log.warn(format_args!(
-                "killing what the program left behind, which has not exited in time: {}",
-                ProcessList(&survivors)
+                "sent SIGTERM to what the program left behind: {}{hint}",
+                ProcessList(&signalled)
             ));
         }
     }
+}
 
-    /// Sends SIGTERM to the filters once their deadline has passed. Later calls do nothing.
-    pub fn terminate_filters_if_due(&mut self, now: Time, log: &mut Log) {
-        let is_due = self.filter_deadline.is_some_and(|deadline| now >= deadline);
-        if !is_due {
-            return;
-        }
-        self.filter_deadline = None;
+/// Returns the time at which filters get SIGTERM. A server that loses its filter dies of SIGPIPE,
+/// so that is as late as possible while any other process is still running.
+fn filter_deadline(began: Time, last_writer: Time, kill_deadline: Time) -> Time {
+    let grace = MAX_FILTER_GRACE.min(kill_deadline.saturating_sub(began) / 2);
+    (last_writer + grace).min(kill_deadline - grace)
+}
 
-        let mut filters = descendants(self.check);
-        filters.retain(|&pid| is_filter(pid) && !self.terminated.contains(&pid));
-        self.send_sigterm(filters, "", log);
-    }
+/// Returns `true` if `pid`, which was found as a member of `family`, belongs to an unrelated
+/// process by now.
+fn is_reused(pid: Pid, family: &[Pid]) -> bool {
+    let parent = Status::of(pid).and_then(|status| status.parent());
+    parent.is_some_and(|parent| parent != getpid() && !family.contains(&parent))
+}
 
-    /// Sends SIGTERM to `pids`, and SIGCONT in case they are stopped. `hint` is appended to the
-    /// log line.
-    fn send_sigterm(&mut self, pids: Vec<Pid>, hint: &str, log: &mut Log) {
-        if pids.is_empty() {
-            return;
-        }
-        let names = ProcessList(&pids).to_string();
-
-        for &pid in &pids {
-            // The process may have been reaped since the scan, and its pid reused.
-            if let Ok(process) = process::open_descendant(pid) {
-                let _ = process.send(Signal::TERM);
-                let _ = process.send(Signal::CONT);
-            }
-        }
-        self.terminated.extend(pids);
-        log.warn(format_args!(
-            "sent SIGTERM to what the program left behind: {names}{hint}"
-        ));
-    }
+fn is_hidden(pid: Pid) -> bool {
+    Status::of(pid).is_none() && exists(pid)
 }
 
 /// Kills all descendants of the agent, whose parent is `guard`.
@@ -138,68 +195,77 @@ pub fn kill(guard: Pid) {
     orphans::kill_all_children(&mut Vec::new());
 }
 
-/// Returns the living descendants of this process, parents first. Leaves out `except` and its
-/// descendants.
-fn descendants(except: Option<Pid>) -> Vec<Pid> {
-    let mut children: HashMap<Pid, Vec<Pid>> = HashMap::new();
-    for pid in all_processes() {
-        if let Some(parent) = procfs::parent_of(pid) {
-            children.entry(parent).or_default().push(pid);
-        }
-    }
-
-    let mut found = Vec::new();
-    let mut unvisited = vec![getpid()];
-    while let Some(parent) = unvisited.pop() {
-        for child in children.remove(&parent).unwrap_or_default() {
-            if Some(child) != except {
-                unvisited.push(child);
-                found.push(child);
-            }
-        }
-    }
-    found.retain(|&pid| !is_zombie(pid));
-    found
-}
-
-fn all_processes() -> impl Iterator<Item = Pid> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .map(Pid::from_raw)
-}
-
-/// Returns `true` if the whole process has exited. The state in /proc is only that of the main
-/// thread, which may have exited before the others.
-fn is_zombie(pid: Pid) -> bool {
-    let status = procfs::read(pid, "status");
-    procfs::values_of(&status, "State").any(|state| state.starts_with('Z'))
-        && procfs::values_of(&status, "Threads").any(|count| count == "1")
-}
-
 /// Returns `true` if the standard input of the process is a pipe other than sam-run's own.
+///
+/// If that cannot be known, a process counts as a filter unless it handles SIGTERM. The signal
+/// would just kill such a process, so sending it later loses nothing.
 fn is_filter(pid: Pid) -> bool {
-    let Ok(input) = fs::metadata(format!("/proc/{pid}/fd/0")) else {
-        return false;
+    let is_pipe = match procfs::input_of(pid) {
+        Ok(input) if procfs::input_of(getpid()).is_ok_and(|own| own == input) => Some(false),
+        Ok(input) => is_pipe(&input.to_string_lossy()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Some(false),
+        Err(_) => None,
     };
-    let is_inherited = fs::metadata("/proc/self/fd/0")
-        .is_ok_and(|own| (own.dev(), own.ino()) == (input.dev(), input.ino()));
-    input.file_type().is_fifo() && !is_inherited
+    is_pipe.unwrap_or_else(|| Status::of(pid).is_some_and(|status| !status.handles(Signal::TERM)))
+}
+
+/// Returns whether a descriptor is a pipe, given its `link` in /proc/PID/fd. Returns `None` for a
+/// path that may be that of a FIFO, which only its file system could tell.
+fn is_pipe(link: &str) -> Option<bool> {
+    if link.starts_with('/') && link != "/dev/null" {
+        return None;
+    }
+    Some(link.starts_with("pipe:"))
+}
+
+/// A process for the log.
+struct Named {
+    pid: Pid,
+    name: String,
+}
+
+impl Named {
+    fn new(pid: Pid) -> Named {
+        let name = procfs::name_of(pid).unwrap_or_else(|| "?".to_owned());
+        Named { pid, name }
+    }
 }
 
 /// A list of processes for the log, such as `node (pid 12), sleep (pid 14)`.
-struct ProcessList<'a>(&'a [Pid]);
+struct ProcessList<'a>(&'a [Named]);
 
 impl fmt::Display for ProcessList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, &pid) in self.0.iter().take(MAX_NAMED).enumerate() {
+        for (index, Named { pid, name }) in self.0.iter().take(MAX_NAMED).enumerate() {
             let separator = if index == 0 { "" } else { ", " };
-            let name = process::name_of(pid).unwrap_or_else(|| "?".to_owned());
             write!(f, "{separator}{name} (pid {pid})")?;
         }
         if self.0.len() > MAX_NAMED {
             write!(f, " and {} more", self.0.len() - MAX_NAMED)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_is_spared_while_a_writer_runs_but_gets_sigterm_before_the_kill() {
+        let ms = Duration::from_millis;
+        for (last_writer_ms, kill_ms, expected_ms) in [
+            // With the default times, filters get SIGTERM halfway.
+            (0, 1000, 500),
+            (400, 1000, 500),
+            (2000, 5000, 2500),
+            // With a long --stop-timeout, they neither wait for half of it nor cut it short.
+            (0, 60_000, 2500),
+            (40_000, 60_000, 42_500),
+            (57_000, 60_000, 57_500),
+        ] {
+            let deadline = filter_deadline(Time::ZERO, ms(last_writer_ms), ms(kill_ms));
+            assert_eq!(deadline, ms(expected_ms), "{last_writer_ms}, {kill_ms}");
+        }
     }
 }

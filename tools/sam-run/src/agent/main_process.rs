@@ -6,20 +6,26 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use libsam::engine::process::{ExitStatus, ProcessHandle, is_alive};
-use libsam::engine::procfs;
+use libsam::engine::procfs::{children, inspect};
 use libsam::engine::settings::Settings;
 use libsam::engine::signal::Signal;
-use nix::unistd::{Pid, getpid};
+use nix::unistd::{Pid, getpid, getuid};
 
 use crate::cli::options::NotifyAccess;
-use crate::state::Hold;
+use crate::state::{self, Hold, Time};
 use crate::sys::datagram::Sender;
 use crate::sys::process;
+use crate::sys::procfs::{self, Origin, Status};
+
+/// How often the agent looks for an exit that neither a pidfd nor SIGCHLD announces.
+const EXIT_POLL: Duration = Duration::from_millis(100);
 
 pub struct MainProcess {
     handle: ProcessHandle,
     /// `None` until the process has exited.
     pub status: Option<ExitStatus>,
+    /// The real user id of the process, once the agent has reaped it.
+    pub last_uid: Option<u32>,
     /// The time at which the process was first seen to be dying.
     dying_since: Option<Instant>,
 }
@@ -29,8 +35,19 @@ impl MainProcess {
         MainProcess {
             handle,
             status: None,
+            last_uid: None,
             dying_since: None,
         }
+    }
+
+    /// Watches `pid`, provided that it is a living descendant of the agent.
+    pub fn open_descendant(pid: Pid) -> Option<MainProcess> {
+        let main = MainProcess::new(ProcessHandle::open(pid));
+
+        // Check for an exit last. If the process is still alive then, its pid cannot have been
+        // reused while /proc was being read.
+        let is_usable = procfs::is_descendant(pid) && !main.has_unhandled_exit();
+        is_usable.then_some(main)
     }
 
     pub fn pid(&self) -> Pid {
@@ -48,8 +65,21 @@ impl MainProcess {
 
     /// Returns `true` if the process has exited and the agent has not handled that yet.
     pub fn has_unhandled_exit(&self) -> bool {
-        self.pidfd()
-            .is_some_and(|pidfd| process::wait_for_input([pidfd], Some(Duration::ZERO)))
+        if self.status.is_some() {
+            return false;
+        }
+        match &self.handle.pidfd {
+            Some(pidfd) => process::has_exited(pidfd),
+            None => procfs::has_exited(self.pid()),
+        }
+    }
+
+    /// Returns the time at which to call [`Self::has_unhandled_exit`], if nothing would wake the
+    /// agent when the process exits.
+    pub fn next_poll(&self, now: Time) -> Option<Time> {
+        let is_unwatched =
+            self.status.is_none() && self.handle.pidfd.is_none() && !process::is_child(self.pid());
+        is_unwatched.then_some(now + EXIT_POLL)
     }
 
     pub fn send(&self, signal: Signal) {
@@ -65,7 +95,7 @@ impl MainProcess {
             return None;
         }
 
-        let inspection = procfs::inspect(self.pid());
+        let inspection = inspect(self.pid());
         if settings.debug_hold && inspection.traced {
             return Some(Hold::Debugger);
         }
@@ -98,17 +128,19 @@ impl MainProcess {
     ) -> Result<(), &'static str> {
         let pid = Pid::from_raw(sender.pid);
         let accepts_all = access == NotifyAccess::All;
-        if pid == self.pid() || (accepts_all && is_secret) {
+        // systemd-notify(1) sends in the name of its parent if it has the privilege to do so.
+        let is_main_or_agent = pid == self.pid() || pid == getpid();
+        if is_main_or_agent || (accepts_all && is_secret) {
             return Ok(());
         }
 
-        let is_descendant = process::descends_from(pid, getpid());
+        let is_descendant = procfs::is_descendant(pid);
         let may_belong_to_program = is_descendant || process::is_gone(pid);
         if !may_belong_to_program {
             return Err("the sender is not part of the supervised program");
         }
 
-        let is_same_user = process::real_uid(self.pid()) == Some(sender.uid);
+        let is_same_user = self.real_uid() == sender.uid;
         if is_same_user || (accepts_all && is_descendant) {
             return Ok(());
         }
@@ -117,11 +149,25 @@ impl MainProcess {
              accepts such messages",
         )
     }
+
+    /// Returns the real user id of the process. If /proc hides that, returns the id of sam-run,
+    /// whose user could just as well signal the supervisor.
+    fn real_uid(&self) -> u32 {
+        let uid = match self.status {
+            Some(_) => self.last_uid,
+            None => Status::of(self.pid()).and_then(|status| status.real_uid()),
+        };
+        uid.unwrap_or_else(|| getuid().as_raw())
+    }
 }
 
-/// Returns the living children of the agent that have this name.
-pub fn children_named(name: &str) -> Vec<Pid> {
-    let mut children = procfs::children();
-    children.retain(|&pid| is_alive(pid) && process::name_of(pid).as_deref() == Some(name));
-    children
+/// Returns the children of the agent that may be the daemon of a main process called `name`, which
+/// has exited at `exited_at`.
+pub fn possible_daemons(name: &str, exited_at: Time) -> Vec<Pid> {
+    let is_candidate = |&pid: &Pid| {
+        let is_namesake = is_alive(pid) && procfs::name_of(pid).as_deref() == Some(name);
+        // A process whose origin is unknown is in the middle of execve(2).
+        is_namesake && Origin::of(pid).is_none_or(|origin| state::may_be_daemon(origin, exited_at))
+    };
+    children().into_iter().filter(is_candidate).collect()
 }

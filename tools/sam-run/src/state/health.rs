@@ -21,6 +21,8 @@ pub(super) const NO_WATCHDOG: &str = "program has never sent WATCHDOG=1, which -
 pub(super) struct Health {
     /// The time of the last heartbeat or, before the first one, the time when startup completed.
     pub last_heartbeat: Time,
+    /// The time of the first heartbeat or READY=1.
+    pub healthy_since: Option<Time>,
     /// The time of the last WATCHDOG=1, or the time since which one has been expected.
     pub last_watchdog: Time,
     /// The time until which EXTEND_TIMEOUT_USEC has postponed the next heartbeat.
@@ -79,6 +81,7 @@ impl State {
         }
 
         self.health.last_heartbeat = now;
+        self.health.healthy_since.get_or_insert(now);
         self.health.has_sent_heartbeat = true;
         self.health.has_watchdog_since_heartbeat = false;
         self.health.has_check_since_heartbeat = false;

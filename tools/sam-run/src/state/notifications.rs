@@ -35,6 +35,7 @@ impl State {
     /// Handles READY=1.
     fn on_ready(&mut self, now: Time) {
         self.health.has_sent_ready = true;
+        self.health.healthy_since.get_or_insert(now);
         self.end_extension(now);
 
         // A container's entrypoint may start and stop a temporary server before the real one.

@@ -3,6 +3,7 @@
 //! Most modules test single decisions with their exact times, and are named after the file that
 //! makes those decisions. `search` tries every sequence of events up to a given length.
 
+mod daemon;
 mod deadlines;
 mod exit;
 mod fixtures;

@@ -1,26 +1,20 @@
-//! Waiting for processes, and inspecting them.
+//! Waiting for processes, and what the kernel tells about them without /proc.
 
-use std::iter;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use libsam::engine::process::{
-    ChildChange, ExitStatus, ProcessHandle, die_of, exists, exit_now, has_children, next_change,
-    pidfd,
+    ChildChange, ExitStatus, die_of, exists, exit_now, has_children, next_change,
 };
-use libsam::engine::{orphans, procfs, time};
+use libsam::engine::wrapper::KILL_TIMEOUT;
+use libsam::engine::{orphans, time};
+use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::SigSet;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::time::TimeSpec;
+use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid, getsid, setpgid};
-
-/// The number of ancestors after which [`descends_from`] gives up.
-const MAX_DEPTH: usize = 64;
-
-/// The longest wait for processes that were killed. One that takes longer is in uninterruptible
-/// sleep, for example on a disk that does not answer.
-const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns `true` if the process that `pidfd` refers to has exited.
 pub fn has_exited(pidfd: &OwnedFd) -> bool {
@@ -56,48 +50,16 @@ pub fn join_group(group: Pid) -> nix::Result<()> {
     setpgid(getpid(), group)
 }
 
-/// Opens a pidfd for `pid`, provided that it is a descendant of this process.
-///
-/// # Errors
-/// The reason why the process cannot be watched.
-pub fn open_descendant(pid: Pid) -> Result<ProcessHandle, String> {
-    let pidfd = pidfd(pid).map_err(|error| format!("it cannot be watched: {error}"))?;
-
-    // Check the pidfd last. If the process is still alive then, its pid cannot have been reused
-    // while /proc was being read.
-    if !descends_from(pid, getpid()) || has_exited(&pidfd) {
-        return Err("it is not part of the program, or /proc cannot be read".to_owned());
-    }
-    Ok(ProcessHandle {
-        pid,
-        pidfd: Some(pidfd),
-    })
-}
-
-/// Returns `true` if `process` descends from `ancestor`. For the agent, that includes the orphans
-/// of the program, because it is their subreaper.
-pub fn descends_from(process: Pid, ancestor: Pid) -> bool {
-    let ancestors = iter::successors(procfs::parent_of(process), |&pid| procfs::parent_of(pid));
-    ancestors.take(MAX_DEPTH).any(|pid| pid == ancestor)
+/// Returns `true` if `pid` is a child of this process that has not been reaped.
+pub fn is_child(pid: Pid) -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    pid.as_raw() > 0 && waitid(Id::Pid(pid), flags) != Err(Errno::ECHILD)
 }
 
 /// Returns `true` if the process has exited and been reaped.
 pub fn is_gone(pid: Pid) -> bool {
     // Pid 0 stands for a process outside this PID namespace, which may well be alive.
     pid.as_raw() > 0 && !exists(pid)
-}
-
-/// Returns the real user id of a process, which is what the kernel reports for a sender.
-pub fn real_uid(pid: Pid) -> Option<u32> {
-    let status = procfs::read(pid, "status");
-    let uids = procfs::values_of(&status, "Uid").next()?;
-    uids.split_whitespace().next()?.parse().ok()
-}
-
-/// Returns the name of a process, which may be a zombie.
-pub fn name_of(pid: Pid) -> Option<String> {
-    let name = procfs::read(pid, "comm");
-    name.strip_suffix('\n').map(str::to_owned)
 }
 
 /// Returns `true` if the process is in a different session from the caller, as after daemon(3).

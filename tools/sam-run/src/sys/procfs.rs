@@ -1,0 +1,186 @@
+//! What /proc shows about the processes of the program.
+//!
+//! Nothing here may wait for a file system that the program uses, because that may have stopped
+//! answering. So links are read but never followed, and `status` is preferred to `stat`, which
+//! blocks while its process is stuck in execve(2).
+
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io, iter};
+
+use libsam::engine::process::is_alive;
+use libsam::engine::procfs::{read, stat_field, values_of};
+use libsam::engine::signal::Signal;
+use nix::time::{ClockId, clock_gettime};
+use nix::unistd::{Pid, SysconfVar, getpid, sysconf};
+
+use super::process;
+
+/// The number of ancestors after which [`is_descendant`] gives up.
+const MAX_DEPTH: usize = 64;
+
+/// The contents of /proc/PID/status.
+pub struct Status(String);
+
+impl Status {
+    /// Returns `None` if the process is gone, or if /proc hides it (`hidepid` in proc(5)).
+    pub fn of(pid: Pid) -> Option<Status> {
+        let text = read(pid, "status");
+        (!text.is_empty()).then_some(Status(text))
+    }
+
+    fn value(&self, name: &str) -> Option<&str> {
+        values_of(&self.0, name).next()
+    }
+
+    /// Returns `None` if the process has no parent in this PID namespace.
+    pub fn parent(&self) -> Option<Pid> {
+        let parent = self.value("PPid")?.parse().ok()?;
+        (parent != 0).then_some(Pid::from_raw(parent))
+    }
+
+    /// Returns the real user id, which is what the kernel reports for the sender of a message.
+    pub fn real_uid(&self) -> Option<u32> {
+        self.value("Uid")?.split_whitespace().next()?.parse().ok()
+    }
+
+    /// Returns `true` if the process has a handler for `signal`, or blocks it as for sigwait(3).
+    pub fn handles(&self, signal: Signal) -> bool {
+        let bit = 1 << (signal.number() - 1);
+        let masks = ["SigCgt", "SigBlk"].into_iter();
+        masks
+            .filter_map(|name| u128::from_str_radix(self.value(name)?, 16).ok())
+            .any(|mask| mask & bit != 0)
+    }
+
+    /// Returns `true` if the whole process has exited. The state is only that of the main thread,
+    /// which may have exited before the others.
+    fn is_zombie(&self) -> bool {
+        let state = self.value("State").unwrap_or_default();
+        state.starts_with('Z') && self.value("Threads") == Some("1")
+    }
+
+    /// Returns `true` if execve(2) has not mapped the new program yet. It holds a lock that other
+    /// files in /proc/PID need, and may be stuck closing a file on a hung mount.
+    fn is_mid_exec(&self) -> bool {
+        self.value("VmExe") == Some("0 kB")
+    }
+}
+
+/// Returns the name of a process, which may be a zombie.
+pub fn name_of(pid: Pid) -> Option<String> {
+    let name = read(pid, "comm");
+    name.strip_suffix('\n').map(str::to_owned)
+}
+
+/// Returns `true` if the process is gone or a zombie. Use a pidfd instead if there is one, because
+/// the pid may have been reused.
+pub fn has_exited(pid: Pid) -> bool {
+    if process::is_child(pid) {
+        return !is_alive(pid);
+    }
+    process::is_gone(pid) || Status::of(pid).is_some_and(|status| status.is_zombie())
+}
+
+/// Returns what the standard input of a process refers to, such as `/dev/null` or `pipe:[4711]`.
+///
+/// # Errors
+/// `NotFound` if standard input is closed, and `PermissionDenied` without the right to trace the
+/// process, which even root lacks in most containers if the process runs as another user.
+pub fn input_of(pid: Pid) -> io::Result<PathBuf> {
+    if Status::of(pid).is_some_and(|status| status.is_mid_exec()) {
+        return Err(io::ErrorKind::WouldBlock.into());
+    }
+    fs::read_link(format!("/proc/{pid}/fd/0"))
+}
+
+/// How and when a process came about.
+#[derive(Debug, Clone, Copy)]
+pub struct Origin {
+    /// `true` if the process has called execve(2) since it was forked.
+    pub has_execed: bool,
+    pub age: Duration,
+}
+
+impl Origin {
+    pub fn of(pid: Pid) -> Option<Origin> {
+        // The numbers of the fields in proc_pid_stat(5), and the kernel's PF_FORKNOEXEC.
+        const FLAGS: usize = 9;
+        const START_TIME: usize = 22;
+        const FORKED_WITHOUT_EXEC: u64 = 0x40;
+
+        if Status::of(pid)?.is_mid_exec() {
+            return None;
+        }
+        let stat = read(pid, "stat");
+
+        let ticks_per_second = sysconf(SysconfVar::CLK_TCK).ok()??;
+        let start_ms =
+            stat_field(&stat, START_TIME)? * 1000 / u64::try_from(ticks_per_second).ok()?;
+        let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
+        Some(Origin {
+            has_execed: stat_field(&stat, FLAGS)? & FORKED_WITHOUT_EXEC == 0,
+            age: uptime.saturating_sub(Duration::from_millis(start_ms)),
+        })
+    }
+}
+
+/// Returns `true` if `pid` is known to descend from this process. For the agent, that includes the
+/// orphans of the program, because it is their subreaper.
+pub fn is_descendant(pid: Pid) -> bool {
+    let lineage = iter::successors(Some(pid), |&pid| Status::of(pid)?.parent());
+    lineage.take(MAX_DEPTH).any(process::is_child)
+}
+
+/// Returns the living descendants of this process, parents first. Leaves out `except` and its
+/// descendants.
+///
+/// A process that /proc hides is found only if its parent is this process or a visible one.
+pub fn descendants(except: Option<Pid>) -> Vec<Pid> {
+    // Without CONFIG_PROC_CHILDREN, the only way to find a child is to ask it for its parent.
+    let mut visible_children: HashMap<Pid, Vec<Pid>> = HashMap::new();
+    for pid in numbers_in("/proc") {
+        if let Some(parent) = Status::of(pid).and_then(|status| status.parent()) {
+            visible_children.entry(parent).or_default().push(pid);
+        }
+    }
+
+    let mut found = Vec::new();
+    let mut seen = HashSet::new();
+    let mut unvisited = vec![getpid()];
+    while let Some(parent) = unvisited.pop() {
+        let mut children = listed_children(parent);
+        children.extend(visible_children.remove(&parent).unwrap_or_default());
+
+        for child in children {
+            let is_new = seen.insert(child);
+            if is_new && Some(child) != except {
+                unvisited.push(child);
+                found.push(child);
+            }
+        }
+    }
+    found.retain(|&pid| !has_exited(pid));
+    found
+}
+
+/// Returns the children that /proc lists for the threads of `parent`, including hidden ones.
+fn listed_children(parent: Pid) -> Vec<Pid> {
+    let mut children = Vec::new();
+    for thread in numbers_in(&format!("/proc/{parent}/task")) {
+        let list = read(parent, &format!("task/{thread}/children"));
+        let pids = list.split(' ').filter_map(|pid| pid.parse().ok());
+        children.extend(pids.map(Pid::from_raw));
+    }
+    children
+}
+
+/// Returns the ids of the processes or threads in a directory of /proc.
+fn numbers_in(directory: &str) -> Vec<Pid> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .map(Pid::from_raw)
+        .collect()
+}
