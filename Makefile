@@ -10,6 +10,8 @@ mandir      = $(datadir)/man
 bash_dir    = $(datadir)/bash-completion/completions
 zsh_dir     = $(datadir)/zsh/site-functions
 fish_dir    = $(datadir)/fish/vendor_completions.d
+# Pacemaker looks for resource agents only in /usr/lib/ocf/resource.d, unless it was built otherwise.
+ocf_dir     = $(prefix)/lib/ocf/resource.d
 DESTDIR     =
 INSTALL     = install
 CARGO       = cargo
@@ -127,8 +129,8 @@ $(stamp): $(sources)
 install-strip: install
 install: $(stamp)
 install install-static uninstall:
-	@$(foreach name,prefix exec_prefix bindir libdir includedir datadir mandir bash_dir zsh_dir fish_dir DESTDIR INSTALL COROTYPES \
-	    STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') scripts/build/install $@
+	@$(foreach name,prefix exec_prefix bindir libdir includedir datadir mandir bash_dir zsh_dir fish_dir ocf_dir DESTDIR INSTALL \
+	    COROTYPES STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') scripts/build/install $@
 
 # Regenerates include/corosync from src/capi.rs.
 header:
@@ -143,8 +145,8 @@ completions:
 # Installs into the target directory, for the tests.
 stage: all
 	$(MAKE) install prefix='$(stage)' exec_prefix='$(stage)' bindir='$(stage)/bin' libdir='$(stage)/lib' \
-	    includedir='$(stage)/include' datadir='$(stage)/share' mandir='$(stage)/share/man' DESTDIR= COROTYPES=yes \
-	    STRIP=no LDCONFIG=no FORCE=1 >/dev/null
+	    includedir='$(stage)/include' datadir='$(stage)/share' mandir='$(stage)/share/man' \
+	    ocf_dir='$(stage)/lib/ocf/resource.d' DESTDIR= COROTYPES=yes STRIP=no LDCONFIG=no FORCE=1 >/dev/null
 
 # Crashes and hangs a small supervised daemon. The library is built without optimisation, which is four times faster.
 demo:

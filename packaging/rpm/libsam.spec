@@ -117,11 +117,15 @@ Provides:       bundled(crate(zmij)) = 1.0.23
 # Loaded at run time by sam-run with --quorum or --cmap.
 Recommends:     libcmap.so.4%{?elf}
 Recommends:     libquorum.so.5%{?elf}
+# The resource agent needs resource-agents. Pacemaker depends on it, and nothing else runs the agent.
+Suggests:       resource-agents
+Enhances:       pacemaker
 
 %description    -n sam-tools
 sam-run, which supervises programs that do not use libsam; sam-status, which
-lists what libsam supervises on this machine; their completions; and the page
-about the environment variables of programs that use libsam.
+lists what libsam supervises on this machine; their completions; the Pacemaker
+resource agent ocf:libsam:supervised; and the page about the environment
+variables of programs that use libsam.
 
 %if %{with static_tools}
 %package        -n sam-run-static
@@ -229,7 +233,11 @@ grep -x 'instance 2 is done' target/daemon.log
 %license LICENSE LICENSE.dependencies
 %{_bindir}/sam-run
 %{_bindir}/sam-status
+%dir %{_prefix}/lib/ocf
+%dir %{_prefix}/lib/ocf/resource.d
+%{_prefix}/lib/ocf/resource.d/libsam
 %{_mandir}/man1/sam-run.1*
+%{_mandir}/man7/ocf_libsam_supervised.7*
 %{_mandir}/man7/sam_environment.7*
 %{_mandir}/man8/sam-status.8*
 %{_datadir}/bash-completion/completions/sam-*

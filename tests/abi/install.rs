@@ -178,7 +178,7 @@ fn find(directory: &Path, expression: &str) -> String {
 fn installed_files_are_readable_by_every_user_under_umask_077() {
     // These are find(1) expressions. Programs, the shared library and directories must have mode
     // 755, and all other files 644.
-    let is_program = "( -path */bin/* -o -name libsam.so.4.4.0 )";
+    let is_program = "( -path */bin/* -o -name supervised -o -name libsam.so.4.4.0 )";
     let is_correct_file = format!("-type f ( {is_program} -perm 755 -o ! {is_program} -perm 644 )");
     let is_correct = format!("( -type l -o -type d -perm 755 -o {is_correct_file} )");
 
@@ -311,6 +311,19 @@ fn make_uninstall_removes_its_empty_directories_but_no_other_file() {
     assert!(root.join("opt").exists());
 }
 
+fn resource_agent_can_be_installed_outside_the_prefix_and_knows_the_tools() {
+    let scratch = Scratch::new("agent");
+    let variables = "prefix=/opt/a&b|c ocf_dir=/usr/lib/ocf/resource.d";
+
+    let agents = install(&scratch, variables).join("usr/lib/ocf/resource.d");
+    let agent = read(agents.join("libsam/supervised"));
+    assert_contains(&agent, &["\nbindir='/opt/a&b|c/bin'\n"]);
+
+    // The directory of all agents belongs to Pacemaker.
+    output(make(&scratch, &format!("uninstall {variables}")));
+    assert_eq!(agents.read_dir().unwrap().count(), 0);
+}
+
 fn default_prefix_has_completions_where_zsh_and_fish_look() {
     let scratch = Scratch::new("completions");
     // A completion of the same name as ours is already installed.
@@ -439,6 +452,7 @@ crate::common::runner::tests![
     addr2line_finds_source_of_stripped_library_in_debug_file,
     make_install_says_how_programs_find_library_unless_loader_does,
     make_uninstall_removes_its_empty_directories_but_no_other_file,
+    resource_agent_can_be_installed_outside_the_prefix_and_knows_the_tools,
     default_prefix_has_completions_where_zsh_and_fish_look,
     make_uninstall_removes_zsh_completions_from_their_earlier_directory,
     files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced,

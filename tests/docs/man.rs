@@ -56,6 +56,7 @@ const FUNCTIONS: [Function; 12] = [
 const SAM_RUN: &str = "man1/sam-run.1";
 const ENVIRONMENT: &str = "man7/sam_environment.7";
 const SAM_STATUS: &str = "man8/sam-status.8";
+const RESOURCE_AGENT: &str = "man7/ocf_libsam_supervised.7";
 
 fn library_page(name: &str) -> String {
     format!("man3/{name}.3")
@@ -71,7 +72,7 @@ fn library_pages() -> BTreeSet<String> {
 /// Returns all pages except the alias sam_overview(8).
 fn all_pages() -> BTreeSet<String> {
     let mut pages = library_pages();
-    pages.extend([SAM_RUN, ENVIRONMENT, SAM_STATUS].map(str::to_owned));
+    pages.extend([SAM_RUN, ENVIRONMENT, SAM_STATUS, RESOURCE_AGENT].map(str::to_owned));
     pages
 }
 
