@@ -67,7 +67,8 @@ building = all library static-library static demo test-packages explore models m
     check-fresh check-builds check-old-glibc check-musl check-release
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
-    check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean
+    check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean \
+    try-pacemaker-packages check-pacemaker compare-pacemaker
 
 # Use $(CC) as cargo's linker for the target, unless the user has already set one.
 ifneq ($(TARGET),)
@@ -317,6 +318,18 @@ check-systemd: stage
 check-programs: try-test-packages stage static
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-programs.log \
 	    'pytest tests/servers$(if $(TEST), -k "$(TEST)")'
+
+try-pacemaker-packages: try-test-packages
+	@scripts/ci/unpack-pacemaker $(target)/pacemaker || echo 'Continuing without those packages.'
+
+# Tests the resource agent, on its own and in a cluster of three nodes. Needs root. TEST=word selects tests by name.
+check-pacemaker: try-pacemaker-packages stage
+	SAM_TESTS=pacemaker SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-pacemaker.log \
+	    '$(CARGO) test --workspace --test system -- $(or $(TEST),pacemaker)'
+
+# Compares the resource agent with ocf:heartbeat:anything. Needs root, and takes about 8 minutes.
+compare-pacemaker: try-pacemaker-packages stage
+	SAM_TESTS=pacemaker_benchmark SAM_TESTS_REQUIRE=all SAM_PREFIX='$(stage)' $(CARGO) test --quiet --workspace --test system
 
 clean:
 	$(CARGO) clean

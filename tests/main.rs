@@ -7,6 +7,7 @@ mod abi;
 mod cluster;
 mod docs;
 mod namespaces;
+mod pacemaker;
 mod reporting;
 mod robustness;
 mod sam_status;
@@ -29,6 +30,11 @@ fn main() -> ExitCode {
     modules.extend(docs::modules());
     modules.extend(robustness::modules());
     modules.extend(selftest::modules());
+
+    // These have make targets of their own, and run only if SAM_TESTS is set.
+    if env::var_os("SAM_TESTS").is_some() {
+        modules.extend([pacemaker::tests(), pacemaker::benchmark::tests()]);
+    }
 
     if common::prefix().join("lib/libsam.so.4").exists() {
         return common::runner::run_modules(modules);

@@ -29,6 +29,8 @@ jobs:
             command: make check-programs
           - name: systemd
             command: make check-systemd
+          - name: Pacemaker
+            command: make check-pacemaker
           - name: Upgrade
             command: make check-upgrade
           - name: i386

@@ -32,7 +32,7 @@ pub struct Node {
 impl Node {
     /// Starts a node that is alone in its cluster, and waits until it is quorate.
     pub fn alone() -> Node {
-        let mut node = Node::configure(&["127.0.0.1"]);
+        let mut node = Node::configure(&["127.0.0.1"], TOKEN_MS);
         node.start();
         node
     }
@@ -45,9 +45,10 @@ impl Node {
     }
 
     /// Creates a node for a cluster with these addresses, but does not start corosync.
-    fn configure(addresses: &[&str]) -> Node {
+    fn configure(addresses: &[&str], token_ms: u64) -> Node {
         let namespace = Namespace::new();
-        fs::write(namespace.outside_path(CONFIG_PATH), config(addresses)).unwrap();
+        let config = config(addresses, token_ms);
+        fs::write(namespace.outside_path(CONFIG_PATH), config).unwrap();
         Node {
             daemon: None,
             namespace,
@@ -188,7 +189,7 @@ impl Drop for Node {
 }
 
 /// Returns the corosync.conf(5) of a cluster whose nodes have these addresses.
-fn config(addresses: &[&str]) -> String {
+fn config(addresses: &[&str], token_ms: u64) -> String {
     let votes = addresses.len();
     let mut nodes = String::new();
     for (id, address) in (1..).zip(addresses) {
@@ -210,7 +211,7 @@ fn config(addresses: &[&str]) -> String {
             transport: knet
             crypto_cipher: none
             crypto_hash: none
-            token: {TOKEN_MS}
+            token: {token_ms}
             token_coefficient: 0
         }}
         nodelist {{
@@ -247,13 +248,18 @@ impl Cluster {
 
     /// Starts three nodes, and waits until they form one quorate partition.
     pub fn of_three() -> Cluster {
+        Cluster::with_token_timeout(TOKEN_MS)
+    }
+
+    /// Like [`Self::of_three`], with another timeout than [`TOKEN_MS`].
+    pub fn with_token_timeout(token_ms: u64) -> Cluster {
         let bridge = Namespace::new();
         bridge.run("ip link add bridge type bridge forward_delay 0 stp_state 0");
         bridge.run("ip link set bridge up");
 
         let mut nodes = Vec::new();
         for (index, address) in Self::ADDRESSES.iter().enumerate() {
-            let mut node = Node::configure(&Self::ADDRESSES);
+            let mut node = Node::configure(&Self::ADDRESSES, token_ms);
             connect(&bridge, index, &node.namespace, address);
             node.spawn();
             nodes.push(node);

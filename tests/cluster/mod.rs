@@ -3,10 +3,10 @@
 //! Creating the namespaces requires root. Without it, the tests are skipped.
 
 // Support code
-mod corosync;
-mod namespace;
+pub mod corosync;
+pub mod namespace;
 pub mod program;
-mod timing;
+pub mod timing;
 
 mod cmap;
 mod connecting;

@@ -1,4 +1,4 @@
-//! An isolated machine with its own processes, network, /run, /dev/shm and /var/lib.
+//! An isolated machine with its own processes, network, host name, /run, /dev/shm and /var/lib.
 //!
 //! All its processes are killed when the value is dropped, or when the test process dies for any
 //! reason: its init process reads from a pipe that the test holds, and when init exits, the kernel
@@ -20,6 +20,7 @@ const INIT_SCRIPT: &str = "
     mount -t tmpfs tmpfs /var/lib &&
     mkdir /run/corosync /var/lib/corosync &&
     ip link set lo up &&
+    cd / &&
     echo ready
     while read -r _; do :; done";
 
@@ -37,7 +38,7 @@ impl Namespace {
 
         let mut command = Command::new("unshare");
         command
-            .args(["--mount", "--net", "--pid", "--fork", "--"])
+            .args(["--mount", "--net", "--pid", "--uts", "--fork", "--"])
             .args(["bash", "-c", INIT_SCRIPT])
             .stdin(Stdio::piped());
         let unshare = Running::start_with_one_pipe(command);
@@ -51,8 +52,10 @@ impl Namespace {
 
     /// Returns a command that runs a program in the namespace.
     pub fn command(&self, words: &[&str]) -> Command {
-        let mut command = command_of(&["nsenter", "--mount", "--net", "--pid", "--root"]);
+        let mut command = command_of(&["nsenter", "--mount", "--net", "--pid", "--uts"]);
         with_corosync(&mut command)
+            // In a chroot, the working directory would otherwise be outside the root directory.
+            .args(["--root", "--wd"])
             .args(["--target", &self.init_pid.to_string(), "--"])
             .args(words);
         command

@@ -1,0 +1,43 @@
+//! The resource agent ocf:libsam:supervised, on its own and under a real Pacemaker.
+//!
+//! These tests need root and take two minutes, so only `make check-pacemaker` runs them.
+
+// Support code
+mod cluster;
+mod machine;
+mod resource;
+mod service;
+
+pub mod benchmark;
+mod failover;
+mod monitor;
+mod parameters;
+mod start;
+mod stop;
+
+crate::common::runner::tests![
+    threads: Some(3), // one for the cluster, and two for all other tests
+    failover::documented_resources_recover_locally_and_then_move,
+    monitor::monitor_succeeds_during_a_restart,
+    monitor::monitor_fails_while_the_supervisor_is_stopped,
+    monitor::monitor_fails_while_the_supervisor_is_frozen,
+    monitor::monitor_fails_if_only_a_nested_supervisor_remains,
+    monitor::monitor_follows_a_program_that_has_upgraded_itself,
+    monitor::monitor_that_cannot_tell_does_not_say_not_running,
+    monitor::monitor_gives_the_exit_status_after_the_restart_limit,
+    parameters::ocf_tester_passes,
+    parameters::command_gets_its_user_directory_environment_and_log,
+    parameters::invalid_parameters_fail_the_start_but_not_the_probe_or_the_stop,
+    start::start_returns_once_the_program_works,
+    start::start_fails_at_once_if_the_program_exits,
+    start::start_fails_and_cleans_up_if_the_program_is_not_supervised,
+    start::start_replaces_leftovers_but_not_a_working_service,
+    start::start_mounts_the_cgroup_hierarchy_if_necessary,
+    start::only_the_start_fails_on_a_host_without_cgroups,
+    stop::stop_lets_the_program_shut_down_in_order,
+    stop::stop_kills_what_remains_after_the_supervisor_was_killed,
+    stop::stop_kills_a_forking_service_with_and_without_cgroup_kill,
+    stop::stop_terminates_a_descendant_in_another_cgroup,
+    stop::stop_thaws_a_service_under_the_freezer_of_cgroup_v1,
+    stop::stop_spares_other_resources_and_a_process_with_the_remembered_pid,
+];

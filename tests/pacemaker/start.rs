@@ -1,0 +1,133 @@
+//! The start action.
+
+use std::time::Instant;
+
+use nix::sys::signal::Signal::SIGKILL;
+
+use super::resource::*;
+use crate::common::host::{Ability, require};
+use crate::common::shell::assert_contains;
+
+pub fn start_returns_once_the_program_works() {
+    let machine = Machine::new();
+    let commands = [
+        "steps 'initialize 0; register; sleep 1500; say ready; start; sleep'",
+        "steps 'initialize 0; register; sleep 1500; say ready; start; stop; sleep'",
+        // The command exits before there is a supervisor.
+        "(sleep 1.5; echo ready; steps 'initialize 0; register; start; sleep') &",
+        "sam-run --check 'grep -x ready /run/service.log' -- \
+         sh -c 'sleep 1.5; echo ready; exec sleep 1000'",
+    ];
+
+    for command in commands {
+        let resource = machine.start(command);
+
+        assert!(
+            machine.log().lines().any(|line| line == "ready"),
+            "{command}"
+        );
+        resource.expect("monitor", SUCCESS);
+        resource.expect_complete_stop();
+        machine.shell(&format!("rm {LOG_FILE}"));
+    }
+}
+
+pub fn start_fails_at_once_if_the_program_exits() {
+    let machine = Machine::new();
+    let cases = [
+        ("true", ERR_GENERIC, "exited with status 0"),
+        ("sleep 1000 & exit 3", ERR_GENERIC, "exited with status 3"),
+        ("/no/such/file", ERR_INSTALLED, "not found"),
+        ("sam-run -- /no/such/file", ERR_INSTALLED, "not found"),
+        (
+            "steps 'initialize 0; register; exit 4'",
+            ERR_GENERIC,
+            "exited with status 4",
+        ),
+        (
+            "sam-run --restart-delay 1h --check false -- sh -c 'exit 5'",
+            ERR_GENERIC,
+            "exited with status 5",
+        ),
+        (
+            "sam-run --restart-delay 1h --check false -- sh -c 'kill -KILL $$'",
+            ERR_GENERIC,
+            "terminated by SIGKILL",
+        ),
+    ];
+
+    for (command, code, reason) in cases {
+        let began = Instant::now();
+        machine
+            .resource("web", command)
+            .expect_reason("start", code, reason);
+
+        assert!(began.elapsed() < LONG_TIMEOUT / 2, "{command}");
+        machine.assert_no_process();
+    }
+}
+
+pub fn start_fails_and_cleans_up_if_the_program_is_not_supervised() {
+    require(&[Ability::CorosyncLibsam]);
+    let machine = Machine::new();
+    let with_corosyncs_libsam = format!("/usr/libexec/{WITH_LIBRARY}");
+    let cases = [
+        ("trap '' TERM; sleep 1000", "is not supervised"),
+        (&with_corosyncs_libsam, "corosync's libsam"),
+        ("steps 'initialize 0; register; sleep'", "\"registered\""),
+    ];
+
+    for (command, reason) in cases {
+        let resource = machine.resource("web", command).with_short_timeout();
+
+        resource.expect_reason("start", ERR_GENERIC, reason);
+        machine.assert_no_process();
+    }
+}
+
+pub fn start_replaces_leftovers_but_not_a_working_service() {
+    let machine = Machine::new();
+    let resource = machine.start(&format!("sleep 2000 & {WITH_LIBRARY}"));
+    let first_supervisor = machine.supervisor("web");
+    let first_helper = machine.shell("pgrep -x sleep");
+
+    resource.expect("start", SUCCESS);
+    assert_eq!(machine.supervisor("web"), first_supervisor);
+
+    machine.namespace.signal(first_supervisor, SIGKILL);
+    resource.expect("start", SUCCESS);
+    assert_ne!(machine.supervisor("web"), first_supervisor);
+    let helpers = machine.shell("pgrep -x sleep");
+    assert!(
+        helpers != first_helper && !helpers.contains('\n'),
+        "{helpers}"
+    );
+}
+
+pub fn start_mounts_the_cgroup_hierarchy_if_necessary() {
+    let machine = Machine::new();
+    machine.shell("mount -t tmpfs tmpfs /sys/fs/cgroup");
+    let mut resource = machine.resource("web", WITH_SAM_RUN);
+    // A mount in the initial cgroup namespace would change the options of the host's mount.
+    resource.wrapper = &["unshare", "--cgroup"];
+
+    resource.expect("start", SUCCESS);
+    assert_contains(&machine.shell("ls /run/ocf-libsam-cgroup"), &[".web"]);
+    resource.expect("monitor", SUCCESS);
+    resource.expect_complete_stop();
+}
+
+pub fn only_the_start_fails_on_a_host_without_cgroups() {
+    let machine = Machine::new();
+    let running = machine.start(WITH_SAM_RUN);
+    machine.shell("mount -t tmpfs tmpfs /sys/fs/cgroup; touch /run/ocf-libsam-cgroup");
+
+    let other = machine.resource("other", WITH_SAM_RUN);
+    other.expect("monitor", NOT_RUNNING);
+    other.expect_reason("start", ERR_INSTALLED, "cgroup v2");
+    other.expect("stop", SUCCESS);
+
+    // A service that the agent cannot reach is neither missing nor stopped.
+    running.expect_reason("monitor", ERR_GENERIC, "cgroup v2");
+    running.expect_reason("stop", ERR_GENERIC, "cgroup v2");
+}
