@@ -100,8 +100,14 @@ pub fn highest() -> i32 {
         return own;
     }
 
-    let threads = proc::threads_of(Pid::this());
-    threads.into_iter().map(of).fold(own, i32::max)
+    // In the /proc of an outer PID namespace, the ids name unrelated threads. That check is slow,
+    // so make it only if it matters.
+    let highest = proc::threads().into_iter().map(of).fold(own, i32::max);
+    if highest > own && proc::shows_our_pids() {
+        highest
+    } else {
+        own
+    }
 }
 
 /// Returns `true` if the calling thread runs under `SCHED_DEADLINE`.
