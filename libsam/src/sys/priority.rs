@@ -134,8 +134,8 @@ pub fn has_rttime_limit() -> bool {
     limit.rlim_cur != libc::RLIM_INFINITY
 }
 
-/// Saves the calling thread's scheduling attributes for [`restore`]. If `is_inherited` is set, a new
-/// instance does not restore them automatically.
+/// Saves the calling thread's scheduling attributes for [`restore`]. If `is_inherited` is set, a
+/// new instance does not restore them automatically.
 pub fn remember(is_inherited: bool) {
     SAVED_POLICY.store(policy_of(THIS_THREAD), Relaxed);
     SAVED_PRIORITY.store(of(THIS_THREAD), Relaxed);
@@ -184,8 +184,8 @@ pub fn restore() {
     }
 }
 
-/// Restores what the return to the saved policy does not. The kernel itself restores or keeps the I/O
-/// priority, the utilisation clamps and the time slice.
+/// Restores what the return to the saved policy does not. The kernel itself restores or keeps the
+/// I/O priority, the utilisation clamps and the time slice.
 fn undo_side_effects() {
     // Since Linux 6.11, a real-time thread has no timer slack, and its children inherit that for
     // good.

@@ -290,8 +290,8 @@ fn children_of_thread(thread: Pid) -> Vec<Pid> {
     heap::gather(pids.map(Pid::from_raw))
 }
 
-/// Returns `true` if `thread`, one of [`threads`], has not begun to exit. /proc still lists a thread
-/// for a moment after pthread_join(3) has returned.
+/// Returns `true` if `thread`, one of [`threads`], has not begun to exit. /proc still lists a
+/// thread for a moment after pthread_join(3) has returned.
 pub fn is_running_thread(thread: Pid) -> bool {
     let stat = read_text(&format!("/proc/self/task/{thread}/stat"));
     stat_field(&stat, STAT_FLAGS).is_some_and(|flags| flags & EXITING == 0)
