@@ -100,6 +100,47 @@ static void wait_for_child(void)
 	wait(NULL);
 }
 
+/* Forks a child that is killed together with the calling thread. Returns true in the child. */
+static int in_new_child(const char *name)
+{
+	if (fork() != 0)
+		return 0;
+	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	prctl(PR_SET_NAME, name);
+	return 1;
+}
+
+static void *start_grandchild(void *name)
+{
+	prctl(PR_SET_NAME, name);
+	if (in_new_child("shell")) {
+		if (in_new_child("writer"))
+			fill_pipe();
+	}
+	wait(NULL);
+	return NULL;
+}
+
+/* The process that blocks is a grandchild, and descends from a thread other than the main thread. */
+static void wait_for_grandchild(void)
+{
+	pthread_t thread;
+
+	if (pthread_create(&thread, NULL, start_grandchild, "spawner") != 0)
+		exit(2);
+	pause();
+}
+
+/* Has more processes and more threads than a snapshot can hold. */
+static void crowd(void)
+{
+	for (int i = 0; i < 100; i++) {
+		if (in_new_child("process"))
+			pause();
+	}
+	deadlock(100, "thread");
+}
+
 /* Does not hang, but works for a fifth of the interval between its heartbeats. A freeze holds up that work. */
 static void stay_healthy(int interval_ms)
 {
@@ -136,6 +177,10 @@ int main(int argc, char **argv)
 		poll(NULL, 0, -1);
 	else if (strcmp(how, "child") == 0)
 		wait_for_child();
+	else if (strcmp(how, "grandchild") == 0)
+		wait_for_grandchild();
+	else if (strcmp(how, "crowd") == 0)
+		crowd();
 	else if (strcmp(how, "stop") == 0)
 		raise(SIGSTOP);
 	else if (strcmp(how, "healthy") == 0 && argc > 2)

@@ -36,8 +36,7 @@ def require_system_calls_in_proc() -> None:
     ("spin", "main thread running"),
     ("pipe", "main thread blocked in write on fd 20 (pipe)"),
     ("socket", "main thread blocked in read on fd 20 (socket)"),
-    ("poll", "main thread idle in poll"),
-    ("child", "main thread waiting for a child process"),
+    ("poll", "main thread waiting in poll"),
     ("stop", "main thread stopped by a signal"),
 ])
 def test_log_says_what_the_threads_were_doing(hang, how: str, expected: str) -> None:
@@ -45,6 +44,40 @@ def test_log_says_what_the_threads_were_doing(hang, how: str, expected: str) -> 
     run = hang(how)
     run.logged(f" was stuck: {expected}\n")
     assert re.search(r"instance (\d+) \(pid \d+\) silent for .*\n(.*never sent.*\n)?.*: instance \1 was stuck: ", run.log())
+
+
+def diagnosed(run: Run, pattern: str) -> re.Match[str]:
+    """Waits for a diagnosis that matches the pattern as a whole."""
+    return wait_for(pattern, lambda: re.search(f"was stuck: {pattern}\n", run.log()))
+
+
+def test_child_process_is_named(hang) -> None:
+    require_system_calls_in_proc()
+    diagnosed(hang("child"), r'main thread waiting for a child process; child process "stuck" \(pid \d+\) sleeping')
+
+
+def test_blocked_descendant_of_any_thread_comes_first(hang) -> None:
+    require_system_calls_in_proc()
+    phrases = [
+        r'child process "writer" \(pid \d+\) blocked in write on fd 20 \(pipe\)',
+        "main thread sleeping",
+        r'child process "shell" \(pid \d+\) waiting for a child process',
+        '"spawner" waiting for a child process',
+    ]
+    diagnosed(hang("grandchild"), "; ".join(phrases))
+
+
+def test_processes_and_threads_share_the_limit(hang) -> None:
+    line = diagnosed(hang("crowd"), r'.*; (\d+) child processes "process" .*; "thread" \((\d+) threads\) .*; '
+                                    r"only (\d+) of 201 threads examined")
+    processes, threads, examined = map(int, line.groups())
+    assert abs(processes - threads) <= 1 and 1 + processes + threads == examined <= 64
+
+
+def test_helpers_and_check_of_sam_run_are_left_out() -> None:
+    run = Run("--check 'sleep 1000' --check-start 1s -i 1s", sh("sleep 1000; exit"))
+    line = diagnosed(run, r'main thread [^;]*; child process "sleep" \(pid \d+\) [^;]*(; the check .*)?')
+    assert "sam-" not in line[0]
 
 
 def test_starvation_is_told_apart_from_a_busy_loop(hang) -> None:
@@ -79,7 +112,7 @@ def test_diagnosis_under_sam_run_has_the_failed_check_and_the_last_status() -> N
     check = "--check 'echo first; echo pool is empty >&2; exit 1' --check-start 2s -i 2s"
     run = Run(check, sh('"$@" STATUS=loading; "$@" "STATUS=waiting for \033the pool"; exec sleep 1000', PYTHON, "-c", NOTIFY))
     expected = '; the check exited 1: "pool is empty"; last status: "waiting for \\u{1b}the pool"'
-    run.logged(f"was stuck: main thread idle in sleep{expected}\n")
+    run.logged(f"was stuck: main thread sleeping{expected}\n")
     wait_for("the status page", lambda: (run.status()["last_diagnosis"] or {"what": ""})["what"].endswith(expected))
 
 

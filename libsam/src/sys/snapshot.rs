@@ -1,311 +1,160 @@
-//! A snapshot of what the threads of another process are doing, read from /proc.
-//!
-//! The supervisor must never wait for a stuck process, so what is read depends on the locks that
-//! each file takes (fs/proc/base.c and array.c of Linux 6.12):
-//!
-//! - `status` and `schedstat` take no lock that a sleeping task holds.
-//! - `syscall`, `wchan` and the links in `fd` wait while the process replaces its image in
-//!   execve(2), so they are read only when `status` shows that it is not doing that.
-//! - `cmdline`, `maps` and `environ` wait for the process's memory, and are never read.
-//!
-//! The program's files are not touched either, because they may be on a mount that hangs.
+//! A snapshot of what the threads of another process and of its descendants are doing.
+
+mod thread;
 
 use std::ffi::CString;
-use std::fs::{self, File};
-use std::io::Read;
 use std::time::Duration;
 
-use super::{clock, proc};
+use self::thread::Reader;
+pub use self::thread::{Call, Thread};
+use super::{clock, heap, proc};
 use crate::signal::Pid;
 use crate::time::MonotonicTime;
 
-/// The maximum number of threads in a snapshot.
+/// The maximum number of threads in a snapshot, over all of its processes.
 const MAX_THREADS: usize = 64;
 
-/// The threads of a process, with the main thread first.
+/// The maximum CPU time for a snapshot.
+const MAX_CPU_TIME: Duration = Duration::from_millis(3);
+
 #[derive(Debug, Clone, Default)]
 pub struct Snapshot {
+    /// The threads that were examined. The first is the main thread of the program.
     pub threads: Vec<Thread>,
-    /// The number of threads in the process, which can exceed `threads.len()`.
+    /// The number of threads that are known to exist, which can exceed `threads.len()`.
     pub total: usize,
 }
 
-#[derive(Debug, Clone, Default)]
-pub struct Thread {
-    pub id: i32,
-    /// The name, which the program has chosen.
-    pub name: String,
-    /// The letter of the state, such as `R` or `S`, see proc_pid_status(5).
-    pub state: char,
-    /// The CPU time so far. Read only for a runnable thread.
-    pub cpu_time: Option<Duration>,
-    /// The number of times that the thread has gone to sleep.
-    pub sleeps: Option<u64>,
-    /// The system call in which the thread sleeps, if it is known.
-    pub call: Option<Call>,
-    /// The kernel function in which the thread sleeps. Read only if `call` is not known.
-    pub wait_channel: Option<String>,
-}
-
-/// A system call in which a thread can sleep.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Call {
-    OnDescriptor {
-        name: &'static str,
-        fd: i32,
-        kind: Option<&'static str>,
-    },
-    Futex,
-    Poll,
-    Sleep,
-    WaitForChild,
-}
-
-/// Returns a snapshot of `process`, which is partial if it is not complete by `deadline`. Returns
-/// `None` if /proc does not show the process.
-pub fn take(process: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
+/// Returns a snapshot of `program` and its descendants, which is partial if it reaches a limit or
+/// `deadline`. Returns `None` if /proc does not show the program.
+pub fn take(program: Pid, deadline: MonotonicTime) -> Option<Snapshot> {
+    let cpu_limit = clock::thread_cpu_time() + MAX_CPU_TIME;
+    let has_time = || clock::now() < deadline && clock::thread_cpu_time() < cpu_limit;
     if !proc::shows_our_pids() {
         return None;
     }
-    let mut reader = Reader {
-        process,
-        has_exec_update_lock: has_exec_update_lock(),
+
+    let mut walk = Walk {
+        threads: heap::reserve(MAX_THREADS).ok()?,
         total: 0,
+        processes: heap::reserve(MAX_THREADS).ok()?,
+        examined_processes: 0,
+        has_exec_update_lock: thread::has_exec_update_lock(),
     };
+    walk.add_process(program);
+    walk.examine_next_process();
+    if walk.threads.is_empty() {
+        return None;
+    }
 
-    // Reading the main thread also sets `reader.total`.
-    let mut threads = Vec::new();
-    let main = reader.thread(process.as_raw())?;
-    threads
-        .try_reserve_exact(reader.total.clamp(1, MAX_THREADS))
-        .ok()?;
-    threads.push(main);
-
-    if reader.total > 1 {
-        let directory = CString::new(format!("/proc/{process}/task")).ok()?;
-        for id in proc::iter_numeric_entries(&directory).filter(|&id| id != process.as_raw()) {
-            if threads.len() == threads.capacity() || clock::now() >= deadline {
-                break;
-            }
-            threads.extend(reader.thread(id));
+    // Processes and other threads take turns, so that a large number of one kind cannot use up the
+    // limits before any of the other kind is examined.
+    let mut other_threads = OtherThreads::default();
+    while walk.threads.len() < MAX_THREADS && has_time() {
+        let has_found_process = walk.examine_next_process();
+        match other_threads.next(&walk.threads) {
+            Some((process, id)) => walk.examine(process, id),
+            None if has_found_process => {}
+            None => break,
         }
     }
+
     Some(Snapshot {
-        threads,
-        total: reader.total,
+        threads: walk.threads,
+        total: walk.total,
     })
 }
 
-/// Reads the files in /proc/PID/task for one process.
-struct Reader {
-    process: Pid,
-    has_exec_update_lock: bool,
-    /// The number of threads according to the most recently read `status` file.
+/// A breadth-first walk through a tree of processes.
+struct Walk {
+    threads: Vec<Thread>,
     total: usize,
+    /// The processes that have been found so far.
+    processes: Vec<Pid>,
+    /// The number of `processes` whose main thread has been examined.
+    examined_processes: usize,
+    has_exec_update_lock: bool,
 }
 
-impl Reader {
-    /// Reads the state of the thread `id`, and updates `total`. Returns `None` if it has exited.
-    fn thread(&mut self, id: i32) -> Option<Thread> {
-        let status = self.read(id, "status")?;
-        let value = |name| proc::values_of(&status, name).next();
-        self.total = value("Threads")?.parse().ok()?;
+impl Walk {
+    fn add_process(&mut self, process: Pid) {
+        self.total += 1;
+        if self.processes.len() < MAX_THREADS {
+            self.processes.push(process);
+        }
+    }
 
-        let mut thread = Thread {
-            id,
-            name: value("Name")?.to_owned(),
-            state: value("State")?.chars().next()?,
-            sleeps: value("voluntary_ctxt_switches").and_then(|count| count.parse().ok()),
-            ..Thread::default()
+    /// Examines the main thread of the next process. Returns `false` if there is no such process.
+    fn examine_next_process(&mut self) -> bool {
+        let Some(&process) = self.processes.get(self.examined_processes) else {
+            return false;
+        };
+        self.examined_processes += 1;
+        self.examine(process, process.as_raw());
+        true
+    }
+
+    /// Adds the thread `id` to the snapshot, and its children to the processes.
+    fn examine(&mut self, process: Pid, id: i32) {
+        if self.threads.len() == MAX_THREADS {
+            return;
+        }
+
+        let reader = Reader {
+            process,
+            has_exec_update_lock: self.has_exec_update_lock,
+        };
+        let Some(thread) = reader.thread(id) else {
+            // The thread has exited since it was counted.
+            self.total = self.total.saturating_sub(1);
+            return;
         };
 
-        // Reading `syscall` or `wchan` blocks while execve(2) holds its lock. It takes that lock
-        // only after the other threads are gone. From then on, it either sleeps uninterruptibly
-        // (state D), or has an address space without a program (`is_mid_exec`).
-        let is_outside_exec =
-            self.total > 1 || (thread.state == 'S' && !proc::is_mid_exec(&status));
+        if thread.is_main() {
+            self.total += thread.threads_in_process.saturating_sub(1);
+        }
+        self.threads.push(thread);
 
-        match thread.state {
-            // Runnable.
-            'R' => thread.cpu_time = self.cpu_time(id),
-            // Sleeping, interruptibly or not.
-            'S' | 'D' => {
-                if is_outside_exec && self.has_exec_update_lock {
-                    thread.call = self.call(id);
-                }
-                if is_outside_exec && thread.call.is_none() {
-                    thread.wait_channel = self.wait_channel(id);
+        for child in reader.children(id) {
+            self.add_process(child);
+        }
+    }
+}
+
+/// Lists the threads other than the main threads, one process after the other.
+#[derive(Default)]
+struct OtherThreads {
+    /// The number of examined threads that have been searched for a process to list.
+    searched: usize,
+    listing: Option<(Pid, Box<dyn Iterator<Item = i32>>)>,
+}
+
+impl OtherThreads {
+    /// Returns the process and the id of the next thread, among the processes whose main thread is
+    /// in `examined`.
+    fn next(&mut self, examined: &[Thread]) -> Option<(Pid, i32)> {
+        loop {
+            if let Some((process, ids)) = &mut self.listing {
+                if let Some(id) = ids.find(|&id| id != process.as_raw()) {
+                    return Some((*process, id));
                 }
             }
-            _ => {}
+            self.listing = None;
+
+            let thread = examined.get(self.searched)?;
+            self.searched += 1;
+            if thread.is_main() && thread.threads_in_process > 1 {
+                let directory = CString::new(format!("/proc/{}/task", thread.process)).ok()?;
+                let ids = Box::new(proc::iter_numeric_entries(&directory));
+                self.listing = Some((Pid::from_raw(thread.process), ids));
+            }
         }
-        Some(thread)
-    }
-
-    fn read(&self, thread: i32, name: &str) -> Option<String> {
-        let mut file = File::open(format!("/proc/{}/task/{thread}/{name}", self.process)).ok()?;
-        // One read returns the whole file, unless the thread is in hundreds of groups.
-        let mut bytes = vec![0; 4096];
-        let length = file.read(&mut bytes).ok()?;
-        Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
-    }
-
-    fn cpu_time(&self, thread: i32) -> Option<Duration> {
-        let schedstat = self.read(thread, "schedstat")?;
-        let ns = schedstat.split(' ').next()?.parse().ok()?;
-        // A kernel that keeps no such statistics shows zeros.
-        (ns > 0).then(|| Duration::from_nanos(ns))
-    }
-
-    fn wait_channel(&self, thread: i32) -> Option<String> {
-        // If the kernel cannot name the function, the file holds a number, which may be an address.
-        let text = self.read(thread, "wchan")?;
-        text.starts_with(|first: char| !first.is_ascii_digit())
-            .then_some(text)
-    }
-
-    /// Returns the system call in which `thread` sleeps, if it is in one of the tables below.
-    fn call(&self, thread: i32) -> Option<Call> {
-        let (number, first_argument) = parse_syscall(&self.read(thread, "syscall")?)?;
-
-        if let Some(&(_, name)) = DESCRIPTOR_CALLS.iter().find(|(known, _)| *known == number) {
-            let fd = first_argument as i32;
-            return Some(Call::OnDescriptor {
-                name,
-                fd,
-                kind: self.kind_of(thread, fd),
-            });
-        }
-
-        let (_, call) = WAITING_CALLS.iter().find(|(known, _)| *known == number)?;
-        Some(call.clone())
-    }
-
-    /// Returns what kind of file a descriptor refers to, such as "pipe".
-    fn kind_of(&self, thread: i32, fd: i32) -> Option<&'static str> {
-        let target = fs::read_link(format!("/proc/{}/task/{thread}/fd/{fd}", self.process)).ok()?;
-        let target = target.as_os_str().as_encoded_bytes();
-        let (_, kind) = DESCRIPTOR_KINDS
-            .iter()
-            .find(|(prefix, _)| target.starts_with(prefix.as_bytes()))?;
-        Some(kind)
     }
 }
-
-/// Returns `true` on Linux 5.7 and later. On older kernels, reading `syscall` blocks for the whole
-/// of any thread's execve(2), including the path lookup.
-fn has_exec_update_lock() -> bool {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let numbers = release
-        .split(|c: char| !c.is_ascii_digit())
-        .map_while(|number| number.parse::<u32>().ok());
-
-    // Compare the version number by number, as in `6.12.1` >= `5.7`.
-    numbers.ge([5, 7])
-}
-
-/// Returns the number and the first argument from the text of a `syscall` file, see
-/// proc_pid_syscall(5).
-fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
-    // The number is followed by six arguments, the stack pointer and the program counter.
-    let mut fields = text.split_ascii_whitespace();
-    let number = fields.next()?.parse().ok()?;
-    let mut registers =
-        fields.map_while(|field| u64::from_str_radix(field.strip_prefix("0x")?, 16).ok());
-    let first_argument = registers.next()?;
-    let stack_pointer = registers.nth(5)?; // skips the other five arguments
-
-    // A 32-bit program on a 64-bit kernel uses different system call numbers. It can be recognised
-    // by its stack pointer.
-    let is_64_bit = stack_pointer > u32::MAX.into();
-    (is_64_bit == cfg!(target_pointer_width = "64")).then_some((number, first_argument))
-}
-
-/// The kinds of descriptors, by the beginning of their link in /proc. The first match counts.
-const DESCRIPTOR_KINDS: &[(&str, &str)] = &[
-    ("pipe:", "pipe"),
-    ("socket:", "socket"),
-    ("anon_inode:[eventfd]", "eventfd"),
-    ("anon_inode:[signalfd]", "signalfd"),
-    ("anon_inode:[timerfd]", "timerfd"),
-    ("anon_inode:inotify", "inotify"),
-    ("/dev/pts/", "terminal"),
-    ("/dev/tty", "terminal"),
-    ("/dev/shm/", "file"),
-    ("/dev/", "device"),
-    ("/", "file or FIFO"),
-];
-
-// These tables need not be complete, because the wait channel stands in for any other call.
-
-/// The system calls whose first argument is a descriptor.
-const DESCRIPTOR_CALLS: &[(libc::c_long, &str)] = &[
-    (libc::SYS_read, "read"),
-    (libc::SYS_readv, "read"),
-    (libc::SYS_pread64, "read"),
-    (libc::SYS_write, "write"),
-    (libc::SYS_writev, "write"),
-    (libc::SYS_pwrite64, "write"),
-    (libc::SYS_recvfrom, "recv"),
-    (libc::SYS_recvmsg, "recv"),
-    (libc::SYS_sendto, "send"),
-    (libc::SYS_sendmsg, "send"),
-    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
-    (libc::SYS_accept, "accept"),
-    (libc::SYS_accept4, "accept"),
-    (libc::SYS_connect, "connect"),
-    (libc::SYS_fsync, "fsync"),
-    (libc::SYS_fdatasync, "fsync"),
-    (libc::SYS_flock, "flock"),
-    (libc::SYS_fcntl, "fcntl"),
-    (libc::SYS_ioctl, "ioctl"),
-];
-
-const WAITING_CALLS: &[(libc::c_long, Call)] = &[
-    (libc::SYS_futex, Call::Futex),
-    (libc::SYS_ppoll, Call::Poll),
-    (libc::SYS_pselect6, Call::Poll),
-    (libc::SYS_epoll_pwait, Call::Poll),
-    #[cfg(target_arch = "x86_64")]
-    (libc::SYS_poll, Call::Poll),
-    #[cfg(target_arch = "x86_64")]
-    (libc::SYS_epoll_wait, Call::Poll),
-    #[cfg(target_arch = "x86_64")]
-    (libc::SYS_pause, Call::Sleep),
-    (libc::SYS_nanosleep, Call::Sleep),
-    (libc::SYS_clock_nanosleep, Call::Sleep),
-    (libc::SYS_rt_sigsuspend, Call::Sleep),
-    (libc::SYS_rt_sigtimedwait, Call::Sleep),
-    (libc::SYS_wait4, Call::WaitForChild),
-    (libc::SYS_waitid, Call::WaitForChild),
-];
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn system_call_is_parsed_only_for_a_program_of_the_same_word_size() {
-        // System call 4 with the first argument 9, five more arguments, the stack pointer and the
-        // program counter.
-        let parse_with_stack =
-            |stack| parse_syscall(&format!("4 0x9 0x0 0x0 0x0 0x0 0x0 {stack} 0x401000\n"));
-        let (native_stack, foreign_stack) = if cfg!(target_pointer_width = "64") {
-            ("0x7ffc00001000", "0xffd01000")
-        } else {
-            ("0xffd01000", "0x7ffc00001000")
-        };
-
-        assert_eq!(parse_with_stack(native_stack), Some((4, 9)));
-        assert_eq!(parse_with_stack(foreign_stack), None);
-    }
-
-    #[test]
-    fn thread_outside_a_system_call_has_none() {
-        for text in ["running\n", "-1 0x7ffc00001000 0x401000\n", ""] {
-            assert_eq!(parse_syscall(text), None, "{text:?}");
-        }
-    }
 
     #[test]
     fn snapshot_past_its_deadline_has_only_the_main_thread() {

@@ -4,14 +4,12 @@
 
 use std::time::Duration;
 
-use super::text::{self, Baseline};
+use super::activity::Baseline;
+use super::text;
 use crate::signal::Pid;
 use crate::supervisor::machine::PendingWarning;
 use crate::sys::snapshot::{self, Snapshot};
 use crate::time::{self, MonotonicTime};
-
-/// The longest time for one snapshot.
-const MAX_SNAPSHOT_TIME: Duration = Duration::from_millis(3);
 
 /// The longest time between the last snapshot and the warning. It is much longer than a snapshot
 /// takes, so that a supervisor that has to wait for a CPU still finishes in time.
@@ -44,10 +42,10 @@ fn lead(warning: PendingWarning) -> Duration {
     (warning.interval / 8).min(MAX_LEAD)
 }
 
-/// Returns the time at which a snapshot that begins `now` has to stop. The last quarter of the lead
-/// is left for the state machine's inspection, so that the warning is sent on time.
-fn snapshot_deadline(warning: PendingWarning, now: MonotonicTime) -> MonotonicTime {
-    (now + MAX_SNAPSHOT_TIME).min(earlier(warning.due, lead(warning) / 4))
+/// Returns the time at which a snapshot has to stop. The last quarter of the lead is left for the
+/// state machine's inspection, so that the warning is sent on time.
+fn snapshot_deadline(warning: PendingWarning) -> MonotonicTime {
+    earlier(warning.due, lead(warning) / 4)
 }
 
 fn earlier(point: MonotonicTime, by: Duration) -> MonotonicTime {
@@ -70,9 +68,12 @@ struct Observations {
 
 impl Observations {
     fn describe(self) -> String {
-        let Some(last) = self.last else {
+        let Some(mut last) = self.last else {
             return String::new();
         };
+        if let Some(first) = &self.baseline {
+            fill_in(&mut last.snapshot, &first.snapshot);
+        }
 
         let baseline = self.baseline.map(|first| Baseline {
             snapshot: first.snapshot,
@@ -83,6 +84,26 @@ impl Observations {
         let baseline = baseline.filter(|baseline| baseline.age >= MIN_BASELINE_AGE / 2);
         text::describe(&last.snapshot, baseline.as_ref())
     }
+}
+
+/// Adds the threads of the baseline that the last snapshot lacks, if a late supervisor has had to
+/// cut that one short. The baseline shows the same silence.
+fn fill_in(last: &mut Snapshot, baseline: &Snapshot) {
+    let wanted = last.total.min(baseline.threads.len());
+    if last.threads.len() >= wanted {
+        return;
+    }
+
+    for thread in &baseline.threads {
+        let is_missing = last.threads.iter().all(|known| known.id != thread.id);
+        if is_missing && last.threads.len() < baseline.threads.len() {
+            // Compared with itself, a running thread would appear to be starved.
+            let mut thread = thread.clone();
+            thread.cpu_time = None;
+            last.threads.push(thread);
+        }
+    }
+    last.total = last.total.max(baseline.total);
 }
 
 #[derive(Debug, Default)]
@@ -123,7 +144,7 @@ impl HangObserver {
         };
 
         if slot.is_none() {
-            let snapshot = snapshot::take(program, snapshot_deadline(warning, now));
+            let snapshot = snapshot::take(program, snapshot_deadline(warning));
             *slot = snapshot.map(|snapshot| TimedSnapshot { snapshot, at: now });
         }
     }
@@ -150,6 +171,7 @@ impl HangObserver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::snapshot::Thread;
 
     const DUE: MonotonicTime = MonotonicTime::from_ns(1 << 50);
 
@@ -161,29 +183,45 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_stops_before_the_warning_whenever_it_begins() {
+    fn snapshot_stops_before_the_warning() {
         for interval_ms in [1, 10, 50, 200, 1000, 60_000] {
             let warning = warning(interval_ms);
 
-            for early_us in (0..25_000).step_by(50) {
-                let start = earlier(DUE, Duration::from_micros(early_us));
-                let deadline = snapshot_deadline(warning, start);
-
-                assert!(deadline < DUE, "{warning:?}, {early_us} us");
-                assert!(deadline <= start + MAX_SNAPSHOT_TIME);
-            }
+            assert!(last_due(warning) < snapshot_deadline(warning));
+            assert!(snapshot_deadline(warning) < DUE, "{warning:?}");
         }
     }
 
+    /// Returns a snapshot of a program with `total` runnable threads, of which `examined` are known.
+    fn runnable(examined: i32, total: usize, at: MonotonicTime) -> Option<TimedSnapshot> {
+        let thread = |id| Thread {
+            id,
+            process: 1,
+            name: "worker".to_owned(),
+            state: 'R',
+            cpu_time: Some(Duration::from_secs(1)),
+            sleeps: Some(0),
+            ..Thread::default()
+        };
+        let threads = (1..=examined).map(thread).collect();
+        let snapshot = Snapshot { threads, total };
+        Some(TimedSnapshot { snapshot, at })
+    }
+
     #[test]
-    fn last_snapshot_has_its_full_time_unless_the_interval_is_very_short() {
-        for interval_ms in [32, 200, 1000, 60_000] {
-            let warning = warning(interval_ms);
-            let start = last_due(warning);
+    fn baseline_completes_only_a_snapshot_that_was_cut_short() {
+        let starved = "main thread runnable but starved of CPU";
+        let completed = format!("{starved}; \"worker\" (2 threads) running");
 
-            let deadline = snapshot_deadline(warning, start);
+        // With a total of 1, the other two threads have exited.
+        for (total, expected) in [(3, completed.as_str()), (1, starved)] {
+            let observations = Observations {
+                warning: warning(1000),
+                baseline: runnable(3, 3, earlier(DUE, MIN_BASELINE_AGE)),
+                last: runnable(1, total, DUE),
+            };
 
-            assert_eq!(deadline, start + MAX_SNAPSHOT_TIME, "{warning:?}");
+            assert_eq!(observations.describe(), expected);
         }
     }
 }

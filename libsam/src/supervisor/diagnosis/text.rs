@@ -1,81 +1,61 @@
-//! Turns a snapshot of a silent program's threads into a line of text.
+//! Turns a snapshot of a silent program into a line of text.
 //!
-//! The text reports what was observed and draws no conclusion: a thread that waits on a futex may
-//! be deadlocked, or may just be idle.
+//! The observations that say most about a hang come first. The threads that wait in an ordinary way
+//! are summarised, in one phrase for each kind of wait.
 
 use std::fmt::{self, Write};
-use std::time::Duration;
 
-use crate::sys::snapshot::{Call, Snapshot, Thread};
+use super::activity::{Activity, Baseline, Rank, Untrusted};
+use crate::sys::snapshot::{Snapshot, Thread};
 
-/// The maximum number of thread groups that are described, in addition to the main thread.
-const MAX_GROUPS: usize = 5;
+/// The maximum number of groups that are described, in addition to the main thread.
+const MAX_GROUPS: usize = 7;
 
-/// The maximum length at which the name of a thread or of a kernel function is shown.
-const MAX_NAME_CHARS: usize = 32;
+/// The maximum number of pids that are shown for a group.
+const MAX_PIDS: usize = 3;
 
-/// A thread is starved if it is runnable throughout, but gets less than one part in this many of a
-/// CPU.
-const STARVED_FRACTION: u32 = 10;
-
-/// A snapshot from shortly before, which shows how much CPU time each thread has had since.
-#[derive(Debug, Clone)]
-pub struct Baseline {
-    pub snapshot: Snapshot,
-    /// The time between the two snapshots.
-    pub age: Duration,
+/// The place of a thread in the program. Among groups of the same rank, this is their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    MainThread,
+    /// The main thread of a descendant, which stands for that process.
+    Child,
+    Thread,
+    ThreadOfChild,
 }
 
-/// What a thread is doing. The activities that say most about a hang come first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Activity<'a> {
-    Uninterruptible(Box<Activity<'a>>),
-    Stopped,
-    Traced,
-    Starved,
-    Running,
-    OnDescriptor {
-        name: &'a str,
-        fd: i32,
-        kind: Option<&'a str>,
-    },
-    WaitingForChild,
-    InKernelFunction(&'a str),
-    WaitingOnFutex,
-    Polling,
-    Sleeping,
-    Exited,
-    /// The thread is not runnable, and /proc does not say more.
-    Waiting,
-}
-
-/// Threads that have the same activity, and whose names differ at most in a trailing number.
+/// Threads that are described together.
 struct Group<'a> {
+    role: Role,
     activity: Activity<'a>,
-    /// The name without its trailing number.
-    stem: &'a str,
     /// The name, if it is the same for all.
     name: Option<&'a str>,
+    /// The name without its trailing number, if that is the same for all.
+    stem: Option<&'a str>,
+    /// The processes to which the threads belong.
+    pids: Vec<i32>,
     count: usize,
 }
 
-/// Returns a description such as `main thread blocked in write on fd 1 (pipe); "gc" running`.
+/// Returns a description such as `"gc" running; main thread waiting in poll`.
 pub fn describe(snapshot: &Snapshot, baseline: Option<&Baseline>) -> String {
-    let Some((main, others)) = snapshot.threads.split_first() else {
-        return String::new();
-    };
-    let mut text = format!("main thread {}", Activity::of(main, baseline));
+    let mut text = String::new();
+    let mut shown = 0;
+    let mut omitted = 0;
 
-    let groups = group(others, baseline);
-    for group in groups.iter().take(MAX_GROUPS) {
-        let _ = write!(text, "; {group}");
+    // Writing to a `String` cannot fail.
+    for group in group(&snapshot.threads, baseline) {
+        if group.role != Role::MainThread {
+            if shown == MAX_GROUPS {
+                omitted += group.count;
+                continue;
+            }
+            shown += 1;
+        }
+        let separator = if text.is_empty() { "" } else { "; " };
+        let _ = write!(text, "{separator}{group}");
     }
 
-    let omitted: usize = groups
-        .iter()
-        .skip(MAX_GROUPS)
-        .map(|group| group.count)
-        .sum();
     if omitted > 0 {
         let _ = write!(text, "; {omitted} more not shown");
     }
@@ -88,159 +68,130 @@ pub fn describe(snapshot: &Snapshot, baseline: Option<&Baseline>) -> String {
     text
 }
 
-/// Groups similar threads. The groups that say most about a hang come first.
+/// Groups similar threads, and returns the groups in the order in which they are shown.
 fn group<'a>(threads: &'a [Thread], baseline: Option<&Baseline>) -> Vec<Group<'a>> {
     let mut groups: Vec<Group> = Vec::new();
     for thread in threads {
-        let activity = Activity::of(thread, baseline);
-        let stem = thread.name.trim_end_matches(|c: char| c.is_ascii_digit());
-
-        let is_similar = |group: &&mut Group| group.activity == activity && group.stem == stem;
-        if let Some(group) = groups.iter_mut().find(is_similar) {
-            group.count += 1;
-            if group.name != Some(&thread.name) {
-                group.name = None;
+        let new = Group::of(thread, threads[0].process, baseline);
+        match groups.iter_mut().find(|group| group.is_similar_to(&new)) {
+            Some(group) => group.add(thread, new.stem),
+            None => {
+                let index = groups.partition_point(|group| group.position() <= new.position());
+                groups.insert(index, new);
             }
-            continue;
         }
-
-        // Insert a new group so that the list stays sorted by activity.
-        let index = groups.partition_point(|group| group.activity <= activity);
-        let group = Group {
-            activity,
-            stem,
-            name: Some(&thread.name),
-            count: 1,
-        };
-        groups.insert(index, group);
     }
     groups
 }
 
-impl<'a> Activity<'a> {
-    /// Interprets the state letter of /proc/PID/stat, see proc_pid_stat(5).
-    fn of(thread: &'a Thread, baseline: Option<&Baseline>) -> Activity<'a> {
-        let is_starved = || baseline.is_some_and(|baseline| baseline.shows_starvation_of(thread));
-        match thread.state {
-            'R' if is_starved() => Activity::Starved,
-            'R' => Activity::Running,
-            'D' => Activity::Uninterruptible(Box::new(Activity::of_sleeping(thread))),
-            'T' => Activity::Stopped,
-            't' => Activity::Traced,
-            'Z' | 'X' => Activity::Exited,
-            _ => Activity::of_sleeping(thread),
-        }
-    }
-
-    fn of_sleeping(thread: &'a Thread) -> Activity<'a> {
-        match (&thread.call, thread.wait_channel.as_deref()) {
-            (&Some(Call::OnDescriptor { name, fd, kind }), _) => {
-                Activity::OnDescriptor { name, fd, kind }
-            }
-            (Some(Call::Futex), _) => Activity::WaitingOnFutex,
-            (Some(Call::Poll), _) => Activity::Polling,
-            (Some(Call::Sleep), _) => Activity::Sleeping,
-            (Some(Call::WaitForChild), _) => Activity::WaitingForChild,
-            (None, Some(function)) => Activity::in_kernel_function(function),
-            (None, None) => Activity::Waiting,
-        }
-    }
-
-    /// Infers the activity from the kernel function in which a thread sleeps. The full names differ
-    /// between kernels and compilers, but these parts of them have been stable.
-    fn in_kernel_function(function: &'a str) -> Activity<'a> {
-        const POLLING: &[&str] = &[
-            "ep_poll",
-            "epoll_wait",
-            "poll_schedule",
-            "do_sys_poll",
-            "do_select",
-        ];
-        const SLEEPING: &[&str] = &["nanosleep", "sys_pause", "sigsuspend", "sigtimedwait"];
-
-        let contains_any = |parts: &[&str]| parts.iter().any(|part| function.contains(part));
-        if contains_any(&["futex"]) {
-            Activity::WaitingOnFutex
-        } else if contains_any(POLLING) {
-            Activity::Polling
-        } else if contains_any(SLEEPING) {
-            Activity::Sleeping
-        } else if function == "do_wait" {
-            Activity::WaitingForChild
-        } else {
-            Activity::InKernelFunction(function)
-        }
-    }
-}
-
-impl Baseline {
-    /// Returns `true` if `thread` has been runnable ever since the baseline, but got little CPU
-    /// time.
-    fn shows_starvation_of(&self, thread: &Thread) -> bool {
-        let threads = &self.snapshot.threads;
-        let Some(before) = threads.iter().find(|before| before.id == thread.id) else {
-            return false;
+impl<'a> Group<'a> {
+    /// Returns a group of one thread. `program` is the pid of the main process.
+    fn of(thread: &'a Thread, program: i32, baseline: Option<&Baseline>) -> Group<'a> {
+        let role = match (thread.process == program, thread.is_main()) {
+            (true, true) => Role::MainThread,
+            (true, false) => Role::Thread,
+            (false, true) => Role::Child,
+            (false, false) => Role::ThreadOfChild,
         };
-        let (Some(cpu_before), Some(cpu_now)) = (before.cpu_time, thread.cpu_time) else {
-            return false;
-        };
-
-        let has_not_slept = before.sleeps.is_some() && before.sleeps == thread.sleeps;
-        has_not_slept && cpu_now.saturating_sub(cpu_before) < self.age / STARVED_FRACTION
-    }
-}
-
-impl fmt::Display for Activity<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Activity::Uninterruptible(inner) if **inner == Activity::Waiting => {
-                f.write_str("in uninterruptible sleep")
-            }
-            Activity::Uninterruptible(inner) => write!(f, "in uninterruptible sleep, {inner}"),
-            Activity::Stopped => f.write_str("stopped by a signal"),
-            Activity::Traced => f.write_str("stopped by a debugger"),
-            Activity::Starved => f.write_str("runnable but starved of CPU"),
-            Activity::Running => f.write_str("running"),
-            Activity::OnDescriptor { name, fd, kind } => match kind {
-                Some(kind) => write!(f, "blocked in {name} on fd {fd} ({kind})"),
-                None => write!(f, "blocked in {name} on fd {fd}"),
-            },
-            Activity::WaitingForChild => f.write_str("waiting for a child process"),
-            Activity::InKernelFunction(function) => {
-                write!(f, "blocked in the kernel ({})", Untrusted(function))
-            }
-            Activity::WaitingOnFutex => {
-                f.write_str("waiting on a futex (lock or condition variable)")
-            }
-            Activity::Polling => f.write_str("idle in poll"),
-            Activity::Sleeping => f.write_str("idle in sleep"),
-            Activity::Exited => f.write_str("exited"),
-            Activity::Waiting => f.write_str("blocked (no details available)"),
+        Group {
+            role,
+            activity: Activity::of(thread, baseline),
+            name: Some(&thread.name),
+            stem: Some(thread.name.trim_end_matches(|c: char| c.is_ascii_digit())),
+            pids: vec![thread.process],
+            count: 1,
         }
+    }
+
+    /// Returns `true` if one phrase can describe both groups. Processes always keep their names,
+    /// and threads do unless their activity is ordinary.
+    fn is_similar_to(&self, other: &Group) -> bool {
+        let keeps_name = self.role == Role::Child || self.activity.rank() != Rank::Ordinary;
+        self.role == other.role
+            && self.activity == other.activity
+            && (self.stem == other.stem || !keeps_name)
+    }
+
+    fn add(&mut self, thread: &Thread, stem: Option<&str>) {
+        self.count += 1;
+        if self.name != Some(&thread.name) {
+            self.name = None;
+        }
+        if self.stem != stem {
+            self.stem = None;
+        }
+        if !self.pids.contains(&thread.process) {
+            self.pids.push(thread.process);
+        }
+    }
+
+    /// Returns the key by which groups are sorted. The main thread usually sends the heartbeats, so
+    /// it comes first unless its activity is ordinary.
+    fn position(&self) -> Option<(Rank, Role)> {
+        let rank = self.activity.rank();
+        let comes_first = self.role == Role::MainThread && rank != Rank::Ordinary;
+        (!comes_first).then_some((rank, self.role))
+    }
+
+    /// Writes the name in quotes, with `*` in the place of numbers that differ.
+    fn write_name(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name {
+            Some(name) => write!(f, "\"{}\"", Untrusted(name)),
+            None => write!(f, "\"{}*\"", Untrusted(self.stem.unwrap_or_default())),
+        }
+    }
+
+    /// Writes `"gc"`, `"worker-*" (7 threads)` or `20 threads`.
+    fn write_threads(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.stem.is_none() {
+            return write!(f, "{} threads", self.count);
+        }
+
+        self.write_name(f)?;
+        if self.count > 1 {
+            write!(f, " ({} threads)", self.count)?;
+        }
+        Ok(())
+    }
+
+    /// Writes `child process "nginx" (pid 12)` or `2 child processes "nginx" (pids 12, 13)`.
+    fn write_children(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.count {
+            1 => f.write_str("child process ")?,
+            count => write!(f, "{count} child processes ")?,
+        }
+        self.write_name(f)?;
+        write!(f, " ({})", Pids(&self.pids))
     }
 }
 
 impl fmt::Display for Group<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.name {
-            Some(name) => write!(f, "\"{}\"", Untrusted(name))?,
-            None => write!(f, "\"{}*\"", Untrusted(self.stem))?,
-        }
-        if self.count > 1 {
-            write!(f, " ({} threads)", self.count)?;
+        match self.role {
+            Role::MainThread => f.write_str("main thread")?,
+            Role::Child => self.write_children(f)?,
+            Role::Thread => self.write_threads(f)?,
+            Role::ThreadOfChild => {
+                self.write_threads(f)?;
+                write!(f, " of {}", Pids(&self.pids))?;
+            }
         }
         write!(f, " {}", self.activity)
     }
 }
 
-/// A name that is cut short and reduced to printable ASCII, so that it cannot leave its quotes.
-struct Untrusted<'a>(&'a str);
+/// Pids that are shown as `pid 12` or `pids 12, 13, 14, ...`.
+struct Pids<'a>(&'a [i32]);
 
-impl fmt::Display for Untrusted<'_> {
+impl fmt::Display for Pids<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for character in self.0.chars().take(MAX_NAME_CHARS) {
-            let is_plain = matches!(character, ' '..='~') && !matches!(character, '"' | '\\');
-            f.write_char(if is_plain { character } else { '?' })?;
+        let mut prefix = if self.0.len() == 1 { "pid" } else { "pids" };
+        for pid in self.0.iter().take(MAX_PIDS) {
+            write!(f, "{prefix} {pid}")?;
+            prefix = ",";
+        }
+        if self.0.len() > MAX_PIDS {
+            f.write_str(", ...")?;
         }
         Ok(())
     }
@@ -248,10 +199,18 @@ impl fmt::Display for Untrusted<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::Duration;
 
+    use super::*;
+    use crate::sys::snapshot::Call;
+
+    const PROGRAM: i32 = 100;
+    const ON_FUTEX: &str = "waiting on a futex (lock or condition variable)";
+
+    /// Returns a thread of the program. [`snapshot`] makes the first one its main thread.
     fn thread(name: &str, state: char, call: Option<Call>) -> Thread {
         Thread {
+            process: PROGRAM,
             name: name.to_owned(),
             state,
             call,
@@ -259,11 +218,41 @@ mod tests {
         }
     }
 
-    fn snapshot(threads: Vec<Thread>) -> Snapshot {
+    fn waiting(name: &str, call: Call) -> Thread {
+        thread(name, 'S', Some(call))
+    }
+
+    /// Makes `thread` the main thread of the process `pid`.
+    fn child(pid: i32, thread: Thread) -> Thread {
+        Thread {
+            id: pid,
+            ..in_child(pid, thread)
+        }
+    }
+
+    fn in_child(process: i32, thread: Thread) -> Thread {
+        Thread { process, ..thread }
+    }
+
+    fn on(name: &'static str, kind: &'static str) -> Call {
+        Call::OnDescriptor {
+            name,
+            fd: 1,
+            kind: Some(kind),
+        }
+    }
+
+    fn snapshot(mut threads: Vec<Thread>) -> Snapshot {
+        threads[0].id = PROGRAM;
         Snapshot {
             total: threads.len(),
             threads,
         }
+    }
+
+    fn phrases(threads: Vec<Thread>) -> Vec<String> {
+        let text = describe(&snapshot(threads), None);
+        text.split("; ").map(str::to_owned).collect()
     }
 
     /// Checks the description of a main thread with this state letter from proc_pid_stat(5).
@@ -280,37 +269,90 @@ mod tests {
     }
 
     #[test]
-    fn main_thread_comes_first_and_equal_threads_are_grouped() {
-        let write = Call::OnDescriptor {
-            name: "write",
-            fd: 1,
-            kind: Some("pipe"),
-        };
-        let mut threads = vec![thread("server", 'S', Some(write))];
+    fn blocked_main_thread_comes_first_and_equal_threads_are_grouped() {
+        let mut threads = vec![waiting("server", on("write", "pipe"))];
         for number in 1..=7 {
-            threads.push(thread(&format!("worker-{number}"), 'S', Some(Call::Futex)));
+            threads.push(waiting(&format!("worker-{number}"), Call::Futex));
         }
         threads.extend([
-            thread("io", 'S', Some(Call::Poll)),
-            thread("io", 'S', Some(Call::Poll)),
+            waiting("io", Call::Poll),
+            waiting("io", Call::Poll),
             thread("gc", 'R', None),
         ]);
 
-        assert_eq!(
-            describe(&snapshot(threads), None),
-            "main thread blocked in write on fd 1 (pipe); \"gc\" running; \
-             \"worker-*\" (7 threads) waiting on a futex (lock or condition variable); \
-             \"io\" (2 threads) idle in poll"
-        );
+        let expected = [
+            "main thread blocked in write on fd 1 (pipe)",
+            "\"gc\" running",
+            &format!("\"worker-*\" (7 threads) {ON_FUTEX}"),
+            "\"io\" (2 threads) waiting in poll",
+        ];
+        assert_eq!(phrases(threads), expected);
+    }
+
+    #[test]
+    fn informative_observations_precede_an_ordinary_main_thread() {
+        let threads = vec![
+            waiting("server", Call::Sleep),
+            waiting("listener", on("accept", "socket")),
+            waiting("timer", on("read", "timerfd")),
+            waiting("client", on("recv", "socket")),
+            child(101, waiting("logger", on("write", "pipe"))),
+            in_child(101, thread("zip", 'R', None)),
+            child(102, thread("cp", 'D', None)),
+        ];
+
+        let expected = [
+            "child process \"cp\" (pid 102) in uninterruptible sleep",
+            "\"zip\" of pid 101 running",
+            "child process \"logger\" (pid 101) blocked in write on fd 1 (pipe)",
+            "\"client\" blocked in recv on fd 1 (socket)",
+            "main thread sleeping",
+            "\"listener\" blocked in accept on fd 1 (socket)",
+            "\"timer\" blocked in read on fd 1 (timerfd)",
+        ];
+        assert_eq!(phrases(threads), expected);
+    }
+
+    #[test]
+    fn ordinary_threads_take_one_phrase_for_each_kind_of_wait() {
+        let mut threads = vec![waiting("java", Call::Futex)];
+        for letter in 'a'..='t' {
+            threads.push(waiting(&letter.to_string(), Call::Futex));
+        }
+        threads.extend([waiting("x", Call::Poll), waiting("y", Call::Poll)]);
+
+        let expected = [
+            &format!("main thread {ON_FUTEX}"),
+            &format!("20 threads {ON_FUTEX}"),
+            "2 threads waiting in poll",
+        ];
+        assert_eq!(phrases(threads), expected);
+    }
+
+    #[test]
+    fn ordinary_child_processes_keep_their_names_and_some_pids() {
+        let mut threads = vec![waiting("sh", Call::WaitForChild)];
+        for pid in 101..=104 {
+            threads.push(child(pid, waiting("worker", Call::Poll)));
+            threads.push(in_child(pid, waiting("timer", Call::Sleep)));
+        }
+        threads.push(child(105, waiting("cache", Call::Poll)));
+
+        let expected = [
+            "main thread waiting for a child process",
+            "4 child processes \"worker\" (pids 101, 102, 103, ...) waiting in poll",
+            "child process \"cache\" (pid 105) waiting in poll",
+            "\"timer\" (4 threads) of pids 101, 102, 103, ... sleeping",
+        ];
+        assert_eq!(phrases(threads), expected);
     }
 
     #[test]
     fn wait_channel_stands_in_for_an_unknown_system_call() {
-        let on_futex = "waiting on a futex (lock or condition variable)";
         for (function, expected) in [
-            ("futex_wait_queue_me", on_futex),
-            ("poll_schedule_timeout.constprop.0", "idle in poll"),
-            ("hrtimer_nanosleep", "idle in sleep"),
+            ("futex_wait_queue_me", ON_FUTEX),
+            ("poll_schedule_timeout.constprop.0", "waiting in poll"),
+            ("hrtimer_nanosleep", "sleeping"),
             ("do_wait", "waiting for a child process"),
             ("pipe_write", "blocked in the kernel (pipe_write)"),
         ] {
@@ -321,7 +363,7 @@ mod tests {
         assert_described('D', Some("rpc_wait_bit_killable"), on_nfs);
 
         // Without a wait channel, only the state is known.
-        assert_described('S', None, "blocked (no details available)");
+        assert_described('S', None, "waiting (no details available)");
         assert_described('D', None, "in uninterruptible sleep");
         assert_described('t', None, "stopped by a debugger");
     }
@@ -358,17 +400,19 @@ mod tests {
 
     #[test]
     fn text_is_bounded_and_says_what_it_leaves_out() {
-        let mut threads = vec![];
+        let mut threads = vec![waiting("main", Call::Poll)];
         for letter in 'a'..='z' {
             let hostile_name = format!("{letter}\"\n\x1b{}", "é".repeat(100));
-            threads.push(thread(&hostile_name, 'S', Some(Call::Futex)));
+            threads.push(thread(&hostile_name, 'R', None));
         }
-        let total = 2000;
+        let mut snapshot = snapshot(threads);
+        snapshot.total = 2000;
 
-        let text = describe(&Snapshot { threads, total }, None);
+        let text = describe(&snapshot, None);
 
-        // The main thread and five groups of one thread each are shown, which leaves 20 of the 26.
-        let omissions = "; 20 more not shown; only 26 of 2000 threads examined";
+        // Seven groups of one thread each are shown, and the main thread always is.
+        let omissions =
+            "; main thread waiting in poll; 19 more not shown; only 27 of 2000 threads examined";
         assert!(text.ends_with(omissions), "{text}");
         assert!(text.len() < 600, "{text}");
         assert!(text.chars().all(|c| matches!(c, ' '..='~')), "{text}");
