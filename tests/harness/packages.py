@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 from harness.basics import capture, read, require
 from harness.paths import HERE, ROOT, STATIC_SERVER
@@ -17,7 +18,7 @@ from harness.servers import IS_ROOT, write
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
             "prometheus", "busybox-static", "apache2-bin", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
-            "php-fpm", "curl"]
+            "php-fpm", "curl", "default-jre-headless", "elfutils"]
 is_merged = False
 
 
@@ -67,7 +68,17 @@ def unpack() -> None:
             subprocess.run(download, cwd=folder, check=True, stdout=subprocess.DEVNULL)
         for package in os.listdir(folder):
             subprocess.run(["dpkg", "-x", os.path.join(folder, package), ROOT], check=True)
+    link_java_configuration()
     write(done, " ".join(PACKAGES))
+
+
+def link_java_configuration() -> None:
+    """Points the links of an unpacked Java runtime to its unpacked files in /etc."""
+    for link in Path(ROOT).glob("usr/lib/jvm/**/*"):
+        target = os.readlink(link) if link.is_symlink() else ""
+        if target.startswith("/etc/"):
+            link.unlink()
+            link.symlink_to(ROOT + target)
 
 
 def merge() -> bool:
