@@ -575,6 +575,18 @@ mod tests {
     }
 
     #[test]
+    fn wait_counts_as_started_once_it_is_granted() {
+        let (instance, supervisor) = both_sides();
+        supervisor.grant_start(at(4));
+        instance.enter(Phase::Waiting, at(5));
+        assert_eq!(supervisor.view().phase, Phase::Waiting);
+
+        supervisor.grant_start(at(5));
+
+        assert_eq!(supervisor.view().phase, Phase::Started);
+    }
+
+    #[test]
     fn ack_also_answers_waits_for_earlier_phases() {
         let (instance, supervisor) = both_sides();
         let timeout = Duration::from_millis(1);

@@ -35,8 +35,6 @@ def wait_for_states(node, step, expected):
 @pytest.mark.parametrize("phase", PHASES)
 def test_every_difference_is_listed(build, run_reference, phase, fault):
     require_corosync()
-    if (phase, fault) == ("waiting", "hang"):
-        pytest.xfail("an instance that hangs while it waits for quorum is not replaced")
     scenario = Scenario(phase, fault)
     theirs = run_reference(lambda: observe(build / "member", build / "theirs", scenario_for_corosync(scenario)))
 

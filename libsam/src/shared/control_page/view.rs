@@ -152,15 +152,21 @@ impl View {
 
         // Load the phase first: the instance stores a heartbeat before it enters `Started`, and
         // that heartbeat must be visible along with the phase.
-        let phase = word(Word::Phase);
+        let phase_word = word(Word::Phase);
+        let since = MonotonicTime::from_ns(phase_word >> Phase::BITS);
+        let phase = match Phase::from_word(phase_word) {
+            // An instance that hangs during the wait never enters `Started` itself.
+            Phase::Waiting if time(Word::StartGranted) == Some(since) => Phase::Started,
+            phase => phase,
+        };
         let heartbeat = time(Word::Heartbeat).map(|own| match time(Word::WorkerHeartbeat) {
             Some(worker) => own.min(worker),
             None => own,
         });
 
         View {
-            phase: Phase::from_word(phase),
-            since: MonotonicTime::from_ns(phase >> Phase::BITS),
+            phase,
+            since,
             heartbeat,
             unhealthy: time(Word::Unhealthy),
             warn_signal: word(Word::WarnSignal) as i32,
