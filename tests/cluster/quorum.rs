@@ -156,6 +156,7 @@ pub fn instance_that_dies_while_it_waits_for_quorum_is_restarted() {
 
     node.namespace.signal(first, SIGKILL);
 
+    program.wait_for_output("died of SIGKILL while it waited for quorum and is restarted");
     program.wait_for_report("register");
     program.send("start");
     let start = program.expect_start_only_with_quorum(&node, 1000);

@@ -44,6 +44,8 @@ pub struct LogEvent {
     pub kind: LogKind,
     /// The worker thread of a Rust program that has been silent for the longest time.
     pub worker: Option<WorkerName>,
+    /// `true` if the event is about the program of a wrapper, which calls no function of libsam.
+    pub is_wrapped: bool,
 }
 
 /// The kinds of log events. Their wording in `text.rs` explains each of them.
@@ -166,6 +168,7 @@ impl LogEvent {
             pid: None,
             kind,
             worker: None,
+            is_wrapped: false,
         }
     }
 
@@ -176,6 +179,7 @@ impl LogEvent {
             pid,
             kind,
             worker: None,
+            is_wrapped: false,
         }
     }
 
@@ -194,6 +198,8 @@ impl LogEvent {
     ///
     /// Returns `None` if the event concerns only the wrapper.
     pub fn for_wrapped_program(mut self, wrapper: &Wrapper, view: &View) -> Option<LogEvent> {
+        self.is_wrapped = true;
+
         // The program of a new instance has no pid yet, see `StartLine`.
         let is_restart = matches!(self.kind, LogKind::Restarted { .. });
         if self.pid.is_some() && !is_restart {
@@ -206,14 +212,6 @@ impl LogEvent {
                 *signal = warn_signal
             }
             LogKind::KilledForQuorum { warned_by, .. } => *warned_by = warn_signal,
-            LogKind::Lost { phase, .. } => {
-                // Only the wrapper calls sam_start, sam_stop and sam_finalize, so use the two
-                // phases whose log text names none of these functions.
-                *phase = match phase {
-                    Phase::Registered | Phase::Waiting => Phase::Waiting,
-                    Phase::Started | Phase::Stopped | Phase::Finalized => Phase::Started,
-                }
-            }
             // The leftover processes are worth a line only if some could not be killed.
             LogKind::GroupEnded { survived: 0, .. } => return None,
             _ => {}

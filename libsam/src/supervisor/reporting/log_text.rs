@@ -184,7 +184,7 @@ impl Display for LogEvent {
                 if planned {
                     f.write_str("stopped: ")?;
                 }
-                let circumstance = circumstance(phase, reason, planned);
+                let circumstance = circumstance(phase, reason, planned, self.is_wrapped);
                 write!(f, "{instance} {status}{circumstance}")?;
                 if restarts {
                     f.write_str(" and is restarted")
@@ -337,14 +337,21 @@ fn write_delivery(
 }
 
 /// Returns the words that say when an instance exited, if that is worth saying.
-fn circumstance(phase: Phase, reason: Option<WarnReason>, planned: bool) -> &'static str {
+fn circumstance(
+    phase: Phase,
+    reason: Option<WarnReason>,
+    planned: bool,
+    is_wrapped: bool,
+) -> &'static str {
     match (reason, phase) {
         (Some(WarnReason::Silent), _) => " after its silence",
         (Some(WarnReason::NoQuorum), _) => " after the loss of quorum",
         (Some(WarnReason::Aborted), _) => " after SIGABRT of the service manager",
         (Some(WarnReason::Unhealthy), _) => " after it failed its health check",
+        (None, Phase::Registered | Phase::Waiting) if is_wrapped => " before it was ready",
+        (None, _) if is_wrapped => "",
         (None, Phase::Registered) => " before sam_start",
-        (None, Phase::Waiting) => " before it was ready",
+        (None, Phase::Waiting) => " while it waited for quorum",
         (None, Phase::Stopped) if !planned => " after sam_stop",
         (None, Phase::Finalized) if !planned => " after sam_finalize",
         (None, _) => "",
