@@ -8,6 +8,7 @@ use std::iter::zip;
 use crate::common::constants::{
     CS_ERR_BAD_HANDLE, CS_ERR_INVALID_PARAM, CS_ERR_NO_MEMORY, CS_ERR_TOO_BIG, CS_OK,
 };
+use crate::common::rows::finish_with_corosync;
 use crate::common::runner::{Module, Test};
 use crate::common::{Library, Program, Status::Exit, TEST_TIMEOUT, has_corosync_libsam};
 
@@ -226,7 +227,10 @@ pub fn returned_by(command: &str) -> BTreeSet<i32> {
 /// Runs a script of [`Row::script`], and returns the code that was printed in each state.
 fn observed_codes(script: &str, library: Library) -> Vec<Option<i32>> {
     let program = Program::steps(&[script]);
-    let outcome = program.start_with(library).finish(TEST_TIMEOUT);
+    let outcome = match library {
+        Library::Corosync => finish_with_corosync("abi::codes", &program),
+        _ => program.start_with(library).finish(TEST_TIMEOUT),
+    };
 
     assert_eq!(outcome.status, Exit(0), "{outcome}");
     assert!(outcome.left_behind.is_empty(), "{outcome}");
