@@ -121,6 +121,9 @@ status! {
     diagnosis_at_ns: u64,
     /// What that instance was doing just before the warning.
     diagnosis: Text,
+    /// The event of `last` without the instance and without what followed, such as `exited 3`. It
+    /// is the first key to be lost on a full page, because readers can fall back on `last`.
+    last_summary: Text,
 }
 
 /// The first line of a page during an update. At all other times the first line is `written`.

@@ -13,7 +13,7 @@ use std::mem;
 use std::time::Duration;
 
 use self::history::EventHistory;
-use self::log_text::InstanceLabel;
+use self::log_text::{InstanceLabel, Summary};
 use self::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
 use self::start_log_line::StartLine;
 use super::children::{Child, Children};
@@ -287,6 +287,7 @@ impl Reporter {
         let (control_page_fd, control_page_inode) = control_page_file.unzip();
 
         let (last, last_at) = self.history.last.unzip();
+        let last_summary = last.map(Summary);
         let (exit, exit_at) = self.history.last_exit.unzip();
         let reason = exit.and_then(|exit| exit.reason());
         let (end_exit_code, signal, end_core) = match exit.and_then(|exit| exit.exit_status()) {
@@ -326,6 +327,7 @@ impl Reporter {
             end_core,
             last_at_ns: last_at.map(time::ns),
             last: last.as_ref().map(|last| last as _),
+            last_summary: last_summary.as_ref().map(|summary| summary as _),
             alias: alias.map(|alias| alias as _),
             program: Some(&self.program),
             diagnosis_instance: diagnosis.map(|diagnosis| diagnosis.instance),

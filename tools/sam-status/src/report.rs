@@ -58,6 +58,9 @@ pub struct Report {
 pub struct LastEvent {
     /// The text of the log line.
     pub what: String,
+    /// The text for the table. Libraries before 0.3.1 publish only the whole line.
+    #[serde(skip)]
+    pub summary: String,
     /// Unix time in seconds.
     pub at: Option<f64>,
     pub age_ms: Option<u64>,
@@ -227,8 +230,10 @@ impl LastEvent {
         let moment = found
             .seen_at
             .look_back(found.status.last_at_ns?, found.clocks);
+        let line = found.status.last.as_ref()?;
         Some(LastEvent {
-            what: printable(found.status.last.as_ref()?),
+            what: printable(line),
+            summary: printable(found.status.last_summary.as_ref().unwrap_or(line)),
             at: moment.unix_time,
             age_ms: moment.age_ms,
         })
@@ -292,6 +297,7 @@ impl Report {
             uptime_ms: Some(61_000),
             last: Some(LastEvent {
                 what: "instance 3 (pid 455) died of SIGABRT (core requested)".to_owned(),
+                summary: "died of SIGABRT (core requested)".to_owned(),
                 at: Some(1000.0),
                 age_ms: Some(61_050),
             }),

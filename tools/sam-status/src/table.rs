@@ -100,9 +100,6 @@ const FAILING: &str = "failing";
 /// Stands for a time that is unknown because the program is in another time namespace.
 const OTHER_CLOCKS: &str = "other clock";
 
-/// Endings of log lines that only repeat what the STATE column says.
-const REDUNDANT_SUFFIXES: [&str; 2] = [" and is restarted", ", the supervisor ends"];
-
 // Escape sequences from console_codes(4).
 const BOLD: &str = "\x1b[1m";
 const RED: &str = "\x1b[31m";
@@ -291,29 +288,11 @@ fn library(report: &Report) -> String {
 }
 
 fn last_event(event: &LastEvent) -> String {
-    let what = shorten_log_line(&event.what);
+    let what = &event.summary;
     match event.age_ms {
         Some(ms) => format!("{} ago: {what}", age(ms)),
         None => format!("{OTHER_CLOCKS}: {what}"),
     }
-}
-
-/// Removes what other columns already say from a log line: a leading `instance 3 (pid 455) `, and
-/// whether a restart followed.
-fn shorten_log_line(line: &str) -> &str {
-    let line = REDUNDANT_SUFFIXES
-        .iter()
-        .find_map(|suffix| line.strip_suffix(suffix))
-        .unwrap_or(line);
-    strip_instance_prefix(line).unwrap_or(line)
-}
-
-fn strip_instance_prefix(line: &str) -> Option<&str> {
-    let (_instance, rest) = line.strip_prefix("instance ")?.split_once(" (pid ")?;
-    let (pid, rest) = rest.split_once(") ")?;
-
-    let is_number = pid.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then_some(rest)
 }
 
 /// Formats a duration in the largest suitable unit, from milliseconds to days.
@@ -505,25 +484,6 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
             lines[1].starts_with("running  running  \x1b[32mrunning\x1b[0m  "),
             "{lines:?}"
         );
-    }
-
-    #[test]
-    fn log_line_is_shown_without_the_instance() {
-        for (line, shown) in [
-            ("instance 3 (pid 455) exited 3", "exited 3"),
-            ("instance 3 (pid 455) exited 3 and is restarted", "exited 3"),
-            (
-                "stopped: instance 3 (pid 455) exited 0, the supervisor ends",
-                "stopped: instance 3 (pid 455) exited 0",
-            ),
-            (
-                "instance 3 is started in 10 ms",
-                "instance 3 is started in 10 ms",
-            ),
-            ("quorum lost", "quorum lost"),
-        ] {
-            assert_eq!(shorten_log_line(line), shown);
-        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::signal::{Pid, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 
 /// An instance's id and pid, shown as `instance 4 (pid 456)`.
+#[derive(Clone, Copy)]
 pub struct InstanceLabel(pub Option<u32>, pub Option<Pid>);
 
 impl Display for InstanceLabel {
@@ -31,9 +32,44 @@ impl Display for Millis {
     }
 }
 
+/// An event for a table whose other columns show the instance and whether a restart has followed,
+/// such as `died of SIGSEGV`.
+pub struct Summary(pub LogEvent);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    Line,
+    Summary,
+}
+
+/// The instance at the beginning of a sentence. A summary leaves it out.
+struct Subject(InstanceLabel, Form);
+
+impl Display for Subject {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.1 {
+            Form::Line => write!(f, "{} ", self.0),
+            Form::Summary => Ok(()),
+        }
+    }
+}
+
+impl Display for Summary {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.0.write(f, Form::Summary)
+    }
+}
+
 impl Display for LogEvent {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.write(f, Form::Line)
+    }
+}
+
+impl LogEvent {
+    fn write(&self, f: &mut Formatter<'_>, form: Form) -> fmt::Result {
         let instance = InstanceLabel(self.id, self.pid);
+        let subject = Subject(instance, form);
 
         match self.kind {
             // Warnings and recoveries.
@@ -43,7 +79,7 @@ impl Display for LogEvent {
                 signal,
                 then,
             } => {
-                write!(f, "{instance} silent for {}", Millis(silent))?;
+                write!(f, "{subject}silent for {}", Millis(silent))?;
                 write!(f, " (limit {})", limit.as_millis())?;
                 if let Some(name) = self.worker {
                     write!(f, " in worker \"{name}\"")?;
@@ -52,40 +88,40 @@ impl Display for LogEvent {
             }
             LogKind::Unhealthy { after, then } => write!(
                 f,
-                "{instance} failed its health check, {then} follows in {} unless it recovers",
+                "{subject}failed its health check, {then} follows in {} unless it recovers",
                 Millis(after)
             ),
             LogKind::BrieflyUnhealthy => write!(
                 f,
-                "{instance} failed its health check, recovered at once and runs on"
+                "{subject}failed its health check, recovered at once and runs on"
             ),
             LogKind::Recovered { silent, .. } => write!(
                 f,
-                "{instance} recovered after at most {} of silence and runs on",
+                "{subject}recovered after at most {} of silence and runs on",
                 Millis(silent)
             ),
             LogKind::QuorumWarning { signal, after } => {
-                write!(f, "{instance} must not run without quorum")?;
+                write!(f, "{subject}must not run without quorum")?;
                 write_warning(f, signal, Signal::KILL, Millis(after), "unless it stops")
             }
             LogKind::EndedAfterWarning { grace, .. } => write!(
                 f,
-                "{instance} called end() after a warning and still counts as failed, SIGKILL \
+                "{subject}called end() after a warning and still counts as failed, SIGKILL \
                  follows in {} s unless it exits",
                 grace.as_secs()
             ),
             LogKind::Traced { traced: true } => write!(
                 f,
-                "{instance} is traced by a debugger, its heartbeats are not checked until that \
+                "{subject}is traced by a debugger, its heartbeats are not checked until that \
                  detaches (SAM_DEBUG_HOLD)"
             ),
             LogKind::Traced { traced: false } => write!(
                 f,
-                "{instance} is no longer traced by a debugger, its heartbeats are checked again"
+                "{subject}is no longer traced by a debugger, its heartbeats are checked again"
             ),
             LogKind::Dying { end, grace } => write!(
                 f,
-                "{instance} {end}, its core file or memory keeps the kernel busy, SIGKILL follows \
+                "{subject}{end}, its core file or memory keeps the kernel busy, SIGKILL follows \
                  in {}",
                 Millis(grace)
             ),
@@ -97,7 +133,7 @@ impl Display for LogEvent {
                 grace,
             } => {
                 let silent = Millis(silent);
-                write!(f, "{instance} still silent after {silent}, sent {signal}")?;
+                write!(f, "{subject}still silent after {silent}, sent {signal}")?;
                 if let Some(grace) = grace {
                     write!(
                         f,
@@ -109,18 +145,18 @@ impl Display for LogEvent {
             }
             LogKind::KilledAfterHangSignal { hang_signal, after } => write!(
                 f,
-                "{instance} did not end within {} after {hang_signal} (SAM_HANG_SIGNAL), sent \
+                "{subject}did not end within {} after {hang_signal} (SAM_HANG_SIGNAL), sent \
                  SIGKILL",
                 Millis(after)
             ),
             LogKind::KilledWhileDying => write!(
                 f,
-                "{instance} is still dying, sent SIGKILL, its core file is incomplete \
+                "{subject}is still dying, sent SIGKILL, its core file is incomplete \
                  (SAM_CORE_GRACE)"
             ),
             LogKind::KilledAfterEnd => write!(
                 f,
-                "{instance} did not exit after its warning and end(), sent SIGKILL"
+                "{subject}did not exit after its warning and end(), sent SIGKILL"
             ),
             LogKind::Aborted => write!(
                 f,
@@ -129,13 +165,13 @@ impl Display for LogEvent {
             ),
             LogKind::KilledAfterAbort { grace } => write!(
                 f,
-                "{instance} did not end within {} s after SIGTERM, sent SIGKILL, the supervisor \
+                "{subject}did not end within {} s after SIGTERM, sent SIGKILL, the supervisor \
                  ends with it",
                 grace.as_secs()
             ),
             LogKind::KilledForQuorum { warned_by, after } => {
                 let after = Millis(after);
-                write!(f, "{instance} still runs {after} after the loss of quorum")?;
+                write!(f, "{subject}still runs {after} after the loss of quorum")?;
                 if let Some(signal) = warned_by {
                     write!(f, " and {signal}")?;
                 }
@@ -156,7 +192,7 @@ impl Display for LogEvent {
                 let error = describe(errno);
                 write!(
                     f,
-                    "{instance} cannot be sent {signal}: {error}{hint}, {consequence}"
+                    "{subject}cannot be sent {signal}: {error}{hint}, {consequence}"
                 )
             }
             LogKind::StopRequested {
@@ -185,17 +221,17 @@ impl Display for LogEvent {
                     f.write_str("stopped: ")?;
                 }
                 let circumstance = circumstance(phase, reason, planned, self.is_wrapped);
-                write!(f, "{instance} {status}{circumstance}")?;
-                if restarts {
-                    f.write_str(" and is restarted")
-                } else {
-                    f.write_str(", the supervisor ends")
+                write!(f, "{subject}{status}{circumstance}")?;
+                match form {
+                    Form::Line if restarts => f.write_str(" and is restarted"),
+                    Form::Line => f.write_str(", the supervisor ends"),
+                    Form::Summary => Ok(()),
                 }
             }
             LogKind::Left { limit } => {
                 write!(
                     f,
-                    "{instance} exited 0 and may have gone into the background, waiting "
+                    "{subject}exited 0 and may have gone into the background, waiting "
                 )?;
                 if let Some(limit) = limit {
                     write!(f, "at most {} ", Millis(limit))?;
@@ -204,13 +240,13 @@ impl Display for LogEvent {
             }
             LogKind::Adopted { before } => write!(
                 f,
-                "{} went into the background: it exited 0, pid {} is supervised in its place",
-                InstanceLabel(self.id, before),
+                "{}went into the background: it exited 0, pid {} is supervised in its place",
+                Subject(InstanceLabel(self.id, before), form),
                 self.pid.map_or(0, Pid::as_raw)
             ),
             LogKind::OutOfReach => write!(
                 f,
-                "{instance} exited 0 and may go on in another process without supervision, the \
+                "{subject}exited 0 and may go on in another process without supervision, the \
                  supervisor ends (start it in the foreground)"
             ),
             LogKind::GroupEnded { killed, survived } => {
@@ -233,12 +269,12 @@ impl Display for LogEvent {
             LogKind::Delayed { pause } => {
                 write!(
                     f,
-                    "{instance} is started in {} (restart delay)",
+                    "{subject}is started in {} (restart delay)",
                     Millis(pause)
                 )
             }
             LogKind::LaunchFailed { errno, pause } => {
-                write!(f, "{instance} could not be started: {}", describe(errno))?;
+                write!(f, "{subject}could not be started: {}", describe(errno))?;
                 if errno == libc::EAGAIN {
                     f.write_str(" (usually a limit of processes)")?;
                 }
@@ -251,7 +287,7 @@ impl Display for LogEvent {
             ),
             LogKind::NoMoreProcesses => write!(
                 f,
-                "{instance} cannot be started: process 1 of its PID namespace has ended, the \
+                "{subject}cannot be started: process 1 of its PID namespace has ended, the \
                  supervisor ends"
             ),
 
@@ -366,4 +402,35 @@ fn processes(count: usize) -> String {
 pub(super) fn describe_limit(RestartLimit { restarts, window }: RestartLimit) -> String {
     let noun = if restarts == 1 { "restart" } else { "restarts" };
     format!("{restarts} {noun} within {} s", window.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::signal::ExitStatus;
+
+    #[test]
+    fn summary_leaves_out_the_instance_and_the_restart() {
+        let exit = |restarts| LogKind::Lost {
+            status: ExitStatus::Exited(3),
+            phase: Phase::Started,
+            reason: None,
+            planned: false,
+            restarts,
+        };
+
+        for (kind, summary) in [
+            (exit(true), "exited 3"),
+            (exit(false), "exited 3"),
+            (
+                LogKind::KilledAfterEnd,
+                "did not exit after its warning and end(), sent SIGKILL",
+            ),
+            (LogKind::CorosyncBack, "connection to corosync regained"),
+        ] {
+            let event = LogEvent::of(3, Some(Pid::from_raw(455)), kind);
+
+            assert_eq!(Summary(event).to_string(), summary);
+        }
+    }
 }

@@ -347,8 +347,30 @@ fn times_are_unknown_if_the_clock_offsets_are() {
 }
 
 #[test]
+fn summary_of_the_last_event_is_its_whole_line_if_the_library_publishes_none() {
+    for (line, summary) in [
+        ("last_summary exited 3\n", "exited 3"),
+        ("", "instance 3 (pid 455) exited 3"),
+    ] {
+        let found = Found {
+            status: Status::read(format!("{PAGE}{line}").as_bytes()),
+            ..running()
+        };
+
+        assert_eq!(Report::new(&found).last.unwrap().summary, summary);
+    }
+}
+
+#[test]
 fn control_and_invisible_characters_are_replaced_in_all_texts() {
-    let keys = ["library", "policy", "end_reason", "end_signal", "last"];
+    let keys = [
+        "library",
+        "policy",
+        "end_reason",
+        "end_signal",
+        "last",
+        "last_summary",
+    ];
     let mut page = PAGE.to_owned();
     // Override the value of each key with three characters that have to be replaced.
     for key in keys {
