@@ -5,19 +5,14 @@ use crate::shared::control_page::View;
 use crate::signal::Pid;
 use crate::supervisor::diagnosis::observer;
 use crate::sys::clock;
-use crate::time::MonotonicTime;
 
 impl Supervisor {
-    /// Returns when the observer needs to take its next snapshot of a silent program.
-    pub(super) fn baseline_due(&self, now: MonotonicTime) -> Option<MonotonicTime> {
-        let warning = self.machine.pending_warning(&self.children.view(), now)?;
-        observer::next_snapshot(warning, now)
-    }
-
     /// Makes the observer's next wake-up one of the state machine's, which then notices if the
     /// supervisor stalls before it.
     pub(super) fn schedule_observation(&mut self) {
-        if let Some(due) = self.baseline_due(clock::now()) {
+        let now = clock::now();
+        let warning = self.machine.pending_warning(&self.children.view(), now);
+        if let Some(due) = warning.and_then(|warning| observer::next_snapshot(warning, now)) {
             self.machine.wake_by(due);
         }
     }

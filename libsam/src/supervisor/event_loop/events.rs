@@ -59,7 +59,6 @@ impl Supervisor {
             self.machine.wake_at(),
             self.helper.as_ref().and_then(|helper| helper.wake_at),
             self.reporter.due(now),
-            self.baseline_due(now),
             self.lacks_pidfd().then_some(now + NO_PIDFD_PAUSE),
             takes_signals_from.filter(|&from| from > now),
             self.holds_signal.then_some(now + HELD_SIGNAL_PAUSE),
