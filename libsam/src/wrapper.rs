@@ -57,9 +57,9 @@ pub const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
 /// for the daemon to become ready. The parent in daemon(3) exits right after the fork.
 pub const MAX_DAEMON_AGE: Duration = Duration::from_secs(2);
 
-/// The time that the child of daemon(3) has to leave the session after its parent has exited. It
-/// needs about 100 µs.
-pub const SETSID_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that a daemonized child has to show what it is after its parent has exited, by leaving
+/// the session or by calling `sam_start`. The child of daemon(3) needs about 100 µs.
+pub const DAEMON_GRACE: Duration = Duration::from_secs(1);
 
 /// The longest wait for killed processes to exit. The kernel may hold one indefinitely, for example
 /// if a disk does not respond.

@@ -16,6 +16,7 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
 use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, proc, signals};
+use crate::wrapper::DAEMON_GRACE;
 
 /// The longest wait for a spare to become the instance, which usually takes about 50 µs. After this
 /// time the supervisor kills the spare and forks a new instance.
@@ -24,10 +25,6 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// The longest wait for a killed spare to exit. That takes a few milliseconds, unless the spare is
 /// stuck in the kernel.
 const SPARE_EXIT_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// The time that a daemonized child has to show what it is after its parent has exited, by leaving
-/// the session or by calling `sam_start`.
-const DAEMON_GRACE: Duration = Duration::from_secs(1);
 
 /// The two ways in which a fork returns.
 pub enum ForkResult {

@@ -36,6 +36,7 @@ use crate::shared::control_page::View;
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::time::{Backoff, MonotonicTime};
+use crate::wrapper::NEW_INSTANCE_AGE;
 
 /// The maximum number of effects of one event. The event loop reserves memory for that many.
 pub const MAX_EFFECTS: usize = 16;
@@ -374,7 +375,7 @@ impl Machine {
         if let Some(lost_at) = self.lost_at {
             // Only a restarted instance gets time to install its signal handlers. The first one
             // receives signals at once, as it would without a supervisor.
-            self.watch.ready_at = now + signal_forwarding::NEW_INSTANCE_AGE;
+            self.watch.ready_at = now + NEW_INSTANCE_AGE;
             self.restarted += 1;
             let took = now.saturating_since(lost_at);
             self.log(LogKind::Restarted { took }, cx);

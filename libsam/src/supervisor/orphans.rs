@@ -13,10 +13,7 @@ use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
 use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, heap, process, signals, wait};
-
-/// The longest wait for killed processes to exit. The kernel may hold one indefinitely, for example
-/// if a disk does not respond.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::wrapper::KILL_TIMEOUT;
 
 /// Describes the children of the supervisor except `known_children`, with `None` for each that has
 /// just exited. Returns `None` if /proc does not list them.
@@ -78,7 +75,7 @@ fn has_last_caller_in_session(leader: Pid, page: &SupervisorSide) -> bool {
 /// Returns how many have exited within a second, and how many have survived. The survivors are
 /// appended to `exempt`, so that they are left alone from now on.
 pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
-    let deadline = clock::now() + EXIT_TIMEOUT;
+    let deadline = clock::now() + KILL_TIMEOUT;
     let mut killed = 0;
     let mut survived = 0;
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::health::{Health, past};
 use super::quorum::QUORUM_GRACE;
-use super::signal_forwarding::NEW_INSTANCE_AGE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
@@ -13,6 +12,7 @@ use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::sys::proc::ChildInfo;
 use crate::time::MonotonicTime;
+use crate::wrapper::{MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
 
 /// The shortest wait before the supervisor adopts a process that has not called the library. Until
 /// then the process may still execute another program, as the children of a shell do.
@@ -21,10 +21,6 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 /// The time limit of the search if the program is shutting down, or if the supervisor cannot see
 /// the children of the instance.
 const SEARCH_LIMIT: Duration = QUORUM_GRACE;
-
-/// The longest time between the fork of a daemon and the exit of the instance. The parent in
-/// daemon(3) exits right after the fork, so an older process is probably a worker.
-const MAX_DAEMON_AGE: Duration = Duration::from_secs(2);
 
 /// The result of a search for the process that continues after daemon(3), where the instance exits
 /// with 0.

@@ -11,16 +11,12 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME};
+use crate::wrapper::{NEW_INSTANCE_AGE, QUIT_ANSWER_TIME, SHUTDOWN_TIME};
 
 /// For this long after a job-control signal such as SIGTSTP, a SIGSTOP of the instance counts as
 /// its response. Some programs handle the signal by saving the terminal state, and then stop
 /// themselves with SIGSTOP.
 const STOP_ANSWER_TIME: Duration = Duration::from_secs(1);
-
-/// The age below which an instance is new. Its signal handlers may not be installed yet, and a
-/// sender that signals every process of the program may have missed it.
-pub(super) const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
 
 impl Machine {
     /// Returns the time from which all signals are forwarded, or `None` if there is no instance.

@@ -16,6 +16,7 @@ use crate::log;
 use crate::settings::Notify;
 use crate::signal::{Pid, Received, Signal};
 use crate::time::MonotonicTime;
+use crate::wrapper::NOTIFY_RETRY_PAUSE;
 
 /// The pause between two checks whether the program has called `sam_start`. That call does not wake
 /// the supervisor.
@@ -28,9 +29,6 @@ const EXTENSION: Duration = Duration::from_secs(30);
 /// The pause between two requests for additional time. It is a third of `EXTENSION`, so that one
 /// request may get lost.
 const EXTENSION_PERIOD: Duration = Duration::from_secs(10);
-
-/// The pause before a message that could not be sent is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The shortest period of systemd's watchdog that is honoured, in µs. A shorter one would keep a
 /// CPU busy.
@@ -265,7 +263,7 @@ impl ServiceManager {
             return Ok(());
         };
 
-        self.retry_at = Some(now + RETRY_PAUSE);
+        self.retry_at = Some(now + NOTIFY_RETRY_PAUSE);
         let is_merely_busy = error.kind() == io::ErrorKind::WouldBlock;
         if is_merely_busy || self.has_reported_failure {
             return Ok(());
@@ -468,7 +466,7 @@ mod tests {
             let result = manager.notify(now, &in_stage(Started));
 
             assert_eq!(result.map_err(|error| error.raw_os_error()), expected);
-            assert_eq!(manager.due(now), Some(now + RETRY_PAUSE));
+            assert_eq!(manager.due(now), Some(now + NOTIFY_RETRY_PAUSE));
             assert_eq!(manager.last_sent.state, Readiness::StartingUp);
         }
     }

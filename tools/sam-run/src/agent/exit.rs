@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
 use libsam::engine::time;
-use libsam::engine::wrapper::SETSID_TIMEOUT;
+use libsam::engine::wrapper::DAEMON_GRACE;
 use nix::unistd::Pid;
 
 use super::Agent;
@@ -155,7 +155,7 @@ impl Agent {
             Stage::Running => {}
             Stage::Daemonizing { name, exited_at } => {
                 let mut candidates = possible_daemons(name, *exited_at).into_iter();
-                if now >= *exited_at + SETSID_TIMEOUT || !has_children() {
+                if now >= *exited_at + DAEMON_GRACE || !has_children() {
                     self.clean_up(status);
                     return;
                 }
