@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command};
 use super::assert_at_most;
 use super::strace::{self, Trace, is_one_of};
 use crate::common::host::{Ability, require};
-use crate::common::{Program, Status::Exit, prefix, tools::Scratch, wait_until};
+use crate::common::{Program, Status::Exit, prefix, tools::Scratch, unique_name, wait_until};
 
 /// The library's calls in a new instance until `sam_register` returns. Measured: 16.
 const MAX_INSTANCE_CALLS: usize = 22;
@@ -69,7 +69,7 @@ fn last_restart(traces: &[Trace]) -> &[String] {
 }
 
 pub fn restart_heartbeat_and_store_make_few_system_calls() {
-    require(&[Ability::Tracing]);
+    require(&[Ability::Tracing, Ability::Optimised]);
 
     let traces = strace::record("calls", |options| {
         // The program is restarted 4 times, and then sends 1000 heartbeats.
@@ -131,7 +131,8 @@ pub fn sam_status_makes_few_system_calls_for_a_program() {
     require(&[Ability::Tracing]);
 
     // Once the program is shown as running, the supervisor no longer changes its status page.
-    let running = Program::steps(&[IDLE]).start();
+    let name = unique_name("counted");
+    let running = Program::steps(&[IDLE]).envs(&[("SAM_NAME", &name)]).start();
     let supervisor = running.pid().to_string();
     let instance = running.wait_for_instance(1);
     wait_until("the program to be shown as running", || {
@@ -141,7 +142,8 @@ pub fn sam_status_makes_few_system_calls_for_a_program() {
 
     let traces = strace::record("calls-of-sam-status", |options| {
         let mut strace = Command::new("strace");
-        strace.args(options).arg(sam_status()).arg(&supervisor);
+        // A name, unlike a pid, makes sam-status search all processes.
+        strace.args(options).arg(sam_status()).arg(&name);
         let output = strace.output().expect("run strace");
         assert!(output.status.success(), "{output:?}");
     });
