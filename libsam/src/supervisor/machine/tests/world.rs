@@ -119,6 +119,8 @@ pub struct World {
     stage_since: MonotonicTime,
     /// The latest time on the control page that is not forged, or else the launch of the instance.
     last_activity: MonotonicTime,
+    /// The time of the last warning for silence, even if a heartbeat has cancelled it.
+    warned_at: MonotonicTime,
     /// The supervisor may postpone the next step until this time.
     extended_until: MonotonicTime,
     /// `true` if the deadline has been extended after lateness or SIGCONT, which is allowed once
@@ -565,9 +567,9 @@ impl World {
         }
 
         // The published time of a healthy, running instance must not be after its last sign of
-        // life. Otherwise it may be as late as now, because a warning counts as a heartbeat.
+        // life or its last warning, which counts as a heartbeat. Otherwise it may be as late as now.
         let latest = if record.state == CmapState::Running && is_healthy {
-            self.last_activity
+            self.last_activity.max(self.warned_at)
         } else {
             self.now
         };
@@ -629,6 +631,7 @@ impl World {
                 assert!(was_just_alive || !self.is_dying, "{DYING}: warned");
                 assert_eq!(self.stage, Stage::Healthy, "{SILENCE}: warned again");
                 assert!(self.is_due(), "{SILENCE}: warned early");
+                self.warned_at = self.now;
                 self.enter(Stage::Warned, self.now);
             }
             LogKind::Unhealthy { .. } => {
