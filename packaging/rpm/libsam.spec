@@ -45,8 +45,6 @@ Recommends:     libcmap.so.4%{?elf}
 Recommends:     libquorum.so.5%{?elf}
 Suggests:       corosync
 Suggests:       sam-tools
-# The project has no public address yet, and example.org is reserved for examples. Distributions should replace it.
-URL:            https://libsam.example.org/
 
 %description
 libsam-rs supervises a program, and restarts it when it crashes or stops sending
