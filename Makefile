@@ -30,8 +30,7 @@ OBJCOPY     = $(shell $(CC) -print-prog-name=objcopy)
 # Set to no to leave the dynamic loader's cache alone. It is never updated if DESTDIR is set.
 LDCONFIG    = ldconfig
 
-# The version without its -dev suffix, which names the source archive and the packages.
-version = $(shell sed -n 's/^version = "\([0-9.]*\).*"/\1/p' Cargo.toml)
+version = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # The corosync API level that we match.
 api    = 3.1.10
 soname = libsam.so.4
@@ -307,7 +306,7 @@ check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
 # The commits that count as releases. Version 0.2.0 has a different status page.
-OLD = dfe09fb 8951aa7
+OLD = dfe09fb 8951aa7 39f683c
 version_0_2 = ccf7286
 check-upgrade: stage
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
