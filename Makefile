@@ -62,12 +62,12 @@ sources = Cargo.toml Cargo.lock build.rs $(exports) libsam/Cargo.toml \
 demo    = $(target)/demo
 stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 
-building = all library static-library static demo test-packages explore models miri lint dist \
+building = all library static-library static demo test-packages explore models miri lint dist wheel \
     check-fresh check-builds check-old-glibc check-musl check-release
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
     check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean \
-    try-pacemaker-packages check-pacemaker compare-pacemaker
+    try-pacemaker-packages check-pacemaker compare-pacemaker check-podman check-wheel compare-python help
 
 # Use $(CC) as cargo's linker for the target, unless the user has already set one.
 ifneq ($(TARGET),)
@@ -184,6 +184,8 @@ models = env RUSTFLAGS='$(RUSTFLAGS) --cfg loom' CARGO_TARGET_DIR='$(target)/loo
 models:
 	$(models)
 
+pytest_suites = sam_run sam_status diagnosis drop_in python
+
 # Runs all tests, and keeps their output in target/check.log. Property tests get 10,000 inputs, because the default of 256
 # is too few to find some bugs.
 check: export PROPTEST_CASES ?= 10000
@@ -192,7 +194,7 @@ check: try-test-packages
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
-	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard tests/sam_run tests/sam_status tests/diagnosis tests/drop_in))
+	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard $(pytest_suites:%=tests/%)))
 
 # Runs the Rust tests. TESTS holds arguments for cargo test.
 test: stage
@@ -219,14 +221,13 @@ test-packages:
 try-test-packages: writable
 	@scripts/ci/install-packages || echo 'Continuing without those packages. The tests that need them are skipped and listed.'
 
-# Fuzzes the memory through which an instance could harm its supervisor or the next instance: make fuzz SECONDS=600.
-# Needs a nightly toolchain and cargo-fuzz.
+# Fuzzes the shared memory and the parsers, each for SECONDS. Needs a nightly toolchain and cargo-fuzz.
 fuzz:
-	for target in page store settings; do \
-	    $(CARGO) +nightly fuzz run $$target -- -max_total_time=$(SECONDS) || exit 1; \
+	for target in $(basename $(notdir $(wildcard fuzz/targets/*.rs))); do \
+	    $(CARGO) +nightly fuzz run $$target -- -dict=fuzz/words.dict -max_total_time=$(SECONDS) || exit 1; \
 	done
 
-# Compares with Debian's libsam4. QUICK=1 takes fewer samples.
+# Compares with Debian's libsam4. QUICK=1 takes fewer samples, and RUNS=3 reports the median of three runs.
 bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked
 	$(CARGO) run --quiet --profile untuned --package libsam-bench -- $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
 
@@ -237,6 +238,9 @@ bench-packages:
 # Compares sam-run with other supervisors, which `make bench-packages` installs.
 compare-run: stage
 	benches/compare_run.py '$(stage)'
+
+compare-python: stage
+	benches/compare_python.py '$(stage)'
 
 # Copies the table and the chart of the last `make bench` to docs/.
 bench-chart:
@@ -260,6 +264,10 @@ lint:
 dist:
 	scripts/release/dist $(version) $(target)/dist
 
+# Writes a source distribution and a manylinux wheel to target/wheel/dist.
+wheel:
+	scripts/build/wheel $(target)
+
 need-deb:
 	@scripts/release/need-deb $(DEB_FLAGS)
 
@@ -281,7 +289,7 @@ check-release:
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
 	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
-	    'make check-architectures'
+	    'make check-wheel' 'make check-podman' 'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
@@ -291,6 +299,9 @@ check-fresh:
 
 check-packages: dist
 	packaging/tests/run $(version) $(abspath $(target)) $(if $(QUICK),once)
+
+check-wheel: wheel
+	scripts/ci/check-wheel $(target)
 
 check-architectures: dist
 	scripts/ci/check-architectures $(version) $(abspath $(target)) $(ARCHITECTURES)
@@ -317,6 +328,10 @@ check-systemd: stage
 check-programs: try-test-packages stage static
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-programs.log \
 	    'pytest tests/servers$(if $(TEST), -k "$(TEST)")'
+
+check-podman: test-packages stage static
+	scripts/ci/install-packages podman runc
+	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-podman.log 'pytest tests/podman -n 1'
 
 try-pacemaker-packages: try-test-packages
 	@scripts/ci/unpack-pacemaker $(target)/pacemaker || echo 'Continuing without those packages.'

@@ -23,7 +23,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install nightly --profile minimal
       - run: cargo install --locked cargo-fuzz
-      - run: make fuzz SECONDS=600
+      - run: make fuzz SECONDS=300
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
