@@ -89,9 +89,13 @@ packed_relocations = $(shell echo '_Static_assert(__GLIBC_PREREQ(2, 36), "");' |
     $(CC) -fsyntax-only -include features.h -x c - 2>/dev/null && echo '-C link-arg=-Wl,-z,pack-relative-relocs')
 
 # Always runs cargo, which knows what is out of date.
-all: library static-library
+all: library static-library ## build the library and the tools
 	scripts/build/cargo-build $(built) $(CARGO) build --profile $(PROFILE) $(TARGET:%=--target %) $(programs:%=--package %)
 	@touch $(stamp)
+
+# Lists the targets that have a comment after ##.
+help:
+	@sed -n 's/^\([a-z-]*\):.* ## /\1 /p' Makefile | sort | while read -r name text; do printf '%-18s %s\n' "$$name" "$$text"; done
 
 $(building): writable
 writable:
@@ -116,7 +120,7 @@ static-library:
 
 # Statically linked sam-run and sam-status, which run in any container. They need the static C library (libc6-dev on
 # Debian, glibc-static on Fedora).
-static:
+static: ## build statically linked tools, for containers
 	$(with_static) scripts/build/cargo-build $(static) $(CARGO) build $(small) $(programs:%=--package %)
 	@! readelf -lW $(programs:%=$(static)/%) | grep INTERP || \
 	    { echo 'these programs are not static: set flags for rustc in RUSTFLAGS and nowhere else' >&2; exit 1; }
@@ -127,13 +131,14 @@ $(stamp): $(sources)
 
 # install-static installs what `make static` has built. FORCE=1 also overwrites and deletes files that a package owns.
 install-strip: install
-install: $(stamp)
+install: $(stamp) ## install under prefix=/usr/local
+uninstall: ## remove what install has written
 install install-static uninstall:
 	@$(foreach name,prefix exec_prefix bindir libdir includedir datadir mandir bash_dir zsh_dir fish_dir ocf_dir DESTDIR INSTALL \
 	    COROTYPES STRIP OBJCOPY LDCONFIG FORCE api programs built library static,$(name)='$($(name))') scripts/build/install $@
 
 # Regenerates include/corosync from src/capi.rs.
-header:
+header: ## regenerate the C headers
 	$(CARGO) run --quiet --package headers
 
 # The completions in tools/*/completions are written by hand. They complete the command that sam-run starts and the names of
@@ -149,7 +154,7 @@ stage: all
 	    ocf_dir='$(stage)/lib/ocf/resource.d' DESTDIR= COROTYPES=yes STRIP=no LDCONFIG=no FORCE=1 >/dev/null
 
 # Crashes and hangs a small supervised daemon. The library is built without optimisation, which is four times faster.
-demo:
+demo: ## crash and hang a small server
 	@echo 'Fetching crates ..'
 	@$(CARGO) fetch --quiet
 	@echo 'Building the library, without optimisation ..'
@@ -162,12 +167,12 @@ demo:
 
 # Runs every supervision test with both libraries, and prints the outcomes as a table. `make check` runs corosync's libsam
 # only where it differs.
-faults: test-packages stage
+faults: test-packages stage ## compare both libraries on every fault, as a table
 	SAM_COMPARE=all SAM_TESTS=supervision SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
 # Compares both libraries on random combinations of a daemon's habits. DROP_IN_SEED=n chooses other combinations.
 DROP_IN_COUNT ?= 2000
-check-drop-in: test-packages stage
+check-drop-in: test-packages stage ## compare both libraries on random daemons
 	DROP_IN_COUNT='$(DROP_IN_COUNT)' SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-drop-in.log \
 	    'pytest tests/drop_in/test_combinations.py'
 
@@ -176,7 +181,7 @@ check-drop-in: test-packages stage
 SECONDS = 60
 soak: export SOAK_SECONDS = $(SECONDS)
 soak: export SOAK_SLOTS = 300
-soak: stage
+soak: stage ## inject random faults for SECONDS=60
 	SAM_TESTS=soak SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
 # Tests the control page and the data store under every ordering that the memory model allows (libsam/src/sys/tests).
@@ -189,7 +194,7 @@ pytest_suites = sam_run sam_status diagnosis drop_in python
 # Runs all tests, and keeps their output in target/check.log. Property tests get 10,000 inputs, because the default of 256
 # is too few to find some bugs.
 check: export PROPTEST_CASES ?= 10000
-check: try-test-packages
+check: try-test-packages ## run the tests
 	@command -v python3 >/dev/null || { echo 'make check needs python3. make test runs the Rust tests without it.' >&2; exit 1; }
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
@@ -197,16 +202,16 @@ check: try-test-packages
 	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard $(pytest_suites:%=tests/%)))
 
 # Runs the Rust tests. TESTS holds arguments for cargo test.
-test: stage
+test: stage ## run only the Rust tests
 	SAM_PREFIX='$(stage)' SAM_PROFILE=$(PROFILE) $(CARGO) test --workspace --no-fail-fast $(TESTS)
 
 # Like test, with an unoptimised library: make try TESTS='--test system "SIGCHLD ignored"'.
-try:
+try: ## run tests without optimisation: TESTS='--test system WORD'
 	@$(MAKE) -s --no-print-directory PROFILE=dev test
 
 # Runs every sequence of events through the supervisor's state machine. DEPTH=10 overrides the default depths, which
 # need about 1 GB of memory.
-explore:
+explore: ## search the state machines for bugs
 	DEPTH='$(DEPTH)' $(CARGO) test --quiet --release --package libsam --package sam-run --lib no_sequence_of_acts -- --nocapture
 
 # Runs the modules that make no system calls under Miri. Needs a nightly toolchain (rustup component add miri).
@@ -222,13 +227,13 @@ try-test-packages: writable
 	@scripts/ci/install-packages || echo 'Continuing without those packages. The tests that need them are skipped and listed.'
 
 # Fuzzes the shared memory and the parsers, each for SECONDS. Needs a nightly toolchain and cargo-fuzz.
-fuzz:
+fuzz: ## run the fuzzers
 	for target in $(basename $(notdir $(wildcard fuzz/targets/*.rs))); do \
 	    $(CARGO) +nightly fuzz run $$target -- -dict=fuzz/words.dict -max_total_time=$(SECONDS) || exit 1; \
 	done
 
 # Compares with Debian's libsam4. QUICK=1 takes fewer samples, and RUNS=3 reports the median of three runs.
-bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked
+bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $(target)/bench/empty-linked ## benchmark against corosync's libsam
 	$(CARGO) run --quiet --profile untuned --package libsam-bench -- $(if $(QUICK),--quick) $(target)/bench '$(stage)/lib'
 
 # Installs the other supervisors. These two packages start no daemon; runit-run and runit-init would.
@@ -236,10 +241,10 @@ bench-packages:
 	scripts/ci/install-packages runit s6
 
 # Compares sam-run with other supervisors, which `make bench-packages` installs.
-compare-run: stage
+compare-run: stage ## benchmark sam-run against runit and s6
 	benches/compare_run.py '$(stage)'
 
-compare-python: stage
+compare-python: stage ## benchmark the Python package against gunicorn and uvicorn
 	benches/compare_python.py '$(stage)'
 
 # Copies the table and the chart of the last `make bench` to docs/.
@@ -257,15 +262,15 @@ $(target)/bench/empty-linked: benches/empty.c | test-packages
 	@mkdir -p $(@D)
 	$(CC) -std=c99 -Wall -Wextra -O2 $< -o $@ -Wl,--no-as-needed -lsam
 
-lint:
+lint: ## run the formatter and the linters
 	@CARGO='$(CARGO)' scripts/ci/lint $(target)
 
 # Writes a source archive that includes all crates, so that packages build without a network.
-dist:
+dist: ## write the source archive
 	scripts/release/dist $(version) $(target)/dist
 
 # Writes a source distribution and a manylinux wheel to target/wheel/dist.
-wheel:
+wheel: ## build the Python wheel
 	scripts/build/wheel $(target)
 
 need-deb:
@@ -276,16 +281,16 @@ need-rpm:
 
 # Builds packages for Debian 13 or later in target/deb. DEB_FLAGS are for dpkg-buildpackage: -Pnocheck skips the tests and
 # their dependencies, and -d accepts a Rust toolchain that is not from Debian.
-deb: need-deb dist
+deb: need-deb dist ## build Debian packages
 	scripts/release/deb $(target)/dist/libsam-$(version).tar.xz $(target)/deb $(DEB_FLAGS)
 
 # RPM packages, in target/rpm/RPMS. RPM_FLAGS are for rpmbuild, such as --nodeps.
-rpm: need-rpm dist
+rpm: need-rpm dist ## build RPM packages
 	rpmbuild -bb $(RPM_FLAGS) --define '_topdir $(abspath $(target))/rpm' \
 	    --define '_sourcedir $(abspath $(target))/dist' packaging/rpm/libsam.spec
 
 # CONTRIBUTING.md says when to run each of the following checks, and each script begins with a description.
-check-release:
+check-release: ## run the slow checks before a release (needs root)
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
 	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
@@ -319,17 +324,17 @@ check-musl:
 # The commits that count as releases. Version 0.2.0 has a different status page.
 OLD = dfe09fb 8951aa7 39f683c
 version_0_2 = ccf7286
-check-upgrade: stage
+check-upgrade: stage ## test together with earlier releases
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
 
-check-systemd: stage
+check-systemd: stage ## test under a real systemd (needs root)
 	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'
 
-check-programs: try-test-packages stage static
+check-programs: try-test-packages stage static ## test with real servers
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-programs.log \
 	    'pytest tests/servers$(if $(TEST), -k "$(TEST)")'
 
-check-podman: test-packages stage static
+check-podman: test-packages stage static ## test under podman (needs root)
 	scripts/ci/install-packages podman runc
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-podman.log 'pytest tests/podman -n 1'
 
@@ -337,13 +342,13 @@ try-pacemaker-packages: try-test-packages
 	@scripts/ci/unpack-pacemaker $(target)/pacemaker || echo 'Continuing without those packages.'
 
 # Tests the resource agent, on its own and in a cluster of three nodes. Needs root. TEST=word selects tests by name.
-check-pacemaker: try-pacemaker-packages stage
+check-pacemaker: try-pacemaker-packages stage ## test under a real Pacemaker (needs root)
 	SAM_TESTS=pacemaker SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-pacemaker.log \
 	    '$(CARGO) test --workspace --test system -- $(or $(TEST),pacemaker)'
 
 # Compares the resource agent with ocf:heartbeat:anything. Needs root, and takes about 8 minutes.
-compare-pacemaker: try-pacemaker-packages stage
+compare-pacemaker: try-pacemaker-packages stage ## benchmark against Pacemaker's own agent (needs root)
 	SAM_TESTS=pacemaker_benchmark SAM_TESTS_REQUIRE=all SAM_PREFIX='$(stage)' $(CARGO) test --quiet --workspace --test system
 
-clean:
+clean: ## delete everything that was built
 	$(CARGO) clean
