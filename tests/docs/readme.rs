@@ -165,6 +165,19 @@ fn commands_of_the_operations_guide_work() {
     assert_contains(&read(reader.home.path("sam.prom")), &["sam_failing"]);
 }
 
+fn commands_of_the_troubleshooting_guide_work() {
+    const START_DAEMON: &str = "./daemon & sam-status --wait 10s daemon\n";
+    require_programs(&["journalctl", "pkg-config"]);
+    // Without a name, sam-status would also report the failing programs of other tests.
+    let commands =
+        commands_in("docs/troubleshooting.md").replace("sam-status\n", "sam-status daemon\n");
+
+    let script = format!("{BUILD_DAEMON}{START_DAEMON}{commands}kill $!");
+    let printed = Reader::new().paste_after_quick_start("daemon", &script);
+
+    assert_contains(&printed, &["PROGRAM"]);
+}
+
 crate::common::runner::tests![
     first_example_is_restarted_after_a_stall_even_if_it_shuts_down_on_sigterm,
     existing_program_is_restarted_by_the_preloaded_library,
@@ -174,4 +187,5 @@ crate::common::runner::tests![
     commands_to_install_for_all_users_and_to_uninstall_work,
     server_of_the_writing_guide_keeps_its_sum,
     commands_of_the_operations_guide_work,
+    commands_of_the_troubleshooting_guide_work,
 ];
