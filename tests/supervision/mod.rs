@@ -5,6 +5,7 @@
 //! return codes alone are in `abi/codes.rs`.
 
 mod callbacks;
+mod comparison_table;
 mod daemons;
 mod data;
 mod descriptors;
@@ -19,7 +20,6 @@ mod restarts;
 mod signal_forwarding;
 mod signal_state;
 mod stalls;
-mod table;
 mod warnings;
 mod without_pidfd;
 
@@ -50,7 +50,7 @@ pub fn tests() -> Module {
     let cpus = thread::available_parallelism().map_or(2, |cpus| cpus.get());
     Module {
         threads: Some(cpus + EXTRA_THREADS),
-        at_end: table::print,
+        at_end: comparison_table::print,
         ..Module::new(module_path!(), tests)
     }
 }
@@ -81,6 +81,6 @@ fn rows_by_subject() -> Vec<(&'static str, Vec<Row>)> {
 fn check(index: usize, row: &Row) {
     let outcomes = row.run();
 
-    table::record(index, row, &outcomes);
+    comparison_table::record(index, row, &outcomes);
     row.assert_outcomes(&outcomes);
 }
