@@ -1,6 +1,7 @@
 //! The documentation is true: its commands work as printed, and its examples compile and run.
 
 mod examples;
+mod log_guide;
 mod man;
 mod man_reader;
 mod reader;
@@ -12,6 +13,7 @@ use crate::common::runner::Module;
 pub fn modules() -> Vec<Module> {
     vec![
         examples::tests(),
+        log_guide::tests(),
         man::tests(),
         readme::tests(),
         references::tests(),

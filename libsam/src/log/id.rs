@@ -12,7 +12,6 @@ macro_rules! log_ids {
         }
 
         impl LogId {
-            #[cfg(test)]
             pub const ALL: &[LogId] = &[$(LogId::$id),*];
 
             /// Returns the value of the journal field SAM_STEP.
