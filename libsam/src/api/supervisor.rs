@@ -251,7 +251,9 @@ impl Supervisor {
     /// once after each restart.
     ///
     /// Each instance starts with the memory and file descriptors that the process has at this call.
-    /// Read the configuration and bind sockets before the call, and start threads after it.
+    /// Bind sockets before the call, and start threads after it. If the program can reload its
+    /// configuration, read that after the call too, or a restart undoes every reload.
+    ///
     /// Standard output is flushed first. Flush any `BufWriter` of your own, or each instance will
     /// write its contents again.
     ///
