@@ -1,7 +1,7 @@
 //! The code blocks of README.md and of the guides work when they are pasted whole.
 //!
-//! `make demo` and `make check` are left to scripts/ci/check-fresh, and the blocks that need real
-//! servers to tests/servers/test_guide.py.
+//! `make demo` and `make check` are left to scripts/ci/check-fresh, the Python block to
+//! scripts/ci/check-wheel, and the blocks that need real servers to tests/servers/test_guide.py.
 
 use std::collections::BTreeSet;
 use std::{fs, time::Duration};
