@@ -122,7 +122,8 @@ def run_in_mount_namespace(command: list[str]) -> Run:
 
 
 def hang_mount(run: Run, directory: str) -> None:
-    enter = ["nsenter", "--mount", f"--target={run.pid}"]
+    # Entering a mount namespace also leaves a chroot, unless --root is given.
+    enter = ["nsenter", "--mount", "--root", f"--target={run.pid}"]
     subprocess.check_call([*enter, PYTHON, f"{HERE}/hung_mount.py", os.path.abspath(directory)])
 
 
