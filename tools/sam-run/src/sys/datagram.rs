@@ -127,7 +127,8 @@ mod tests {
         setsockopt(&receiver, sockopt::PassCred, &true).unwrap();
         let fd = sender.as_raw_fd();
         let text = [IoSlice::new(b"FDSTORE=1")];
-        let rights = [ControlMessage::ScmRights(&[fd])];
+        let descriptors = [fd];
+        let rights = [ControlMessage::ScmRights(&descriptors)];
         sendmsg::<()>(fd, &text, &rights, MsgFlags::empty(), None).unwrap();
 
         let received = receive_without_fds(&receiver, 100).unwrap();
