@@ -146,7 +146,14 @@ mod tests {
         .unwrap();
         bind(socket.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, 0)).unwrap();
         let address: SockaddrIn = getsockname(socket.as_raw_fd()).unwrap();
-        connect(socket.as_raw_fd(), &address).unwrap();
+        let connected = connect(socket.as_raw_fd(), &address);
+        if connected == Err(nix::Error::ENETUNREACH) {
+            // A package build may have no network. Unlike eprintln!, this is not captured.
+            let message = b"skipped the test of a self-connection: loopback is down\n";
+            io::stderr().write_all(message).unwrap();
+            return;
+        }
+        connected.unwrap();
 
         let error = refuse_own_socket(socket.into()).unwrap_err();
 
