@@ -68,7 +68,8 @@ pub mod process {
 /// Facts about processes, read from /proc.
 pub mod procfs {
     pub use crate::sys::proc::{
-        children, inspect, parent_of, read, shows_our_pids, stat_field, values_of,
+        children, has_execed, inspect, is_mid_exec, parent_of, read, shows_our_pids, start_time,
+        values_of,
     };
 }
 

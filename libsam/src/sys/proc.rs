@@ -160,8 +160,7 @@ pub struct Inspection {
 
 pub fn inspect(process: Pid) -> Inspection {
     let status = read(process, "status");
-    // During an execve(2), reading `stat` blocks, and the execve(2) may be stuck closing a file on
-    // a hung mount.
+    // During an execve(2), reading `stat` blocks.
     let stat = if is_mid_exec(&status) {
         String::new()
     } else {
@@ -171,7 +170,9 @@ pub fn inspect(process: Pid) -> Inspection {
 }
 
 /// Returns `true` if `status` shows a process whose execve(2) has not mapped the new program yet.
-pub(super) fn is_mid_exec(status: &str) -> bool {
+/// That call holds a lock that other files in /proc/PID need, and may be stuck closing a file on a
+/// hung mount.
+pub fn is_mid_exec(status: &str) -> bool {
     values_of(status, "VmExe").any(|size| size == "0 kB")
 }
 
@@ -207,11 +208,21 @@ impl Inspection {
 
 /// Returns a numeric field from the text of /proc/PID/stat. `number` is the field's number in
 /// proc_pid_stat(5), and must be at least 4.
-pub fn stat_field(stat: &str, number: usize) -> Option<u64> {
+fn stat_field(stat: &str, number: usize) -> Option<u64> {
     // The second field, the name of the process, may contain spaces and parentheses.
     let (_, from_third_field) = stat.rsplit_once(')')?;
     let field = from_third_field.split_ascii_whitespace().nth(number - 3)?;
     field.parse().ok()
+}
+
+/// Returns whether the process that `stat` describes has called execve(2) since it was forked.
+pub fn has_execed(stat: &str) -> Option<bool> {
+    Some(stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC == 0)
+}
+
+/// Returns when the process that `stat` describes was forked, as the time since boot.
+pub fn start_time(stat: &str) -> Option<Duration> {
+    stat_field(stat, STAT_START_TIME).map(duration_of_ticks)
 }
 
 /// What /proc shows about a living child of this process. After daemon(3), the supervisor uses it
@@ -251,8 +262,8 @@ impl ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
             is_detached: false,
-            has_not_execed: stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC != 0,
-            started: duration_of_ticks(stat_field(stat, STAT_START_TIME)?),
+            has_not_execed: !has_execed(stat)?,
+            started: start_time(stat)?,
             users: [uid(0)?, uid(2)?],
         })
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use std::{fs, io, iter};
 
 use libsam::engine::process::is_alive;
-use libsam::engine::procfs::{read, stat_field, values_of};
+use libsam::engine::procfs::{has_execed, is_mid_exec, read, start_time, values_of};
 use libsam::engine::signal::Signal;
 use nix::time::{ClockId, clock_gettime};
-use nix::unistd::{Pid, SysconfVar, getpid, sysconf};
+use nix::unistd::{Pid, getpid};
 
 use super::process;
 
@@ -60,12 +60,6 @@ impl Status {
         let state = self.value("State").unwrap_or_default();
         state.starts_with('Z') && self.value("Threads") == Some("1")
     }
-
-    /// Returns `true` if execve(2) has not mapped the new program yet. It holds a lock that other
-    /// files in /proc/PID need, and may be stuck closing a file on a hung mount.
-    fn is_mid_exec(&self) -> bool {
-        self.value("VmExe") == Some("0 kB")
-    }
 }
 
 /// Returns the name of a process, which may be a zombie.
@@ -89,7 +83,7 @@ pub fn has_exited(pid: Pid) -> bool {
 /// `NotFound` if standard input is closed, and `PermissionDenied` without the right to trace the
 /// process, which even root lacks in most containers if the process runs as another user.
 pub fn input_of(pid: Pid) -> io::Result<PathBuf> {
-    if Status::of(pid).is_some_and(|status| status.is_mid_exec()) {
+    if is_mid_exec(&read(pid, "status")) {
         return Err(io::ErrorKind::WouldBlock.into());
     }
     fs::read_link(format!("/proc/{pid}/fd/0"))
@@ -105,23 +99,15 @@ pub struct Origin {
 
 impl Origin {
     pub fn of(pid: Pid) -> Option<Origin> {
-        // The numbers of the fields in proc_pid_stat(5), and the kernel's PF_FORKNOEXEC.
-        const FLAGS: usize = 9;
-        const START_TIME: usize = 22;
-        const FORKED_WITHOUT_EXEC: u64 = 0x40;
-
-        if Status::of(pid)?.is_mid_exec() {
+        if is_mid_exec(&Status::of(pid)?.0) {
             return None;
         }
         let stat = read(pid, "stat");
 
-        let ticks_per_second = sysconf(SysconfVar::CLK_TCK).ok()??;
-        let start_ms =
-            stat_field(&stat, START_TIME)? * 1000 / u64::try_from(ticks_per_second).ok()?;
         let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
         Some(Origin {
-            has_execed: stat_field(&stat, FLAGS)? & FORKED_WITHOUT_EXEC == 0,
-            age: uptime.saturating_sub(Duration::from_millis(start_ms)),
+            has_execed: has_execed(&stat)?,
+            age: uptime.saturating_sub(start_time(&stat)?),
         })
     }
 }
