@@ -63,8 +63,12 @@ class Run:
         """Returns the log so far. Its writer is a process of its own, which may be late."""
         return read(self.log_path)
 
+    def program_log(self) -> str:
+        """Returns the log without the supervisor's lines, which may interrupt a stack that is printed word by word."""
+        return re.sub(r"sam\[\d+\]: .*\n", "", self.log())
+
     def logged(self, *texts: str) -> None:
-        wait_for(f"{texts} in the log", lambda: all(text in self.log() for text in texts))
+        wait_for(f"{texts} in the log", lambda: all(text in self.log() or text in self.program_log() for text in texts))
 
     def line(self) -> str:
         return self.process.stdout.readline().removesuffix("\n")

@@ -57,7 +57,7 @@ def test_stacks_reach_standard_error_if_sys_stderr_has_no_descriptor():
 def test_stacks_are_not_written_if_there_is_no_standard_error():
     run = fail_by("os.abort()", before="sys.stderr = sys.__stderr__ = None")
 
-    assert "in culprit" not in run.log()
+    assert "culprit" not in run.log()
 
 
 def test_heartbeats_keep_the_instance_alive():

@@ -72,7 +72,7 @@ class Hanging(Run):
         if self.recipe.where == "standard output":
             return output
         if self.recipe.where == "standard error":
-            return self.log()
+            return self.program_log()
 
         command = re.fullmatch("a core file: `(.*)`", self.recipe.where)[1]
         core = next(Path().glob("core*"))
