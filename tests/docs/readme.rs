@@ -70,7 +70,7 @@ fn first_example_is_restarted_after_a_stall_even_if_it_shuts_down_on_sigterm() {
     assert_contains(&printed, &["restarted\n"]);
 }
 
-fn existing_program_is_restarted_by_the_preloaded_library() {
+fn existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library() {
     require(&[Ability::CorosyncLibsam]);
     // The block sleeps for one second longer than the recovery takes.
     allow_lateness(Duration::from_millis(500));
@@ -80,7 +80,7 @@ fn existing_program_is_restarted_by_the_preloaded_library() {
     let script = format!("unset LD_LIBRARY_PATH\n{commands}");
     let printed = Reader::new().paste_after_quick_start("daemon", &script);
 
-    assert_contains(&printed, &["instance 2 works"]);
+    assert_contains(&printed, &["instance 2 works", "instance 3 works"]);
 }
 
 fn c_server_survives_a_crash_and_a_hang() {
@@ -180,7 +180,7 @@ fn commands_of_the_troubleshooting_guide_work() {
 
 crate::common::runner::tests![
     first_example_is_restarted_after_a_stall_even_if_it_shuts_down_on_sigterm,
-    existing_program_is_restarted_by_the_preloaded_library,
+    existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library,
     c_server_survives_a_crash_and_a_hang,
     rust_server_survives_a_crash_and_a_hang,
     other_program_survives_a_crash_and_a_hang,
