@@ -43,7 +43,7 @@ static void deadlock(int threads, char *name)
 
 static void spin(void)
 {
-	for (volatile unsigned long turns = 0;; turns++) {
+	for (;;) {
 	}
 }
 
