@@ -87,10 +87,21 @@ static int report_health(void)
 	return 0;
 }
 
-/* Forks workers that exit when their master has exited. */
+/* Waits until no other process has the pipe open for writing. */
+static void wait_for_end_of_file(const int ends[2])
+{
+	close(ends[1]);
+	while (read(ends[0], &(char){ 0 }, 1) != 0) {
+	}
+	close(ends[0]);
+}
+
+/* Forks workers that exit when their master has exited. Returns once they have run their fork handlers. */
 static void start_workers(void)
 {
-	if (pipe2(lifeline, O_CLOEXEC) != 0)
+	int starting[2];
+
+	if (pipe2(lifeline, O_CLOEXEC) != 0 || pipe2(starting, O_CLOEXEC) != 0)
 		fail("pipe");
 	for (int i = 0; i < WORKERS; i++) {
 		pid_t worker = fork();
@@ -101,12 +112,12 @@ static void start_workers(void)
 			continue;
 		}
 
-		close(lifeline[1]);
-		while (read(lifeline[0], &(char){ 0 }, 1) != 0) {
-		}
+		close(starting[1]);
+		wait_for_end_of_file(lifeline);
 		_exit(0);
 	}
 	close(lifeline[0]);
+	wait_for_end_of_file(starting);
 }
 
 static void stop_workers(void)
