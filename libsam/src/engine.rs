@@ -68,8 +68,7 @@ pub mod process {
 /// Facts about processes, read from /proc.
 pub mod procfs {
     pub use crate::sys::proc::{
-        children, has_execed, inspect, is_mid_exec, parent_of, read, shows_our_pids, start_time,
-        values_of,
+        children, has_execed, inspect, is_mid_exec, read, shows_our_pids, start_time, values_of,
     };
 }
 
@@ -154,9 +153,9 @@ pub mod status_page {
     pub use crate::shared::status_page::*;
 }
 
-/// The monotonic clock.
+/// The clocks.
 pub mod time {
-    pub use crate::sys::clock::{now, poll_until};
+    pub use crate::sys::clock::{now, poll_until, since_boot};
     pub use crate::time::MonotonicTime;
 }
 
