@@ -62,7 +62,7 @@ sources = Cargo.toml Cargo.lock build.rs $(exports) libsam/Cargo.toml \
 demo    = $(target)/demo
 stage   = $(abspath $(target))/$(if $(filter dev,$(PROFILE)),dev-prefix,prefix)
 
-building = all library static-library static demo test-packages explore models miri lint dist wheel \
+building = all library python-library static-library static demo test-packages explore models miri lint dist wheel \
     check-fresh check-builds check-old-glibc check-musl check-release
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
@@ -117,6 +117,11 @@ link-library:
 	$(link) -o $(library).$$$$ && scripts/build/check-library $(library).$$$$ && \
 	    if cmp -s $(library).$$$$ $(library); then rm $(library).$$$$; else mv $(library).$$$$ $(library); fi
 
+# The library of the Python package, which has a few private functions besides the public twelve. It is never installed.
+python-library:
+	scripts/build/cargo-build $(built)/python $(CARGO) rustc --profile $(PROFILE) $(TARGET:%=--target %) --package libsam-c --lib \
+	    --crate-type cdylib --features python
+
 static-library:
 	$(call with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
 	    --package libsam-c --lib --crate-type staticlib
@@ -152,10 +157,11 @@ completions:
 	$(CARGO) test --quiet --package sam-status completions
 
 # Installs into the target directory, for the tests.
-stage: all
+stage: all python-library
 	$(MAKE) install prefix='$(stage)' exec_prefix='$(stage)' bindir='$(stage)/bin' libdir='$(stage)/lib' \
 	    includedir='$(stage)/include' datadir='$(stage)/share' mandir='$(stage)/share/man' \
 	    ocf_dir='$(stage)/lib/ocf/resource.d' DESTDIR= COROTYPES=yes STRIP=no LDCONFIG=no FORCE=1 >/dev/null
+	$(INSTALL) -C -D $(built)/python/libsam.so '$(stage)/python/_libsam.so'
 
 # Crashes and hangs a small supervised daemon. The library is built without optimisation, which is four times faster.
 demo: ## crash and hang a small server

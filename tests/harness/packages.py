@@ -18,7 +18,7 @@ from harness.servers import IS_ROOT, write
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
             "prometheus", "busybox-static", "apache2-bin", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
-            "php-fpm", "curl", "default-jre-headless", "elfutils"]
+            "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync"]
 is_merged = False
 
 
