@@ -586,7 +586,7 @@ impl Session {
         self.ensure_callback_thread()?;
 
         let mask = locked.blocked.before;
-        locked.callback = health_check.map(|health_check| Callback { health_check, mask });
+        locked.callback = health_check.map(|health_check| Callback::Check { health_check, mask });
         locked.has_had_callback = true;
         Ok(())
     }

@@ -16,6 +16,7 @@
 use std::time::Duration;
 
 use super::{CallState, Session, current};
+use crate::error::Result;
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::InstanceSide;
 use crate::signal::Signal;
@@ -24,10 +25,15 @@ use crate::sys::wake::EventCount;
 use crate::sys::{clock, process, signals, thread};
 
 #[derive(Debug, Clone, Copy)]
-pub struct Callback {
-    pub health_check: HealthCheck,
-    /// The signal mask of the thread that registered the callback.
-    pub mask: nix::sys::signal::SigSet,
+pub enum Callback {
+    /// The function of `sam_hc_callback_register`.
+    Check {
+        health_check: HealthCheck,
+        /// The signal mask of the thread that registered the function.
+        mask: nix::sys::signal::SigSet,
+    },
+    /// The function of [`Session::send_heartbeats_while`].
+    Condition(HealthCheck),
 }
 
 /// The main function of the callback thread.
@@ -53,6 +59,19 @@ pub fn run() {
 }
 
 impl Session {
+    /// Replaces the callback while health checking stays active, so that a crash at any moment
+    /// leads to a restart. The thread calls `condition` before each heartbeat, and omits the
+    /// heartbeat if it fails. With `None`, the application has to send the heartbeats again.
+    pub fn send_heartbeats_while(&self, condition: Option<HealthCheck>) -> Result<()> {
+        let mut locked = self.lock()?;
+        self.control_page_in(&[CallState::Started])?;
+        self.ensure_callback_thread()?;
+
+        locked.callback = condition.map(Callback::Condition);
+        EventCount(&self.changes).notify();
+        Ok(())
+    }
+
     /// Returns the registered callback if health checking is started.
     fn callback_to_run(&self) -> Option<Callback> {
         let locked = self.lock().ok()?;
@@ -75,19 +94,27 @@ impl Session {
                 break;
             }
 
-            // Call the callback once per interval, before the last heartbeat.
-            if heartbeat == HEARTBEATS_PER_INTERVAL {
+            let is_last_of_interval = heartbeat == HEARTBEATS_PER_INTERVAL;
+            if is_last_of_interval {
                 self.rearm_parent_death_signal(has_sent_sigterm);
-                let own_mask = signals::set_mask(&callback.mask);
-                let is_healthy = thread::cancellable(|| callback.health_check.is_healthy());
-                signals::set_mask(&own_mask);
-                if !is_healthy {
-                    return self.report_unhealthy(seen);
-                }
             }
 
+            let may_send = match callback {
+                Callback::Check { health_check, mask } if is_last_of_interval => {
+                    let own_mask = signals::set_mask(&mask);
+                    let is_healthy = thread::cancellable(|| health_check.is_healthy());
+                    signals::set_mask(&own_mask);
+                    if !is_healthy {
+                        return self.report_unhealthy(seen);
+                    }
+                    true
+                }
+                Callback::Check { .. } => true,
+                Callback::Condition(condition) => condition.is_healthy(),
+            };
+
             // This fails if the supervisor has exited, or the callback has stopped health checking.
-            if self.heartbeat().is_err() {
+            if may_send && self.heartbeat().is_err() {
                 self.rearm_parent_death_signal(has_sent_sigterm);
             }
 
