@@ -67,7 +67,8 @@ building = all library python-library static-library static demo test-packages e
 .PHONY: $(building) writable link-library install install-static install-strip uninstall header completions stage \
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
     check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean \
-    try-pacemaker-packages check-pacemaker compare-pacemaker check-podman check-wheel compare-python help
+    try-pacemaker-packages check-pacemaker compare-pacemaker check-podman check-wheel compare-python help \
+    need-rust check-model compare-model check-fencing
 
 # Use $(CC) as cargo's linker for the target, unless the user has already set one.
 ifneq ($(TARGET),)
@@ -105,6 +106,12 @@ $(building): writable
 writable:
 	@mkdir -p $(target) 2>/dev/null && [ -w $(target) ] || { \
 	    echo 'cannot write to $(target): set CARGO_TARGET_DIR to a writable directory' >&2; exit 1; }
+
+# These goals run cargo. The others that do depend on one of them.
+library python-library static-library static header completions demo check explore models miri fuzz lint wheel check-builds \
+    check-old-glibc check-musl clean: need-rust
+need-rust:
+	@scripts/build/check-rust
 
 library:
 	scripts/build/cargo-build $(dir $(archive)) $(CARGO) rustc --profile $(PROFILE) $(TARGET:%=--target %) --package libsam-c --lib \
@@ -257,6 +264,9 @@ compare-run: stage ## benchmark sam-run against runit and s6
 compare-python: stage ## benchmark the Python package against gunicorn and uvicorn
 	benches/compare_python.py '$(stage)'
 
+compare-model: stage ## benchmark restarts of a Python service with a PyTorch model
+	benches/compare_model.py '$(stage)'
+
 # Copies the table and the chart of the last `make bench` to docs/.
 bench-chart:
 	sed -i -e '/^<!-- tables -->/,/^<!-- end of tables -->/{/^<!--/!d}' \
@@ -304,7 +314,7 @@ check-release: ## run the slow checks before a release (needs root)
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
 	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
-	    'make check-wheel' 'make check-podman' 'make check-architectures'
+	    'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' 'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
@@ -317,6 +327,9 @@ check-packages: dist
 
 check-wheel: wheel
 	scripts/ci/check-wheel $(target)
+
+check-model: stage ## test the Python package with a real PyTorch model
+	scripts/ci/check-model $(target) '$(stage)'
 
 check-architectures: dist
 	scripts/ci/check-architectures $(version) $(abspath $(target)) $(ARCHITECTURES)
@@ -332,7 +345,7 @@ check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
 # The commits that count as releases. Version 0.2.0 has a different status page.
-OLD = dfe09fb 8951aa7 39f683c
+OLD = dfe09fb 8951aa7 39f683c f9e6ec1
 version_0_2 = ccf7286
 check-upgrade: stage ## test together with earlier releases
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
@@ -355,6 +368,9 @@ try-pacemaker-packages: try-test-packages
 check-pacemaker: try-pacemaker-packages stage ## test under a real Pacemaker (needs root)
 	SAM_TESTS=pacemaker SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-pacemaker.log \
 	    '$(CARGO) test --workspace --test system -- $(or $(TEST),pacemaker)'
+
+check-fencing: try-pacemaker-packages stage ## test under a Pacemaker that fences nodes (needs root)
+	SAM_TESTS=pacemaker_fencing SAM_TESTS_REQUIRE=all SAM_PREFIX='$(stage)' $(CARGO) test --quiet --workspace --test system
 
 # Compares the resource agent with ocf:heartbeat:anything. Needs root, and takes about 8 minutes.
 compare-pacemaker: try-pacemaker-packages stage ## benchmark against Pacemaker's own agent (needs root)
