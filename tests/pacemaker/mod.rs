@@ -27,6 +27,7 @@ crate::common::runner::tests![
     monitor::monitor_gives_the_exit_status_after_the_restart_limit,
     parameters::ocf_tester_passes,
     parameters::command_gets_its_user_directory_environment_and_log,
+    parameters::variables_appear_on_no_command_line,
     parameters::invalid_parameters_fail_the_start_but_not_the_probe_or_the_stop,
     start::start_returns_once_the_program_works,
     start::start_fails_at_once_if_the_program_exits,

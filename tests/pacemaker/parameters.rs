@@ -1,6 +1,7 @@
 //! The parameters of the agent, and its conformance to OCF.
 
 use super::resource::*;
+use crate::common::host::{Ability, require, require_programs};
 use crate::common::shell::assert_contains;
 use crate::common::tools::output_of;
 
@@ -46,6 +47,33 @@ pub fn command_gets_its_user_directory_environment_and_log() {
     machine.shell("sam-status --user nobody web");
     resource.expect("monitor", SUCCESS);
     resource.expect_complete_stop();
+}
+
+pub fn variables_appear_on_no_command_line() {
+    require_programs(&["strace"]);
+    require(&[Ability::Tracing]);
+    let machine = Machine::new();
+    // Quotes, a backslash, and more text than a pipe holds.
+    let padding = "x".repeat(70_000);
+    let environment = format!(r#"A='secret "$1" \n' PADDING={padding} B=$(echo "$USER")"#);
+    let command = "C=secret sam-run --check 'pgrep -x sleep' -- \
+                   sh -c 'printenv A B C; readlink /dev/fd/0; exec sleep 1000'";
+    let mut resource = machine.resource("web", command).with("user", "nobody");
+    resource = resource.with("environment", &environment);
+    // The trace also has the commands that are too brief for ps(1).
+    resource.wrapper = &[
+        "sh",
+        "-c",
+        r#"strace -f -e trace=execve -s 1000 -o /run/trace sh -c '"$0" start && "$0" stop' "$0""#,
+    ];
+
+    resource.expect("start", SUCCESS);
+
+    let output = "secret \"$1\" \\n\nnobody\nsecret\n/dev/null\n";
+    assert_contains(&machine.log(), &[output]);
+    let trace = machine.shell("cat /run/trace");
+    assert_contains(&trace, &[r#"["sleep", "1000"]"#]);
+    assert!(!trace.contains("secret"), "{trace}");
 }
 
 pub fn invalid_parameters_fail_the_start_but_not_the_probe_or_the_stop() {
