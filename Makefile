@@ -108,7 +108,7 @@ writable:
 	    echo 'cannot write to $(target): set CARGO_TARGET_DIR to a writable directory' >&2; exit 1; }
 
 # These goals run cargo. The others that do depend on one of them.
-library python-library static-library static header completions demo check explore models miri fuzz lint wheel check-builds \
+library python-library static-library static header completions demo explore models miri fuzz lint wheel check-builds \
     check-old-glibc check-musl clean: need-rust
 need-rust:
 	@scripts/build/check-rust
@@ -211,7 +211,7 @@ pytest_suites = sam_run sam_status diagnosis drop_in python
 # Runs all tests, and keeps their output in target/check.log. Property tests get 10,000 inputs, because the default of 256
 # is too few to find some bugs.
 check: export PROPTEST_CASES ?= 10000
-check: try-test-packages ## run the tests
+check: need-rust try-test-packages ## run the tests
 	@command -v python3 >/dev/null || { echo 'make check needs python3. make test runs the Rust tests without it.' >&2; exit 1; }
 	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
@@ -236,7 +236,7 @@ miri:
 	PROPTEST_CASES=256 MIRIFLAGS=-Zmiri-disable-isolation $(CARGO) miri test --package libsam --lib --target-dir $(target)/miri -- \
 	    policy error settings supervisor::machine supervisor::crash_loop supervisor::restart_limit
 
-# Installs the missing Debian packages that the tests use.
+# Installs the missing Debian packages that the tests use, unless INSTALL_PACKAGES=no. No goal removes a package.
 test-packages:
 	scripts/ci/install-packages
 
@@ -273,14 +273,18 @@ bench-chart:
 	    -e '/^<!-- tables -->/r $(target)/bench/results.md' docs/benchmarks.md
 	cp $(target)/bench/bench.svg docs
 
-# Linked with corosync's libsam, so that the same binaries run with both libraries.
+# Linked with corosync's libsam, so that the same binaries run with both libraries. That library is unpacked if our own
+# packages are installed in its place.
+unpacked      = $(abspath $(target))/corosync-libsam
+with_corosync = $(if $(realpath $(target)/corosync-libsam/libdir), \
+    -I'$(unpacked)/usr/include' -L'$(unpacked)/libdir' -Xlinker --enable-new-dtags -Xlinker -rpath='$(unpacked)/libdir')
 $(target)/bench/%: benches/%.c $(wildcard benches/*.h) | test-packages
 	@mkdir -p $(@D)
-	$(CC) -std=c99 -D_GNU_SOURCE -Wall -Wextra -O2 $< -o $@ -Wl,--as-needed -lsam
+	$(CC) -std=c99 -D_GNU_SOURCE -Wall -Wextra -O2 $< -o $@ $(with_corosync) -Wl,--as-needed -lsam
 
 $(target)/bench/empty-linked: benches/empty.c | test-packages
 	@mkdir -p $(@D)
-	$(CC) -std=c99 -Wall -Wextra -O2 $< -o $@ -Wl,--no-as-needed -lsam
+	$(CC) -std=c99 -Wall -Wextra -O2 $< -o $@ $(with_corosync) -Wl,--no-as-needed -lsam
 
 lint: ## run the formatter and the linters
 	@CARGO='$(CARGO)' scripts/ci/lint $(target)
@@ -312,8 +316,8 @@ rpm: need-rpm dist ## build RPM packages
 # CONTRIBUTING.md says when to run each of the following checks, and each script begins with a description.
 check-release: ## run the slow checks before a release (needs root)
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
-	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SUITE=sid' \
-	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
+	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SETTING=packages' \
+	    'make check-fresh SUITE=sid' 'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
 	    'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' 'make check-architectures'
 
 SUITE   = trixie
@@ -361,8 +365,11 @@ check-podman: test-packages stage static ## test under podman (needs root)
 	scripts/ci/install-packages podman runc
 	SAM_PREFIX='$(stage)' STATIC='$(abspath $(static))' scripts/ci/run-tests $(target)/check-podman.log 'pytest tests/podman -n 1'
 
+# tests/pacemaker lays these packages over the root directory in its own mount namespaces. ocf-tester needs xmllint. Only pcsd,
+# which the tests do not run, needs Ruby.
 try-pacemaker-packages: try-test-packages
-	@scripts/ci/unpack-pacemaker $(target)/pacemaker || echo 'Continuing without those packages.'
+	@scripts/ci/unpack-packages --except='ruby|^puma$$|^rake$$' $(target)/pacemaker pacemaker pacemaker-cli-utils pcs \
+	    resource-agents libxml2-utils libsam4 || echo 'Continuing without those packages.'
 
 # Tests the resource agent, on its own and in a cluster of three nodes. Needs root. TEST=word selects tests by name.
 check-pacemaker: try-pacemaker-packages stage ## test under a real Pacemaker (needs root)

@@ -29,7 +29,7 @@ const MAX_ERROR_LINES: usize = 5;
 /// The compiled programs and the libraries to compare.
 pub struct Programs {
     directory: PathBuf,
-    /// The directory that contains libsam-rs. corosync's libsam is on the default search path.
+    /// The directory that contains libsam-rs. The programs find corosync's libsam by themselves.
     library_dir: PathBuf,
 }
 
@@ -46,7 +46,7 @@ impl Programs {
 
         let libsam_rs = programs.loaded_file(Library::LibsamRs)?;
         let corosync = programs.loaded_file(Library::Corosync)?;
-        if !libsam_rs.starts_with(&programs.library_dir) || corosync == libsam_rs {
+        if !libsam_rs.starts_with(&programs.library_dir) || is_libsam_rs(&corosync)? {
             return Err(format!(
                 "cannot compare {} with {}: expected this library and corosync's libsam",
                 libsam_rs.display(),
@@ -122,6 +122,11 @@ impl Programs {
         }
         Ok(samples)
     }
+}
+
+/// Returns `true` if the file is any version of libsam-rs. corosync's libsam knows no `SAM_LOG`.
+fn is_libsam_rs(library: &Path) -> Result<bool> {
+    Ok(String::from_utf8_lossy(&fs::read(library)?).contains("SAM_LOG"))
 }
 
 /// Waits for a program, or kills it after [`TIMEOUT`]. Then kills the rest of its process group.

@@ -22,7 +22,18 @@ PR_SET_CHILD_SUBREAPER = 36
 SKIPS_ARE_FAILURES = os.environ.get("SAM_TESTS_REQUIRE") == "all"
 
 
-def pytest_configure():
+# Runs before pytest reads the option basetemp.
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config):
+    # By default, pytest keeps the directories of its last three runs.
+    if not config.option.basetemp:
+        directory = tempfile.TemporaryDirectory(prefix="sam-pytest-", ignore_cleanup_errors=True)
+        config.add_cleanup(directory.cleanup)
+        config.option.basetemp = directory.name
+
+    # The PATH of an ordinary user lacks programs such as chroot(8).
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+
     # Orphans become children of this process, so that none is lost.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
@@ -99,6 +110,17 @@ def working_directory(monkeypatch):
         # Children that exist already belong to fixtures of a wider scope.
         cleanup.callback(kill_orphans, spared=own_children())
         yield directory
+
+
+@pytest.fixture(scope="session", autouse=True)
+def runtime_directory():
+    """Gives an ordinary user's sam-run a place for its socket, which stays behind if a test kills all of its processes."""
+    # TMPDIR could make the path of the socket too long.
+    with tempfile.TemporaryDirectory(prefix="sam-test-", dir="/tmp") as directory, pytest.MonkeyPatch.context() as patch:
+        # Root's tests also run sam-run as other users.
+        os.chmod(directory, 0o1777)
+        patch.setenv("XDG_RUNTIME_DIR", directory)
+        yield
 
 
 @pytest.fixture(scope="session")

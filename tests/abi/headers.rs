@@ -4,9 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::common::host::{Ability, require, require_programs};
-use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, output};
 use crate::common::tools::{Scratch, command};
+use crate::common::{prefix, unpacked_corosync_libsam};
 
 /// An old and a new GNU dialect of each language.
 const GNU_STANDARDS: [&str; 4] = ["gnu99", "gnu17", "gnu++11", "gnu++20"];
@@ -240,11 +240,16 @@ fn constants_defined_in(include_dir: &Path) -> String {
     output(command(program))
 }
 
+/// Returns the directory that contains corosync's `corosync/sam.h`.
+fn corosync_include_dir() -> PathBuf {
+    unpacked_corosync_libsam().map_or("/usr/include".into(), |unpacked| unpacked.include_dir)
+}
+
 fn values_and_sizes_equal_corosyncs() {
     require(&[Ability::CorosyncLibsam]);
 
     let libsam_rs = constants_defined_in(&prefix().join("include"));
-    let corosync = constants_defined_in(Path::new("/usr/include"));
+    let corosync = constants_defined_in(&corosync_include_dir());
 
     assert_eq!(libsam_rs, corosync);
     // Check two known values, to make sure that the program printed the constants at all.
@@ -322,7 +327,8 @@ fn timestamp_is_the_monotonic_clock_in_every_standard() {
 fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
     require(&[Ability::CorosyncLibsam]);
 
-    let all_macros = output(cmd!("gcc", "-E", "-dM", "/usr/include/corosync/sam.h"));
+    let sam_h = corosync_include_dir().join("corosync/sam.h");
+    let all_macros = output(cmd!("gcc", "-E", "-dM", sam_h));
     let macros: Vec<&str> = all_macros
         .lines()
         .filter(|line| line.starts_with("#define CS_") || line.starts_with("#define SAM_"))

@@ -9,7 +9,7 @@ use std::{env, fs};
 use super::host::{Ability, require};
 use super::shell::source_dir;
 use super::tools::output_of;
-use super::{lock, prefix, unique_name};
+use super::{corosync_libsam_options, lock, prefix, unique_name};
 
 /// The compiler options that enable warnings and turn them into errors.
 pub(super) const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
@@ -73,7 +73,10 @@ fn compiler_command(built: Built, name: &str) -> Command {
     match built {
         Built::WithLibsamRs => add_search_paths(&mut compiler),
         Built::Sanitized => add_search_paths(compiler.args(SANITIZERS)),
-        Built::WithCorosync => require(&[Ability::CorosyncLibsam]),
+        Built::WithCorosync => {
+            require(&[Ability::CorosyncLibsam]);
+            compiler.args(corosync_libsam_options());
+        }
     }
 
     if name == "group_member" {

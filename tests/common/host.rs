@@ -15,9 +15,9 @@ use std::sync::Mutex;
 use nix::{fcntl::OFlag, pty::posix_openpt, unistd::Uid};
 
 use super::compile::SANITIZERS;
-use super::lock;
 use super::runner::skip;
 use super::tools::{Scratch, command_of};
+use super::{corosync_libsam_options, lock};
 
 /// The id of the unprivileged user and group.
 pub const NOBODY: u32 = 65534;
@@ -220,9 +220,9 @@ fn probe_corosync_libsam() -> ProbeResult {
     // An installed libsam-rs must not count. Unlike corosync's libsam, it does not link libcmap.
     let script = r#"unset LD_LIBRARY_PATH
         printf '#include <corosync/sam.h>\nint main(void) { return sam_stop(); }' |
-            "${CC:-cc}" -x c - -lsam && LD_TRACE_LOADED_OBJECTS=1 ./a.out | grep -q libcmap"#;
-    try_script("link", script)
-        .map_err(|_| "corosync's libsam is missing: install libsam-dev".into())
+            "${CC:-cc}" "$@" -x c - -lsam && LD_TRACE_LOADED_OBJECTS=1 ./a.out | grep -q libcmap"#;
+    try_command("link", shell(script).args(corosync_libsam_options()))
+        .map_err(|_| "corosync's libsam is missing: run `make test-packages`".into())
 }
 
 fn probe_corosync_clients() -> ProbeResult {
@@ -319,6 +319,5 @@ pub fn with_corosync(command: &mut Command) -> &mut Command {
     let unpacked = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync/usr/sbin");
     let inherited = env::var("PATH").unwrap_or_default();
 
-    let path = format!("{}:{inherited}:/usr/sbin:/sbin", unpacked.display());
-    command.env("PATH", path)
+    command.env("PATH", format!("{}:{inherited}", unpacked.display()))
 }

@@ -1,7 +1,7 @@
 //! Shields the tests from process state that is inherited from the user's shell.
 
 use std::ffi::c_int;
-use std::{mem, ptr};
+use std::{env, mem, ptr};
 
 use nix::sys::prctl;
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
@@ -17,6 +17,18 @@ pub(super) fn reset_process_state() {
     SigSet::empty().thread_set_mask().expect("unblock signals");
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     prctl::set_child_subreaper(true).expect("become the subreaper of test programs");
+}
+
+/// Adds the directories that the PATH of an ordinary user lacks, for programs such as chroot(8).
+///
+/// # Safety
+///
+/// The process must have only one thread.
+pub(super) unsafe fn complete_path() {
+    let mut path = env::var_os("PATH").unwrap_or_default();
+    path.push(":/usr/sbin:/sbin");
+    // SAFETY: no other thread can read the environment.
+    unsafe { env::set_var("PATH", path) };
 }
 
 /// Keeps child processes from inheriting ignored signals, such as SIGHUP under nohup(1).

@@ -14,7 +14,7 @@ use super::tools::output_of;
 /// The library that a program runs with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Library {
-    /// Corosync's libsam (Debian's libsam4), which the dynamic loader finds by default.
+    /// Corosync's libsam (Debian's libsam4), installed or [unpacked](unpacked_corosync_libsam).
     Corosync,
     /// libsam-rs, found through `LD_LIBRARY_PATH`.
     LibsamRs,
@@ -29,6 +29,38 @@ pub fn prefix() -> PathBuf {
         None => source_dir().join("target/prefix"),
     };
     prefix.canonicalize().unwrap_or(prefix)
+}
+
+/// The directories that hold corosync's libsam.
+pub struct CorosyncLibsam {
+    pub include_dir: PathBuf,
+    pub library_dir: PathBuf,
+}
+
+/// Returns where scripts/ci/install-packages has unpacked corosync's libsam, which it does if our
+/// own packages are installed in its place. Otherwise the default search paths lead to it.
+pub fn unpacked_corosync_libsam() -> Option<CorosyncLibsam> {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("corosync-libsam");
+    Some(CorosyncLibsam {
+        include_dir: root.join("usr/include"),
+        library_dir: root.join("libdir").canonicalize().ok()?,
+    })
+}
+
+/// Returns the compiler options with which `-lsam` and `<corosync/sam.h>` are corosync's.
+///
+/// The program then loads that library unless `LD_LIBRARY_PATH` or `LD_PRELOAD` names another, as
+/// if the library were installed.
+pub fn corosync_libsam_options() -> Vec<String> {
+    let Some(unpacked) = unpacked_corosync_libsam() else {
+        return Vec::new();
+    };
+    let library_dir = unpacked.library_dir.display();
+    vec![
+        format!("-I{}", unpacked.include_dir.display()),
+        format!("-L{library_dir}"),
+        format!("-Wl,--enable-new-dtags,-rpath,{library_dir}"),
+    ]
 }
 
 /// Returns `true` if programs can be built and run with corosync's libsam. The prebuilt programs in
@@ -53,7 +85,11 @@ pub(super) fn use_library(command: &mut Command, library: Library) {
     command.env_remove("LD_PRELOAD");
 
     match library {
-        Library::Corosync => {}
+        Library::Corosync => {
+            if let Some(unpacked) = unpacked_corosync_libsam() {
+                command.env("LD_LIBRARY_PATH", unpacked.library_dir);
+            }
+        }
         Library::LibsamRs => {
             command.env("LD_LIBRARY_PATH", prefix().join("lib"));
         }

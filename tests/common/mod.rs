@@ -28,7 +28,10 @@ mod util;
 mod wait;
 
 pub use compile::{Built, build};
-pub use library::{Library, has_corosync_libsam, prefix, remove_sam_variables};
+pub use library::{
+    Library, corosync_libsam_options, has_corosync_libsam, prefix, remove_sam_variables,
+    unpacked_corosync_libsam,
+};
 pub use outcome::{Outcome, Status};
 pub use process::{Process, signal};
 pub use program::Program;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::{fs, time::Duration};
 
 use super::reader::{Reader, blocks, readme_commands};
+use crate::common::corosync_libsam_options;
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, files, read};
@@ -76,8 +77,14 @@ fn existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library() {
     allow_lateness(Duration::from_millis(500));
     let commands = readme_commands("An existing libsam program");
 
-    // The search path of the quick start would hide a preload that does not work.
-    let script = format!("unset LD_LIBRARY_PATH\n{commands}");
+    // The search path of the quick start would hide a preload that does not work, and so would
+    // a program that is linked with an installed libsam-rs.
+    let options: String = corosync_libsam_options()
+        .iter()
+        .map(|option| format!(" '{option}'"))
+        .collect();
+    let compiler = format!(r#"cc() {{ command cc{options} "$@"; }}"#);
+    let script = format!("unset LD_LIBRARY_PATH\n{compiler}\n{commands}");
     let printed = Reader::new().paste_after_quick_start("daemon", &script);
 
     assert_contains(&printed, &["instance 2 works", "instance 3 works"]);

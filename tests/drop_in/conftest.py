@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness.basics import capture, require
+from harness.packages import corosync_libsam
 from harness.paths import PREFIX, REPOSITORY
 
 from drop_in.corosync import Corosync, can_run
@@ -31,11 +31,7 @@ def build() -> Iterator[Path]:
         directory = Path(name)
         directory.chmod(0o755)
 
-        multiarch = capture("cc", "-print-multiarch").stdout.strip()
-        theirs = Path(f"/usr/lib/{multiarch}/libsam.so.4")
-        require(theirs.exists() and b"libcmap.so" in theirs.read_bytes() and b"SAM_LOG" not in theirs.read_bytes(),
-                "corosync's libsam (package libsam4) is not installed")
-        for side, library in [("ours", Path(PREFIX, "lib/libsam.so.4")), ("theirs", theirs)]:
+        for side, library in [("ours", Path(PREFIX, "lib/libsam.so.4")), ("theirs", corosync_libsam())]:
             (directory / side).mkdir()
             (directory / side).chmod(0o755)
             shutil.copy(library, directory / side)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from harness.basics import capture, read, require, wait_for
-from harness.paths import PREFIX, REPOSITORY
+from harness.paths import COROSYNC_LIBSAM_PREFIX, PREFIX, REPOSITORY
 
 from drop_in import guide
 from drop_in.requirements import PRIVILEGE_CHECKS, succeeds
@@ -25,7 +25,7 @@ NAME = f"switch-{os.getpid()}"
 @pytest.fixture(autouse=True)
 def installation(build):
     """Installs libsam-rs where every user can read it, and builds the program for corosync's libsam."""
-    require(Path("/usr/include/corosync/sam.h").exists(), "corosync's libsam (package libsam-dev) is not installed")
+    require(Path(COROSYNC_LIBSAM_PREFIX, "include/corosync/sam.h").exists(), "corosync's sam.h is missing: install libsam-dev")
     Path("libsam/lib/pkgconfig").mkdir(parents=True)
     for directory in ["libsam", "libsam/lib"]:
         Path(directory).chmod(0o755)
@@ -34,11 +34,13 @@ def installation(build):
     Path("libsam/bin").symlink_to(f"{PREFIX}/bin")
 
     shutil.copy(REPOSITORY / "examples/daemon.c", f"{NAME}.c")
-    compile_for_corosync()
+    # DT_RUNPATH stands in for the default search path, which may lead to libsam-rs. Both yield to LD_LIBRARY_PATH.
+    compile_for_corosync(build, "--enable-new-dtags")
 
 
-def compile_for_corosync(*options):
-    subprocess.check_call(["cc", f"{NAME}.c", "-lsam", *options, "-o", NAME], umask=0o022)
+def compile_for_corosync(build, kind_of_search_path):
+    subprocess.check_call(["cc", f"-I{COROSYNC_LIBSAM_PREFIX}/include", f"{NAME}.c", build / "theirs/libsam.so.4",
+                           f"-Wl,{kind_of_search_path},-rpath,{build}/theirs", "-o", NAME], umask=0o022)
 
 
 def block(title):
@@ -88,7 +90,7 @@ def test_check_fails_if_the_loader_has_fallen_back_to_corosyncs_libsam():
 
 @pytest.mark.parametrize(("way", "library"), [(PRELOAD, "ours"), (SEARCH_PATH, "theirs")])
 def test_only_preloading_overrides_a_built_in_search_path(build, way, library):
-    compile_for_corosync(f"-Wl,--disable-new-dtags,-rpath,{build}/theirs")
+    compile_for_corosync(build, "--disable-new-dtags")
 
     assert library_after(block(way)) == library
 

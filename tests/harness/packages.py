@@ -5,16 +5,13 @@ import ctypes
 import fcntl
 import glob
 import os
-import re
 import shutil
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness.basics import capture, read, require
-from harness.paths import HERE, ROOT, STATIC_SERVER
-from harness.servers import IS_ROOT, write
+from harness.basics import capture, require
+from harness.paths import COROSYNC_LIBSAM_PREFIX, HERE, REPOSITORY, ROOT, STATIC_SERVER
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
             "prometheus", "busybox-static", "apache2-bin", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
@@ -40,6 +37,14 @@ def exclusively() -> Iterator[None]:
         os.close(directory)
 
 
+def corosync_libsam() -> Path:
+    """Returns corosync's libsam.so.4, or skips the test. Unlike libsam-rs, that library knows no SAM_LOG."""
+    multiarch = capture("cc", "-print-multiarch").stdout.strip()
+    library = Path(COROSYNC_LIBSAM_PREFIX, "lib", multiarch, "libsam.so.4")
+    require(library.exists() and b"SAM_LOG" not in library.read_bytes(), "corosync's libsam is missing: run `make test-packages`")
+    return library
+
+
 def build_static_server() -> None:
     source = os.path.join(HERE, "server.rs")
     if not os.path.exists(STATIC_SERVER) or os.path.getmtime(STATIC_SERVER) < os.path.getmtime(source):
@@ -50,26 +55,11 @@ def build_static_server() -> None:
 
 def unpack() -> None:
     """Unpacks the packages that are not installed, with what they depend on."""
-    done = os.path.join(ROOT, "unpacked")
-    if read(done) == " ".join(PACKAGES):
+    if not os.path.exists("/etc/debian_version"):
+        print("this system is not Debian, so only programs that are installed are run")
         return
-    if not shutil.which("apt-get"):
-        print("this system has no apt-get, so only programs that are installed are run")
-        return
-    if IS_ROOT:
-        # The packages that the machine knows may be gone.
-        subprocess.run(["apt-get", "-q", "update"], check=False, stdout=subprocess.DEVNULL)
-    plan = capture("apt-get", "-s", "install", "--no-install-recommends", *PACKAGES)
-    needed = re.findall(r"^Inst (\S+)", plan.stdout, re.MULTILINE)
-    with tempfile.TemporaryDirectory() as folder:
-        os.chmod(folder, 0o777)
-        if needed:
-            download = ["apt-get", "-q", "-o", "APT::Sandbox::User=root", "download", *needed]
-            subprocess.run(download, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-        for package in os.listdir(folder):
-            subprocess.run(["dpkg", "-x", os.path.join(folder, package), ROOT], check=True)
+    subprocess.check_call([REPOSITORY / "scripts/ci/unpack-packages", ROOT, *PACKAGES])
     link_java_configuration()
-    write(done, " ".join(PACKAGES))
 
 
 def link_java_configuration() -> None:

@@ -16,4 +16,6 @@ STATIC = os.path.abspath(os.environ.get("STATIC") or f"{TARGET}/release/static")
 ROOT = os.path.join(TARGET, "programs")
 STATIC_SERVER = f"{ROOT}/server"
 LIBRARIES = f"{ROOT}/usr/lib/{os.uname().machine}-linux-gnu:{PREFIX}/lib"
+# scripts/ci/install-packages unpacks corosync's libsam if our own packages are installed in its place.
+COROSYNC_LIBSAM_PREFIX = f"{TARGET}/corosync-libsam/usr" if os.path.exists(f"{TARGET}/corosync-libsam/libdir") else "/usr"
 PYTHON = shutil.which("python3", path="/usr/bin:/usr/local/bin") or sys.executable
