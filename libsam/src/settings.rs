@@ -129,6 +129,8 @@ pub struct Settings {
     pub restart_limit: Option<RestartLimit>,
     pub restart_delay: RestartDelay,
     pub restart_early: bool,
+    /// The time in which a new instance has to call `sam_start`, if there is a limit.
+    pub start_timeout: Option<Duration>,
     /// Whether to keep a spare, which is the next instance forked in advance. With `None`, the
     /// supervisor decides.
     pub standby: Option<bool>,

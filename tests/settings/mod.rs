@@ -5,6 +5,7 @@ mod hang;
 mod parsing;
 mod restart_limit;
 mod signals;
+mod start_timeout;
 
 crate::common::runner::tests![
     threads: Some(4), // the tests sleep most of the time
@@ -39,4 +40,7 @@ crate::common::runner::tests![
     signals::sigterm_reaches_the_instance_once_unless_forwarding_is_off,
     signals::kill_that_is_refused_is_logged_once,
     signals::kill_group_kills_leftover_processes_before_next_instance,
+    start_timeout::instance_that_hangs_before_sam_start_is_diagnosed_killed_and_restarted,
+    start_timeout::policy_and_restart_limit_apply_after_the_start_timeout,
+    start_timeout::slow_start_is_not_limited_by_default_or_with_a_timeout_of_0,
 ];

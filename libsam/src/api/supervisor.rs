@@ -162,6 +162,15 @@ impl Supervisor {
         self
     }
 
+    /// Treats an instance as hung if it has not called [`Instance::start`] within `time`
+    /// (`SAM_START_TIMEOUT`).
+    ///
+    /// Waiting for quorum does not count. By default there is no limit.
+    pub fn start_timeout(mut self, time: Duration) -> Self {
+        self.choices.simple.start_timeout = Some(round_up(time));
+        self
+    }
+
     /// Sets the signal that warns a silent instance, or `None` for no warning (`SAM_WARN_SIGNAL`).
     ///
     /// The default is SIGTERM. An instance that survives the signal has one more interval in which
@@ -335,6 +344,7 @@ fn check_arguments(choices: &Choices) -> Result<()> {
         check_delay(first, longest)?;
     }
     check_time("restart_reset", choices.restart_reset)?;
+    check_time("start_timeout", choices.simple.start_timeout)?;
     check_time("hang_grace", choices.hang_grace)?;
     check_time("core_grace", choices.simple.core_grace)?;
 
@@ -440,6 +450,7 @@ mod tests {
             (new().restart_early(true), "SAM_RESTART_EARLY", "1"),
             (new().standby(false), "SAM_STANDBY", "0"),
             (new().kill_group(true), "SAM_KILL_GROUP", "1"),
+            (new().start_timeout(s(30)), "SAM_START_TIMEOUT", "30s"),
             (new().warn_signal(Signal::USR1), "SAM_WARN_SIGNAL", "USR1"),
             (new().warn_signal(None), "SAM_WARN_SIGNAL", "none"),
             (new().hang_signal(Signal::ABRT), "SAM_HANG_SIGNAL", "ABRT"),

@@ -2,6 +2,7 @@
 //! field to [`Settings`].
 
 use std::fmt;
+use std::time::Duration;
 
 use super::values::{self, Parsed};
 use super::{Choices, LogTarget, Notify, Settings, SupervisorPriority};
@@ -78,6 +79,13 @@ const TABLE: &[Variable] = &[
         },
     },
     Variable {
+        name: "SAM_START_TIMEOUT",
+        apply: |choices, text| {
+            choices.simple.start_timeout = parse_start_timeout(text)?;
+            Ok(())
+        },
+    },
+    Variable {
         name: "SAM_WARN_SIGNAL",
         apply: |choices, text| {
             let signal = values::signal_or_none(text)?;
@@ -145,6 +153,14 @@ fn parse_log_target(text: &str) -> Parsed<LogTarget> {
         "stderr" => Some(LogTarget::Stderr),
         "off" => Some(LogTarget::Off),
         _ => None,
+    })
+}
+
+fn parse_start_timeout(text: &str) -> Parsed<Option<Duration>> {
+    let expected = "expected a time from 1ms to 24h, such as 30s or 1m30s, or 0 for no limit";
+    values::parse(text, expected, |text| match text {
+        "0" | "none" | "off" => Some(None),
+        _ => values::time_or_ms(text).ok().map(Some),
     })
 }
 

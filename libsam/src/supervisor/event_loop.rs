@@ -185,7 +185,10 @@ impl Supervisor {
 
     /// Adds to an event what only the control page knows, and hands it to the reporter.
     fn log(&mut self, mut event: LogEvent) {
-        if matches!(event.kind, LogKind::Warned { .. }) {
+        if matches!(
+            event.kind,
+            LogKind::Warned { .. } | LogKind::StartTimedOut { .. }
+        ) {
             self.observer.note_warning();
         }
         event.worker = self

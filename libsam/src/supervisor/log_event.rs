@@ -15,6 +15,8 @@ use crate::wrapper::Wrapper;
 pub enum WarnReason {
     /// The instance sent no heartbeat for longer than the interval.
     Silent,
+    /// The instance did not call `sam_start` within SAM_START_TIMEOUT.
+    NotStarted,
     /// The health check function of the instance returned "unhealthy".
     Unhealthy,
     /// The cluster partition lost quorum, without which the instance must not run.
@@ -56,6 +58,12 @@ pub enum LogKind {
         limit: Duration,
         signal: Option<Signal>,
         then: Signal,
+    },
+    StartTimedOut {
+        limit: Duration,
+        signal: Option<Signal>,
+        then: Signal,
+        after: Duration,
     },
     Unhealthy {
         after: Duration,

@@ -12,6 +12,7 @@ mod cmap;
 mod daemonized;
 mod exit;
 mod health;
+mod limits;
 mod quorum;
 mod signal_forwarding;
 mod spare;
@@ -385,7 +386,7 @@ impl Machine {
         if self.rules.policy.recovery == Recovery::Quit {
             self.release_listeners(cx);
         }
-        self.enter(State::Watching, self.inspection_after(now));
+        self.enter(State::Watching, self.next_check(cx.view, now));
         self.schedule_halfway_check(now, now);
     }
 

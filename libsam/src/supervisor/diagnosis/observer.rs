@@ -29,7 +29,7 @@ pub fn next_snapshot(warning: PendingWarning, now: MonotonicTime) -> Option<Mono
 /// Returns the time at which to take the baseline: an eighth of the interval before the warning,
 /// but a second at most. Returns `None` if the interval is too short for a baseline.
 fn baseline_due(warning: PendingWarning) -> Option<MonotonicTime> {
-    let age = (warning.interval / 8).min(MAX_BASELINE_AGE);
+    let age = (warning.limit / 8).min(MAX_BASELINE_AGE);
     (age >= MIN_BASELINE_AGE).then(|| earlier(warning.due, age))
 }
 
@@ -39,7 +39,7 @@ fn last_due(warning: PendingWarning) -> MonotonicTime {
 }
 
 fn lead(warning: PendingWarning) -> Duration {
-    (warning.interval / 8).min(MAX_LEAD)
+    (warning.limit / 8).min(MAX_LEAD)
 }
 
 /// Returns the time at which a snapshot has to stop. The last quarter of the lead is left for the
@@ -178,7 +178,7 @@ mod tests {
     fn warning(interval_ms: u64) -> PendingWarning {
         PendingWarning {
             due: DUE,
-            interval: Duration::from_millis(interval_ms),
+            limit: Duration::from_millis(interval_ms),
         }
     }
 

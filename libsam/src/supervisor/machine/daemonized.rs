@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::health::{Health, past};
-use super::quorum::QUORUM_GRACE;
+use super::limits::DEFAULT_WARNING_GRACE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
@@ -20,7 +20,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// The time limit of the search if the program is shutting down, or if the supervisor cannot see
 /// the children of the instance.
-const SEARCH_LIMIT: Duration = QUORUM_GRACE;
+const SEARCH_LIMIT: Duration = DEFAULT_WARNING_GRACE;
 
 /// The result of a search for the process that continues after daemon(3), where the instance exits
 /// with 0.

@@ -194,6 +194,7 @@ impl Machine {
         match exit.phase {
             // An instance that waits for quorum has called sam_start, so it has asked for recovery.
             Phase::Started | Phase::Waiting => true,
+            Phase::Registered if exit.reason == Some(WarnReason::NotStarted) => true,
             Phase::Registered => {
                 // If the very first instance dies during startup, it is probably misconfigured.
                 let is_first_instance = self.lost_at.is_none();
@@ -246,7 +247,7 @@ impl Machine {
                 signal: Signal::ABRT,
                 core: false,
             },
-            Some(WarnReason::Silent | WarnReason::Unhealthy)
+            Some(WarnReason::Silent | WarnReason::NotStarted | WarnReason::Unhealthy)
                 if hides_failure && !exit.on_request =>
             {
                 ExitStatus::Exited(EXIT_AFTER_HANG)
@@ -263,7 +264,8 @@ impl Machine {
             // An instance that gives up waiting for quorum cannot call sam_stop, and its exit must
             // not reset the node.
             Phase::Waiting => exit.has_crashed(),
-            Phase::Registered | Phase::Stopped | Phase::Finalized => false,
+            Phase::Registered => exit.reason == Some(WarnReason::NotStarted),
+            Phase::Stopped | Phase::Finalized => false,
         };
         let failed_under_quit = self.rules.policy.recovery == Recovery::Quit && is_lost;
         if exit.marked_failed || (failed_under_quit && !has_obeyed) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::limits::{INSPECTION_LEAD, inspection_time};
 use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
@@ -24,18 +25,13 @@ const ABORT_GRACE: Duration = Duration::from_secs(5);
 /// likely reason is that the instance runs as another user.
 const KILL_RETRY: Duration = Duration::from_secs(1);
 
-/// How long before a warning the supervisor checks in /proc whether the instance has crashed. A
-/// check at the deadline would delay the warning, and a later one could find the instance dying of
-/// the warning itself.
-const INSPECTION_LEAD: Duration = Duration::from_millis(1);
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Health {
     /// The instance sends its heartbeats in time, or does not have to send any.
     #[default]
     Healthy,
-    /// The instance was warned at `at`, because it was silent or failed its own health check. A
-    /// sign of life after `last_activity` cancels the kill.
+    /// The instance was warned at `at`, because it was silent, was late to start, or failed its own
+    /// health check. A sign of life after `last_activity` cancels the kill.
     Warned {
         at: MonotonicTime,
         last_activity: MonotonicTime,
@@ -79,7 +75,8 @@ pub(super) struct Warning {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PendingWarning {
     pub due: MonotonicTime,
-    pub interval: Duration,
+    /// The silence that leads to the warning: the interval, or the start timeout.
+    pub limit: Duration,
 }
 
 /// What the supervisor knows about the running instance: its health and its signs of life.
@@ -197,7 +194,8 @@ impl Machine {
     }
 
     fn looks_for_debuggers(&self) -> bool {
-        self.rules.settings.debug_hold && self.rules.interval.is_some()
+        let has_time_limit = self.rules.interval.is_some() || self.start_timeout().is_some();
+        self.rules.settings.debug_hold && has_time_limit
     }
 
     /// Checks the running instance, if necessary after an inspection.
@@ -222,33 +220,26 @@ impl Machine {
         self.looks_for_debuggers() || (self.is_overdue(cx) && !has_fresh_result)
     }
 
-    /// Returns when to inspect an instance that stays silent after `last_activity`.
-    pub(super) fn inspection_after(&self, last_activity: MonotonicTime) -> Option<MonotonicTime> {
-        let interval = self.rules.interval?;
-        // With a very short interval, the lead must remain a small part of it.
-        let lead = INSPECTION_LEAD.min(interval / 10);
-        Some(last_activity + (interval - lead))
-    }
-
     /// Returns the warning that follows if the instance stays silent, unless it has been warned.
     pub fn pending_warning(&self, view: &View, now: MonotonicTime) -> Option<PendingWarning> {
-        let interval = self.rules.interval?;
-        let expects_heartbeats =
-            self.state == State::Watching && view.phase == Phase::Started && !self.watch.traced;
-        let may_be_warned = expects_heartbeats && self.watch.health == Health::Healthy;
+        let limit = self.silence_limit(view)?;
+        let may_be_warned = self.state == State::Watching
+            && self.watch.health == Health::Healthy
+            && !self.watch.traced;
         if !may_be_warned {
             return None;
         }
 
-        let due = self.deadline(Some(self.watch.last_activity_at(view, now) + interval))?;
-        Some(PendingWarning { due, interval })
+        let due = self.deadline(Some(self.watch.last_activity_at(view, now) + limit))?;
+        Some(PendingWarning { due, limit })
     }
 
     /// Returns `true` if the supervisor is about to warn or kill the instance for its silence.
     fn is_overdue(&self, cx: &EventContext) -> bool {
         let acts_at = match self.watch.health {
-            Health::Healthy if cx.view.phase != Phase::Started => None,
-            Health::Healthy => self.inspection_after(self.watch.last_activity_in(cx)),
+            Health::Healthy => self
+                .silence_limit(cx.view)
+                .map(|limit| inspection_time(self.watch.last_activity_in(cx), limit)),
             Health::Warned { .. } | Health::HangSignalSent { .. } => self.kill_deadline(),
             _ => None,
         };
@@ -284,8 +275,8 @@ impl Machine {
     fn deadline(&self, if_healthy: Option<MonotonicTime>) -> Option<MonotonicTime> {
         match self.watch.health {
             Health::Healthy => if_healthy.max(self.watch.not_before),
-            Health::Warned { at, .. } => self.one_interval_after(at).max(self.watch.not_before),
-            Health::QuorumLost { at } => Some(at + self.quorum_grace()),
+            Health::Warned { at, .. } => Some(at + self.warning_grace()).max(self.watch.not_before),
+            Health::QuorumLost { at } => Some(at + self.warning_grace()),
             Health::HangSignalSent { until }
             | Health::Dying { until }
             | Health::ShuttingDown { until }
@@ -371,12 +362,10 @@ impl Machine {
         let watches_silence = matches!(self.watch.health, Health::Healthy | Health::Warned { .. });
         if !watches_silence {
             self.kill_when_grace_is_over(cx);
-        } else if cx.view.phase == Phase::Started {
-            if self.lacks_quorum() {
-                self.warn_for_quorum(cx);
-            } else {
-                self.check_silence(cx);
-            }
+        } else if cx.view.phase == Phase::Started && self.lacks_quorum() {
+            self.warn_for_quorum(cx);
+        } else {
+            self.check_silence(cx);
         }
 
         self.schedule_next_check(cx);
@@ -385,19 +374,7 @@ impl Machine {
     /// Sets the next wake-up: for an inspection, for a deadline, or to look for a debugger.
     fn schedule_next_check(&mut self, cx: &EventContext) {
         let now = cx.now;
-
-        // `sam_start` does not wake the supervisor, so it reads the control page once per interval
-        // even while health checking is off.
-        let interval_start = if cx.view.phase == Phase::Started {
-            self.watch.last_activity
-        } else {
-            now
-        };
-
-        // A healthy instance is inspected shortly before its interval ends, and checked at the end.
-        let inspection = self.inspection_after(interval_start).filter(|&at| at > now);
-        let interval_end = self.one_interval_after(interval_start);
-        self.wake = self.deadline(inspection.or(interval_end));
+        self.wake = self.deadline(self.next_check(cx.view, now));
 
         // An inspection is valid only for the warning that follows it directly.
         let warning_is_imminent =
@@ -407,11 +384,12 @@ impl Machine {
         }
 
         if self.watch.health == Health::Healthy {
-            self.schedule_halfway_check(interval_start, now);
+            self.schedule_halfway_check(self.interval_start(cx.view, now), now);
         }
         if self.looks_for_debuggers() {
-            let pause = self.rules.interval.unwrap_or_default() / HEARTBEATS_PER_INTERVAL;
-            self.wake_by(now + pause.clamp(MIN_DEBUGGER_POLL, MAX_DEBUGGER_POLL));
+            let pause = self.warning_grace() / HEARTBEATS_PER_INTERVAL;
+            let next_look = now + pause.clamp(MIN_DEBUGGER_POLL, MAX_DEBUGGER_POLL);
+            self.wake = Some(self.wake.map_or(next_look, |wake| wake.min(next_look)));
         }
     }
 
@@ -428,7 +406,7 @@ impl Machine {
         self.forget_old_quit();
 
         // Stopping health checking cancels any warning. A heartbeat does not cancel one for quorum.
-        if cx.view.phase != Phase::Started {
+        if cx.view.phase != Phase::Started && !self.awaits_start(cx.view) {
             self.watch.recover();
             return;
         }
@@ -492,12 +470,12 @@ impl Machine {
         self.watch.last_unhealthy = self.watch.last_unhealthy.max(Some(at));
     }
 
-    /// Warns an instance that has been silent for one interval, and kills it after another one.
+    /// Warns an instance that has been silent for too long, and kills it if it stays silent.
     fn check_silence(&mut self, cx: &mut EventContext) {
-        let Some(interval) = self.rules.interval else {
+        let Some(limit) = self.silence_limit(cx.view) else {
             return;
         };
-        let Some(deadline) = self.deadline(Some(self.watch.last_activity + interval)) else {
+        let Some(deadline) = self.deadline(Some(self.watch.last_activity + limit)) else {
             return;
         };
         if self.watch.traced || cx.now < deadline {
@@ -512,28 +490,45 @@ impl Machine {
         self.watch.extension_used = false;
 
         if self.watch.health == Health::Healthy {
-            self.warn_for_silence(interval, cx);
+            self.warn_for_silence(limit, cx);
         } else {
             self.kill_for_silence(cx);
         }
     }
 
-    fn warn_for_silence(&mut self, interval: Duration, cx: &mut EventContext) {
+    fn warn_for_silence(&mut self, limit: Duration, cx: &mut EventContext) {
         self.update_warn_signal(cx.view);
         let last_activity = self.watch.last_activity;
+        let signal = self.warn_signal;
+        let then = self.kill_signal();
+
+        let (reason, kind) = if self.awaits_start(cx.view) {
+            let after = self.warning_grace();
+            let kind = LogKind::StartTimedOut {
+                limit,
+                signal,
+                then,
+                after,
+            };
+            (WarnReason::NotStarted, kind)
+        } else {
+            let silent = cx.now.saturating_since(last_activity);
+            let kind = LogKind::Warned {
+                silent,
+                limit,
+                signal,
+                then,
+            };
+            (WarnReason::Silent, kind)
+        };
+
         let health = Health::Warned {
             at: cx.now,
             last_activity,
         };
-        self.watch.warn(health, WarnReason::Silent);
+        self.watch.warn(health, reason);
         self.forget_quit();
 
-        let kind = LogKind::Warned {
-            silent: cx.now.saturating_since(last_activity),
-            limit: interval,
-            signal: self.warn_signal,
-            then: self.kill_signal(),
-        };
         self.log(kind, cx);
         cx.effects.extend(self.warn_signal.map(Effect::Send));
     }

@@ -1,8 +1,6 @@
 //! The rule for quorum: an instance starts only with it, and is warned at once when it is lost.
 //!
-//! The instance is then killed after [`Machine::quorum_grace`], even if it sends heartbeats.
-
-use std::time::Duration;
+//! The instance is then killed after [`Machine::warning_grace`], even if it sends heartbeats.
 
 use super::health::Health;
 use super::{Effect, EventContext, Machine};
@@ -10,19 +8,11 @@ use crate::cluster::mailbox::QuorumState;
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
 
-/// The time between a loss of quorum and SIGKILL if there is no interval. If there is one, the
-/// interval is used.
-pub(super) const QUORUM_GRACE: Duration = Duration::from_secs(1);
-
 impl Machine {
     /// Returns `true` if no instance may run now, because the policy includes QUORUM and there is
     /// no quorum.
     pub(super) fn lacks_quorum(&self) -> bool {
         self.rules.policy.quorum && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
-    }
-
-    pub(super) fn quorum_grace(&self) -> Duration {
-        self.rules.interval.unwrap_or(QUORUM_GRACE)
     }
 
     /// Warns the instance of the loss of quorum. [`Health::QuorumLost`] then leads to its kill.
@@ -33,7 +23,7 @@ impl Machine {
 
         let kind = LogKind::QuorumWarning {
             signal: self.warn_signal,
-            after: self.quorum_grace(),
+            after: self.warning_grace(),
         };
         self.log(kind, cx);
         cx.effects.extend(self.warn_signal.map(Effect::Send));
@@ -41,7 +31,7 @@ impl Machine {
 
     /// Shortens the time for a core dump or the hang signal, so that they do not outlast quorum.
     pub(super) fn shorten_grace_for_quorum(&mut self, now: MonotonicTime) {
-        let latest = now + self.quorum_grace();
+        let latest = now + self.warning_grace();
         if let Health::HangSignalSent { until } | Health::Dying { until } = &mut self.watch.health {
             *until = latest.min(*until);
         }

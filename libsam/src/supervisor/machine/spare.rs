@@ -34,7 +34,7 @@ impl Machine {
 
         let [last, previous] = self.fork_times;
         let is_warned = self.activity().0 == Activity::Warned;
-        let time_until_kill = self.quorum_grace();
+        let time_until_kill = self.warning_grace();
         let is_ready_in_time = last <= time_until_kill / 4;
         last >= SLOW_FORK && (previous >= SLOW_FORK || (is_warned && is_ready_in_time))
     }

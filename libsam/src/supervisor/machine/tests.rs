@@ -17,6 +17,8 @@ mod fixtures;
 #[cfg(test)]
 mod health;
 #[cfg(test)]
+mod limits;
+#[cfg(test)]
 mod quorum;
 #[cfg(test)]
 mod restarts;

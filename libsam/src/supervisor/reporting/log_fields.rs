@@ -63,6 +63,7 @@ fn classify(kind: LogKind) -> (Priority, LogId) {
 
     match kind {
         LogKind::Warned { .. }
+        | LogKind::StartTimedOut { .. }
         | LogKind::Unhealthy { .. }
         | LogKind::QuorumWarning { .. }
         | LogKind::EndedAfterWarning { .. } => (Warning, LogId::Warned),
@@ -113,6 +114,7 @@ fn reason_field(kind: LogKind) -> Option<&'static str> {
         LogKind::Warned { .. } | LogKind::Killed { .. } | LogKind::KilledAfterHangSignal { .. } => {
             WarnReason::Silent.name()
         }
+        LogKind::StartTimedOut { .. } => WarnReason::NotStarted.name(),
         LogKind::Unhealthy { .. } | LogKind::BrieflyUnhealthy => WarnReason::Unhealthy.name(),
         LogKind::QuorumWarning { .. } | LogKind::KilledForQuorum { .. } => {
             WarnReason::NoQuorum.name()
@@ -144,7 +146,9 @@ fn reason_field(kind: LogKind) -> Option<&'static str> {
 /// Returns the value of `SAM_SIGNAL`.
 fn signal_field(kind: LogKind) -> Option<Signal> {
     match kind {
-        LogKind::Warned { signal, .. } | LogKind::QuorumWarning { signal, .. } => signal,
+        LogKind::Warned { signal, .. }
+        | LogKind::StartTimedOut { signal, .. }
+        | LogKind::QuorumWarning { signal, .. } => signal,
         LogKind::Killed { signal, .. }
         | LogKind::SignalRefused { signal, .. }
         | LogKind::StopRequested { signal, .. }
@@ -171,7 +175,8 @@ fn sender_field(kind: LogKind) -> Option<Pid> {
 impl WarnReason {
     fn name(self) -> &'static str {
         match self {
-            WarnReason::Silent => "silent",
+            // sam-run reports its own start timeout as a silence, too.
+            WarnReason::Silent | WarnReason::NotStarted => "silent",
             WarnReason::Unhealthy => "unhealthy",
             WarnReason::NoQuorum => "no-quorum",
             WarnReason::Aborted => "aborted",

@@ -86,6 +86,19 @@ impl LogEvent {
                 }
                 write_warning(f, signal, then, Millis(limit), "without a heartbeat")
             }
+            LogKind::StartTimedOut {
+                limit,
+                signal,
+                then,
+                after,
+            } => {
+                write!(
+                    f,
+                    "{subject}has not called sam_start within {} (SAM_START_TIMEOUT)",
+                    Millis(limit)
+                )?;
+                write_warning(f, signal, then, Millis(after), "unless it starts")
+            }
             LogKind::Unhealthy { after, then } => write!(
                 f,
                 "{subject}failed its health check, {then} follows in {} unless it recovers",
@@ -381,6 +394,7 @@ fn circumstance(
 ) -> &'static str {
     match (reason, phase) {
         (Some(WarnReason::Silent), _) => " after its silence",
+        (Some(WarnReason::NotStarted), _) => " after its start timeout",
         (Some(WarnReason::NoQuorum), _) => " after the loss of quorum",
         (Some(WarnReason::Aborted), _) => " after SIGABRT of the service manager",
         (Some(WarnReason::Unhealthy), _) => " after it failed its health check",
