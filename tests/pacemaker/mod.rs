@@ -24,6 +24,7 @@ crate::common::runner::tests![
     monitor::monitor_fails_if_only_a_nested_supervisor_remains,
     monitor::monitor_follows_a_program_that_has_upgraded_itself,
     monitor::monitor_that_cannot_tell_does_not_say_not_running,
+    monitor::agent_reads_json_in_any_order_and_spacing,
     monitor::monitor_gives_the_exit_status_after_the_restart_limit,
     parameters::ocf_tester_passes,
     parameters::command_gets_its_user_directory_environment_and_log,

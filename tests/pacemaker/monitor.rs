@@ -4,6 +4,7 @@ use std::fs;
 
 use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGSTOP};
 
+use super::machine::install_script;
 use super::resource::*;
 use crate::common::{prefix, wait_until};
 
@@ -113,6 +114,32 @@ pub fn monitor_that_cannot_tell_does_not_say_not_running() {
         resource.expect("monitor", ERR_GENERIC);
         resource.expect_complete_stop();
     }
+}
+
+pub fn agent_reads_json_in_any_order_and_spacing() {
+    let machine = Machine::new();
+    let reformat = "import json, sys
+programs = json.load(sys.stdin)
+for program in programs:
+    program['added'] = {'state': 'ended', 'inner': {'supervisor': 1}, 'list': [1, ':', '}']}
+json.dump(programs, sys.stdout, indent=1, sort_keys=True, separators=(' ,', ' : '))";
+    fs::write(machine.namespace.outside_path("/run/reformat"), reformat).unwrap();
+    // The agent prefers a PATH that already has the directory of the tools.
+    let tools = prefix().join("bin").display().to_string();
+    let script = format!("'{tools}/sam-status' \"$@\" | /usr/bin/python3 /run/reformat");
+    install_script(&machine.namespace, "sam-status", &script);
+    let path = format!("PATH=/usr/bin:/bin:{tools}");
+    let wrapper = ["env", &path];
+
+    let mut resource = machine.resource("web", r#"sam-run --name '\"},{"state":\' sleep 1000"#);
+    resource.wrapper = &wrapper;
+    resource.expect("start", SUCCESS);
+    resource.expect("monitor", SUCCESS);
+    resource.expect_complete_stop();
+
+    let command = "sam-run --restart-delay 1h --check false -- sh -c 'exit 5'";
+    let resource = resource.with("command", command);
+    resource.expect_reason("start", ERR_GENERIC, "exited with status 5");
 }
 
 pub fn monitor_gives_the_exit_status_after_the_restart_limit() {
