@@ -11,6 +11,7 @@ mod service;
 pub mod benchmark;
 mod failover;
 mod monitor;
+mod outage;
 mod parameters;
 mod start;
 mod stop;
@@ -26,6 +27,11 @@ crate::common::runner::tests![
     monitor::monitor_that_cannot_tell_does_not_say_not_running,
     monitor::agent_reads_json_in_any_order_and_spacing,
     monitor::monitor_gives_the_exit_status_after_the_restart_limit,
+    outage::monitor_fails_once_an_outage_has_outlasted_the_start_timeout,
+    outage::monitor_succeeds_in_the_states_that_were_asked_for,
+    outage::only_an_uninterrupted_outage_counts,
+    outage::program_that_restarts_often_fails_only_if_it_never_works,
+    outage::start_timeout_is_estimated_if_an_earlier_agent_has_started_the_service,
     parameters::ocf_tester_passes,
     parameters::command_gets_its_user_directory_environment_and_log,
     parameters::variables_appear_on_no_command_line,

@@ -8,14 +8,6 @@ use super::machine::install_script;
 use super::resource::*;
 use crate::common::{prefix, wait_until};
 
-/// Waits until the JSON that sam-status prints for `web` contains this text.
-fn wait_for_status(machine: &Machine, text: &str) {
-    wait_until(text, || {
-        let json = machine.namespace.output("sam-status --json web");
-        json.contains(text)
-    });
-}
-
 pub fn monitor_succeeds_during_a_restart() {
     let machine = Machine::new();
 
@@ -27,7 +19,7 @@ pub fn monitor_succeeds_during_a_restart() {
         resource.expect("monitor", SUCCESS);
 
         machine.shell("kill -KILL $(sam-status --pid web)");
-        wait_for_status(&machine, "\"delayed\"");
+        machine.wait_for_status("\"delayed\"");
 
         resource.expect("monitor", SUCCESS);
         resource.expect_complete_stop();
@@ -86,7 +78,7 @@ pub fn monitor_follows_a_program_that_has_upgraded_itself() {
 
     let second = machine.shell("sam-status --pid web");
     machine.shell(&format!("kill -HUP {second}"));
-    wait_for_status(&machine, &format!("\"supervisor\":{second},"));
+    machine.wait_for_status(&format!("\"supervisor\":{second},"));
     assert!(machine.namespace.process(first).is_alive());
     resource.expect("monitor", SUCCESS);
 
@@ -154,8 +146,8 @@ pub fn monitor_gives_the_exit_status_after_the_restart_limit() {
     };
 
     kill_instance();
-    wait_for_status(&machine, "\"restarts\":1");
-    wait_for_status(&machine, "\"running\"");
+    machine.wait_for_status("\"restarts\":1");
+    machine.wait_for_status("\"running\"");
     resource.expect("monitor", SUCCESS);
 
     kill_instance();

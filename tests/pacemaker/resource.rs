@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::machine::{self, ResourceCgroups};
 use crate::cluster::namespace::Namespace;
+use crate::cluster::timing::observe_for;
 use crate::common::shell::assert_contains;
 use crate::common::tools::output_of;
-use crate::common::wait_until;
+use crate::common::{eventually, wait_until};
 
 pub const AGENT: &str = "/usr/lib/ocf/resource.d/libsam/supervised";
 
@@ -28,6 +29,9 @@ pub const WITH_SAM_RUN: &str = "sam-run -- sleep 1000";
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(90);
 /// The timeout of an action that is expected to use most of it.
 pub const SHORT_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The pause between two monitors of a test, each of which starts dozens of processes.
+pub const MONITOR_PAUSE_MS: u64 = 500;
 
 pub const LOG_FILE: &str = "/run/service.log";
 
@@ -71,6 +75,14 @@ impl Machine {
     pub fn supervisor(&self, name: &str) -> i32 {
         let pid = self.shell(&format!("sam-status --supervisor {name}"));
         pid.parse().unwrap()
+    }
+
+    /// Waits until the JSON that sam-status prints for `web` contains this text.
+    pub fn wait_for_status(&self, text: &str) {
+        wait_until(text, || {
+            let json = self.namespace.output("sam-status --json web");
+            json.contains(text)
+        });
     }
 
     pub fn log(&self) -> String {
@@ -157,6 +169,20 @@ impl<'a> Resource<'a> {
             .lines()
             .find(|line| line.starts_with("ocf-exit-reason:"));
         assert_contains(line.unwrap_or(&errors), &["ocf-exit-reason:", reason]);
+    }
+
+    /// Repeats the monitor until it no longer succeeds, and asserts that it fails for this reason.
+    #[track_caller]
+    pub fn wait_for_failure(&self, reason: &str) {
+        let output = eventually("the monitor to fail", || {
+            observe_for(MONITOR_PAUSE_MS);
+            let output = self.command("monitor").output().unwrap();
+            (!output.status.success()).then_some(output)
+        });
+
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(ERR_GENERIC), "{errors}");
+        assert_contains(&errors, &["ocf-exit-reason:", reason]);
     }
 
     /// Stops the resource, and asserts that no process is left on the machine.
