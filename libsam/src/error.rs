@@ -30,6 +30,8 @@ pub enum Error {
     NewNamespace(&'static str),
     /// The supervisor has died.
     SupervisorLost,
+    /// The program was asked to stop while `sam_start` waited for quorum.
+    StopRequested,
     /// The application has closed a descriptor that the library needs.
     DescriptorLost,
     /// A system call failed with this `errno`.
@@ -82,6 +84,9 @@ impl fmt::Display for Error {
                  (CS_ERR_NOT_SUPPORTED): fork once after unshare(2), as unshare --fork does"
             ),
             Error::SupervisorLost => f.write_str("the supervisor has ended"),
+            Error::StopRequested => {
+                f.write_str("the program was asked to stop while it waited for quorum")
+            }
             Error::DescriptorLost => {
                 f.write_str("the application closed a descriptor of the library")
             }
@@ -127,9 +132,11 @@ impl From<Error> for ErrorCode {
             Error::Corosync(number) => {
                 connection_error(number).map_or(CS_ERR_LIBRARY, |(code, _)| code)
             }
-            Error::SupervisorLost | Error::DescriptorLost | Error::System(_) | Error::Internal => {
-                CS_ERR_LIBRARY
-            }
+            Error::SupervisorLost
+            | Error::StopRequested
+            | Error::DescriptorLost
+            | Error::System(_)
+            | Error::Internal => CS_ERR_LIBRARY,
         }
     }
 }

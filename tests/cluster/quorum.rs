@@ -5,7 +5,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM, SIGUSR1};
 use super::program::{Program, REPORT_WARNINGS};
 use super::{corosync::Node, timing::observe_for};
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
+use crate::common::constants::{CMAP, CS_ERR_LIBRARY, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::tools::{Scratch, build_example};
 use crate::common::{Process, daemon::Daemon};
 
@@ -145,6 +145,24 @@ pub fn instance_waiting_for_quorum_handles_signals_and_can_be_terminated() {
 
     node.namespace.signal(program.supervisor, SIGTERM);
     program.expect_exit(KilledBy(SIGTERM));
+}
+
+pub fn stop_request_makes_sam_start_fail_during_and_before_a_wait_for_quorum() {
+    let node = Node::without_quorum();
+    let mut program = node.register(1000, RESTART | QUORUM | CMAP);
+    program.execute(REPORT_WARNINGS);
+    program.send("start");
+    node.wait_for_state(&program, "waiting for quorum");
+
+    // The handler has run by the time that the call returns.
+    node.namespace.signal(program.supervisor, SIGTERM);
+    program.wait_for_report("warned");
+    assert_eq!(program.wait_for_report("start").value, CS_ERR_LIBRARY);
+    node.wait_for_state(&program, "stopped");
+
+    assert_eq!(program.execute("start").value, CS_ERR_LIBRARY);
+    program.exit(5);
+    node.wait_for_no_keys();
 }
 
 pub fn instance_that_dies_while_it_waits_for_quorum_is_restarted() {

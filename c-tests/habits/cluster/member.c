@@ -2,10 +2,11 @@
  * A cluster service whose first instance stays in a chosen phase, so that tests/drop_in/test_cluster.py can inject a
  * fault there. Later instances call sam_start at once.
  *
- * Usage: member INTERVAL_MS POLICY registered|waiting|started|stopped
+ * Usage: member INTERVAL_MS POLICY registered|waiting|started|stopped [flag]
  *
  * SIGUSR1 makes an instance exit with status 0, even while it waits for quorum. The command 's' makes it call
- * sam_start if it has not started. The working directory contains the file "journal".
+ * sam_start if it has not started. The working directory contains the file "journal". With "flag", the handler of
+ * SIGTERM only sets a flag, and the main loop exits with status 0.
  */
 #include <corosync/corotypes.h>
 #include <corosync/sam.h>
@@ -22,6 +23,13 @@
 
 static unsigned int id;
 static bool is_started;
+static volatile sig_atomic_t must_stop;
+
+static void request_stop(int number)
+{
+	(void)number;
+	must_stop = 1;
+}
 
 static void exit_successfully(int number)
 {
@@ -53,7 +61,7 @@ static void stop(void)
 
 int main(int argc, char **argv)
 {
-	if (argc != 4)
+	if (argc < 4)
 		return EXIT_FAILURE;
 	const char *phase = argv[3];
 
@@ -66,6 +74,8 @@ int main(int argc, char **argv)
 		return EXIT_FAILURE;
 	}
 	signal(SIGUSR1, exit_successfully);
+	if (argc > 4)
+		signal(SIGTERM, request_stop);
 	report("registered", result);
 
 	if (id > 1 || strcmp(phase, "registered") != 0)
@@ -73,10 +83,11 @@ int main(int argc, char **argv)
 	if (id == 1 && strcmp(phase, "stopped") == 0)
 		stop();
 
-	for (;;) {
+	while (!must_stop) {
 		if (take_command() == 's' && !is_started)
 			start();
 		sam_hc_send();
 		poll(NULL, 0, HEARTBEAT_PERIOD_MS);
 	}
+	return EXIT_SUCCESS;
 }

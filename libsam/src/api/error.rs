@@ -56,6 +56,10 @@ pub enum Error {
     Namespace(&'static str),
     /// The supervisor was killed. The instance also receives SIGTERM.
     SupervisorLost,
+    /// The supervisor was asked to stop the program while
+    /// [`Instance::start`](crate::Instance::start) waited for quorum. If `main` returns this error,
+    /// the supervisor exits with status 0.
+    StopRequested,
     /// The program has already called [`Instance::end`](crate::Instance::end).
     Ended,
     /// The system denied this crate a resource, such as memory or a process.
@@ -77,6 +81,7 @@ impl Error {
             // The types rule out every other wrong order of calls.
             Engine::WrongState => Error::Ended,
             Engine::SupervisorLost => Error::SupervisorLost,
+            Engine::StopRequested => Error::StopRequested,
             Engine::NewNamespace(kind) => Error::Namespace(kind),
             Engine::NotInstalled(_) | Engine::Corosync(_) | Engine::Unreachable => {
                 Error::Corosync(error.to_string())
@@ -116,6 +121,7 @@ impl fmt::Display for Error {
             Error::InvalidArgument(text) | Error::Corosync(text) => f.write_str(text),
             Error::Namespace(kind) => Engine::NewNamespace(kind).fmt(f),
             Error::SupervisorLost => Engine::SupervisorLost.fmt(f),
+            Error::StopRequested => Engine::StopRequested.fmt(f),
             Error::Ended => f.write_str("the program has ended its supervision"),
             Error::System { action, .. } => write!(f, "cannot {action}"),
             Error::Io(error) => error.fmt(f),

@@ -57,7 +57,8 @@ impl Instance<Stopped> {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::SupervisorLost`] if the supervisor was killed.
+    /// Returns [`Error::StopRequested`] if the supervisor receives SIGTERM or SIGINT before there is
+    /// quorum, and [`Error::SupervisorLost`] if the supervisor was killed.
     ///
     /// # Examples
     ///

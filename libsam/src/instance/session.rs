@@ -19,7 +19,7 @@ use crate::instance::take_over::take_over;
 use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
 use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, UnknownVariable};
-use crate::shared::control_page::{InstanceSide, Phase};
+use crate::shared::control_page::{InstanceSide, Phase, StartAnswer};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
 use crate::supervisor::cluster_helper;
@@ -435,8 +435,8 @@ impl Session {
         }
     }
 
-    /// Waits until the cluster partition is quorate. The calling thread holds no lock and blocks no
-    /// signal meanwhile.
+    /// Waits until the cluster partition is quorate, or the program is asked to stop. The calling
+    /// thread holds no lock and blocks no signal meanwhile.
     fn wait_for_quorum(&self) -> Result<()> {
         /// How often to check that the supervisor is alive. Its exit does not wake us.
         const SUPERVISOR_POLL: Duration = Duration::from_millis(500);
@@ -448,10 +448,22 @@ impl Session {
 
         loop {
             let control_page = self.control_page_in(&[Registered, Stopped])?;
-            if control_page.wait_for_start_grant(since, SUPERVISOR_POLL) {
-                return Ok(());
+            match control_page.wait_for_start(since, SUPERVISOR_POLL) {
+                Some(StartAnswer::Granted) => return Ok(()),
+                Some(StartAnswer::Refused) => break,
+                None => {}
             }
         }
+
+        // A call that fails has no effect, so return to the phase from before the wait.
+        let _locked = self.lock()?;
+        let control_page = self.control_page_in(&[Registered, Stopped])?;
+        let phase = match self.call_state() {
+            Registered => Phase::Registered,
+            _ => Phase::Stopped,
+        };
+        self.enter(control_page, phase, clock::now());
+        Err(Error::StopRequested)
     }
 
     /// Stores the new `phase` on the control page, and wakes those that act on it.

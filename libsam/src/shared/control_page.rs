@@ -39,6 +39,15 @@ const ANSWERS: usize = 1;
 /// Holds the pid of the child once it has taken over as the instance, and 0 until then.
 const TAKEN_OVER: usize = 2;
 
+/// The supervisor's answer to a call of `sam_start` that waits for quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartAnswer {
+    /// There is quorum.
+    Granted,
+    /// There is no quorum, and the program was asked to stop.
+    Refused,
+}
+
 /// A control page as used by the instance and by the processes that it forks.
 #[derive(Debug)]
 pub struct InstanceSide(SharedPage);
@@ -191,13 +200,19 @@ impl InstanceSide {
         futex::wake_all(&self.0.futexes()[TAKEN_OVER]);
     }
 
-    /// Waits until the supervisor allows `sam_start` to return because there is quorum. `since` is
-    /// the time at which `sam_start` began to wait.
+    /// Waits until the supervisor answers the call of `sam_start` that began to wait for quorum at
+    /// `since`.
     ///
-    /// Returns `false` if `timeout` expires or a signal arrives first.
-    pub fn wait_for_start_grant(&self, since: MonotonicTime, timeout: Duration) -> bool {
-        self.wait_for_answer(Word::StartGranted, timeout, |granted| {
-            granted == since.as_ns()
+    /// Returns `None` if `timeout` expires or a signal arrives first.
+    pub fn wait_for_start(&self, since: MonotonicTime, timeout: Duration) -> Option<StartAnswer> {
+        self.wait_for_answer(timeout, || {
+            if load(&self.0, Word::StartGranted) == since.as_ns() {
+                Some(StartAnswer::Granted)
+            } else if load(&self.0, Word::StartRefused) >= since.as_ns() {
+                Some(StartAnswer::Refused)
+            } else {
+                None
+            }
         })
     }
 
@@ -206,26 +221,24 @@ impl InstanceSide {
     ///
     /// Returns `false` if `timeout` expires or a signal arrives first.
     pub fn wait_for_ack(&self, since: MonotonicTime, timeout: Duration) -> bool {
-        self.wait_for_answer(Word::Published, timeout, |published| {
-            published >= since.as_ns()
-        })
+        let ack = || (load(&self.0, Word::Published) >= since.as_ns()).then_some(());
+        self.wait_for_answer(timeout, ack).is_some()
     }
 
-    /// Sleeps at most once, and returns whether the word `answer` then satisfies `is_expected`.
-    fn wait_for_answer(
+    /// Sleeps at most once, and returns what `read_answer` then finds on the page.
+    fn wait_for_answer<T>(
         &self,
-        answer: Word,
         timeout: Duration,
-        is_expected: impl Fn(u64) -> bool,
-    ) -> bool {
+        read_answer: impl Fn() -> Option<T>,
+    ) -> Option<T> {
         // Read the count before the answer, so that an answer in between cuts the wait short.
         let answers = EventCount(&self.0.futexes()[ANSWERS]);
         let seen = answers.count();
-        if !is_expected(load(&self.0, answer)) {
+        if read_answer().is_none() {
             futex::wait(answers.0, seen, Some(timeout));
         }
 
-        is_expected(load(&self.0, answer))
+        read_answer()
     }
 
     /// Registers the calling process, `pid`, as a daemonized child, which the supervisor may adopt
@@ -342,6 +355,11 @@ impl SupervisorSide {
     /// which the wait began.
     pub fn grant_start(&self, since: MonotonicTime) {
         self.answer(Word::StartGranted, since);
+    }
+
+    /// Makes the `sam_start` call that began to wait at `since` fail, because the program is to stop.
+    pub fn refuse_start(&self, since: MonotonicTime) {
+        self.answer(Word::StartRefused, since);
     }
 
     /// Tells the instance that cmap shows the phase entered at `since`. Calls such as `sam_stop`
@@ -567,10 +585,8 @@ mod tests {
         let since = 5;
         for (granted, is_answered) in [(since - 1, false), (since, true), (since + 1, false)] {
             supervisor.grant_start(at(granted));
-            assert_eq!(
-                instance.wait_for_start_grant(at(since), timeout),
-                is_answered
-            );
+            let expected = is_answered.then_some(StartAnswer::Granted);
+            assert_eq!(instance.wait_for_start(at(since), timeout), expected);
         }
     }
 
@@ -607,7 +623,7 @@ mod tests {
             let waiter = scope.spawn(|| {
                 let deadline = clock::now() + TIMEOUT;
                 // Retry after a spurious wake-up.
-                while !instance.wait_for_start_grant(at(5), TIMEOUT) {
+                while instance.wait_for_start(at(5), TIMEOUT).is_none() {
                     assert!(clock::now() < deadline, "the answer woke nobody");
                 }
             });

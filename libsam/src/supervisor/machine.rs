@@ -128,6 +128,9 @@ pub enum Effect {
     Suspend(Signal),
     /// Let the `sam_start` call that began to wait at this time return, because there is quorum.
     GrantStart(MonotonicTime),
+    /// Make the `sam_start` call that began to wait at this time fail, because the program is to
+    /// stop.
+    RefuseStart(MonotonicTime),
     /// Let the call that began a phase at this time return, because the supervisor has acted on it,
     /// for example by updating cmap.
     Acknowledge(MonotonicTime),
@@ -204,9 +207,11 @@ pub struct Machine {
     retry: Backoff,
     last_status: ExitStatus,
     quorum: QuorumState,
-    /// The last call of `sam_start` that was allowed to return, identified by the time at which it
+    /// The last call of `sam_start` that was granted or refused, identified by the time at which it
     /// began to wait.
-    granted: MonotonicTime,
+    answered_start: MonotonicTime,
+    /// `true` once a call of `sam_start` was refused. No restart follows then.
+    has_refused_start: bool,
     /// The last phase that was acknowledged to the instance, identified by the time at which it
     /// began.
     acknowledged: MonotonicTime,

@@ -12,9 +12,9 @@ from drop_in.cluster.member import CMAP_STATES, NO_TIME, Policy, Scenario, State
 from drop_in.cluster.node import States, Step
 
 # corosync's libsam does not survive these faults, so it gets the fault that should have the same result.
-EQUIVALENT_FAULTS = {"term-main": "term-all", "corosync-restart": "quorum-loss"}
+EQUIVALENT_FAULTS = {"term-main": "term-all", "flag-main": "flag-all", "corosync-restart": "quorum-loss"}
 # After every other fault, the last instance dies of SIGTERM.
-EXIT_STATUSES = {"crash": -signal.SIGSEGV, "exit": 0, "hang": -signal.SIGKILL}
+EXIT_STATUSES = {"crash": -signal.SIGSEGV, "exit": 0, "flag-main": 0, "hang": -signal.SIGKILL}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,7 +53,7 @@ def keys_after_restart_of_corosync(moment: Moment, _theirs: Reference, expected:
 
 
 def keys_after_sigterm(moment: Moment, _theirs: Reference, expected: State) -> State:
-    return dataclasses.replace(expected, keys={}) if moment.follows("term-main") else expected
+    return dataclasses.replace(expected, keys={}) if moment.follows("term-main", "flag-main") else expected
 
 
 def last_updated_while_not_running(_moment: Moment, _theirs: Reference, expected: State) -> State:

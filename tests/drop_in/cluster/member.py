@@ -79,6 +79,8 @@ class Member:
         launcher = ["env", "--ignore-signal=TERM"] if scenario.fault == "hang" else []
         bits = sum(POLICY_BITS[word] for word in policy)
         command = [*launcher, str(program), str(scenario.interval_ms), str(bits), scenario.phase]
+        if scenario.fault.startswith("flag-"):
+            command.append("flag")
         environment = {"LD_LIBRARY_PATH": str(library), "SAM_LOG": "stderr"}
         with (self.directory / "log").open("w") as log:
             self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL,

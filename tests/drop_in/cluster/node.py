@@ -21,7 +21,8 @@ SIGNALS_FOR_THE_INSTANCE = {
     "hang": signal.SIGSTOP,
     "term-instance": signal.SIGTERM,
 }
-FAULTS = [*SIGNALS_FOR_THE_INSTANCE, "term-main", "quorum-loss", "corosync-restart"]
+# "flag-main" is "term-main" for a program whose handler of SIGTERM only sets a flag.
+FAULTS = [*SIGNALS_FOR_THE_INSTANCE, "term-main", "flag-main", "quorum-loss", "corosync-restart"]
 
 # How long a state must last to count. On a loaded host, the test may only miss a late reaction.
 QUIET_SECONDS = 0.25
@@ -58,9 +59,9 @@ class Node:
         for member in self.members:
             if fault in SIGNALS_FOR_THE_INSTANCE:
                 member.signal_first_instance(SIGNALS_FOR_THE_INSTANCE[fault])
-            elif fault == "term-main":
+            elif fault in ("term-main", "flag-main"):
                 member.process.terminate()
-            elif fault == "term-all":
+            elif fault in ("term-all", "flag-all"):
                 os.killpg(member.process.pid, signal.SIGTERM)
 
         if fault == "hang":

@@ -66,6 +66,7 @@ pub enum Word {
     ForkStartsThreads = 20,
     Heir = 21,
     EndIsConditional = 22,
+    StartRefused = 23,
     /// The first word of a wrapper's evidence, which takes up all remaining words.
     Evidence = 192,
 }

@@ -49,6 +49,7 @@ impl Supervisor {
             Effect::Inspect => self.inspect(events),
             Effect::CleanUp(id) => self.clean_up(id),
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
+            Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
             Effect::NoteDelivered(signal) => self.notify_wrapper(signal),
             Effect::Suspend(signal) => signals::stop_self(signal),

@@ -1,7 +1,7 @@
 //! The exchange with the cluster helper: its reports, and the state that cmap shows.
 
 use super::{Effect, EventContext, Health, Machine, State};
-use crate::cluster::mailbox::{ClusterReport, QuorumState};
+use crate::cluster::mailbox::ClusterReport;
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::shared::control_page::Phase;
 use crate::supervisor::log_event::{LogEvent, LogKind};
@@ -71,8 +71,8 @@ impl Machine {
         }
 
         self.acknowledge_phase(phase, cx);
-        if phase == Phase::Waiting && self.quorum == QuorumState::Yes {
-            self.grant_start(cx);
+        if phase == Phase::Waiting {
+            self.answer_start(cx);
         }
     }
 

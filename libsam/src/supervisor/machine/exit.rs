@@ -238,10 +238,15 @@ impl Machine {
     }
 
     /// Returns the status with which the supervisor exits. That is the instance's, except where a
-    /// clean exit would make a failure look like success.
+    /// clean exit would make a failure look like success, or the other way round.
     fn final_status(&self, exit: &Exit) -> ExitStatus {
+        let settings = &self.rules.settings;
+        let uses_rust_api = !settings.uses_c_api && settings.wrapper.is_none();
+        // A Rust program exits with 1 if its `main` returns `Error::StopRequested`.
+        let hides_success =
+            uses_rust_api && self.has_refused_start && exit.status == ExitStatus::Exited(1);
         let hides_failure = exit.status == ExitStatus::Exited(0)
-            && (self.rules.settings.wrapper.is_some() || exit.ended_after_warning);
+            && (settings.wrapper.is_some() || exit.ended_after_warning);
         match exit.reason {
             Some(WarnReason::Aborted) => ExitStatus::Killed {
                 signal: Signal::ABRT,
@@ -252,6 +257,7 @@ impl Machine {
             {
                 ExitStatus::Exited(EXIT_AFTER_HANG)
             }
+            None if hides_success => ExitStatus::Exited(0),
             _ => exit.status,
         }
     }

@@ -37,15 +37,28 @@ impl Machine {
         }
     }
 
-    /// Lets a `sam_start` call that is waiting for quorum return.
-    pub(super) fn grant_start(&mut self, cx: &mut EventContext) {
+    /// Ends the wait of a `sam_start` call once there is quorum, or once the program is to stop.
+    ///
+    /// A signal handler does not interrupt the wait, so a program whose handler only sets a flag
+    /// could not obey otherwise. SIGQUIT does not count, because a program may survive it.
+    pub(super) fn answer_start(&mut self, cx: &mut EventContext) {
         let since = cx.view.since;
-        let is_already_granted = self.granted == since;
-        if is_already_granted {
+        let is_already_answered = self.answered_start == since;
+        if is_already_answered {
             return;
         }
-        self.granted = since;
 
+        if self.quorum == QuorumState::Yes {
+            self.answered_start = since;
+            self.grant_start(since, cx);
+        } else if self.end_is_final() {
+            self.answered_start = since;
+            self.has_refused_start = true;
+            cx.effects.push(Effect::RefuseStart(since));
+        }
+    }
+
+    fn grant_start(&mut self, since: MonotonicTime, cx: &mut EventContext) {
         // Withdraw a warning for the loss of quorum now, because by the next check the instance may
         // have started again.
         self.catch_up(cx);

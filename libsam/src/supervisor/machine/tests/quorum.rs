@@ -4,9 +4,9 @@ use super::fixtures::*;
 use crate::cluster::mailbox::QuorumState;
 use crate::cluster::record::CmapState::Running;
 use crate::policy::Recovery::Restart;
-use crate::shared::control_page::Phase;
+use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
-use crate::signal::Signal;
+use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::log_event::LogKind;
 use crate::supervisor::machine::Effect;
 
@@ -80,5 +80,56 @@ fn loss_of_quorum_shortens_the_timeout_of_the_hang_signal_even_under_a_debugger(
 
         let effects = machine.tick_traced(1400, &started(1000));
         assert!(effects.contains(&Effect::Send(Signal::KILL)));
+    }
+}
+
+#[test]
+fn stop_request_ends_the_wait_for_quorum_once_but_sigquit_does_not() {
+    let waiting = view(Phase::Waiting, 1001, 0);
+    let refusal = Effect::RefuseStart(at(1001));
+    let mut machine = machine_of(clustered(Restart));
+    machine.step(1002, cluster_report(QuorumState::No, None), &waiting);
+
+    assert!(!machine.step(1010, QUIT, &waiting).contains(&refusal));
+
+    // The program must have the signal by the time that sam_start returns.
+    let effects = actions(machine.step(1020, TERM, &waiting));
+    assert!(matches!(effects[0], Effect::Forward(_)), "{effects:?}");
+    assert_eq!(effects[1..], [refusal]);
+
+    // The instance may not have woken up yet when quorum returns.
+    let effects = machine.step(1021, cluster_report(QuorumState::Yes, None), &waiting);
+    assert_eq!(actions(effects), []);
+}
+
+#[test]
+fn sam_start_after_a_stop_request_fails_only_without_quorum() {
+    for (quorum, answer) in [
+        (QuorumState::No, Effect::RefuseStart(at(1020))),
+        (QuorumState::Yes, Effect::GrantStart(at(1020))),
+    ] {
+        let mut machine = machine_of(clustered(Restart));
+        machine.step(1010, TERM, &View::NO_INSTANCE);
+
+        let waiting = view(Phase::Waiting, 1020, 0);
+        let effects = machine.step(1021, cluster_report(quorum, None), &waiting);
+
+        assert!(effects.contains(&answer), "{effects:?}");
+    }
+}
+
+#[test]
+fn rust_program_that_returns_the_error_of_a_refused_start_counts_as_a_success() {
+    for (uses_c_api, code, expected) in [(false, 1, 0), (false, 3, 3), (true, 1, 1)] {
+        let mut rules = clustered(Restart);
+        rules.policy.cmap = false;
+        rules.settings.uses_c_api = uses_c_api;
+        let mut machine = machine_of(rules);
+        machine.step(1010, TERM, &view(Phase::Waiting, 1001, 0));
+
+        let page = view(Phase::Registered, 1011, 0);
+        let effects = machine.report_exit(1020, ExitStatus::Exited(code), &page);
+
+        assert_eq!(effects, [Effect::Finish(ExitStatus::Exited(expected))]);
     }
 }

@@ -489,6 +489,12 @@ impl World {
                 );
             }
             Effect::GrantStart(since) => self.grant_start(since),
+            Effect::RefuseStart(_) => {
+                assert!(
+                    self.stop_requested,
+                    "{QUORUM}: refused without a stop request"
+                );
+            }
             Effect::Log(event) => self.follow_log(event),
             Effect::Finish(status) => self.finish(status),
             _ => {}
