@@ -82,16 +82,7 @@ endif
 # Static builds need different flags, so they have their own target directory. Without an explicit --target, cargo would
 # apply those flags to build scripts and procedural macros as well.
 platform    = $(or $(TARGET),$(shell rustc -vV | sed -n 's/^host: //p'))
-with_static = env RUSTFLAGS='$(RUSTFLAGS) -C target-feature=+crt-static $(packed_relocations) $(1)' \
-    CARGO_TARGET_DIR='$(target)/static'
-small       = --profile $(if $(filter dev,$(PROFILE)),dev,small) --target $(platform)
-
-# The static tools abort on a panic, so they need no index of their unwind tables. A debugger reads the tables without one.
-no_unwind_index = $(if $(filter dev,$(PROFILE)),,-C link-arg=-Wl,--no-eh-frame-hdr)
-
-# Packed relocations make a static program 5% smaller. Its start-up code understands them from glibc 2.36 on.
-packed_relocations = $(shell echo '_Static_assert(__GLIBC_PREREQ(2, 36), "");' | \
-    $(CC) -fsyntax-only -include features.h -x c - 2>/dev/null && echo '-C link-arg=-Wl,-z,pack-relative-relocs')
+with_static = env RUSTFLAGS='$(RUSTFLAGS) -C target-feature=+crt-static' CARGO_TARGET_DIR='$(target)/static'
 
 # Always runs cargo, which knows what is out of date.
 all: library static-library ## build the library and the tools
@@ -130,14 +121,15 @@ python-library:
 	    --crate-type cdylib --features python
 
 static-library:
-	$(call with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
+	$(with_static) scripts/build/cargo-build $(static)/archive $(CARGO) rustc --profile $(PROFILE) --target $(platform) \
 	    --package libsam-c --lib --crate-type staticlib
 	CC='$(CC)' OBJCOPY='$(OBJCOPY)' scripts/build/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # Statically linked sam-run and sam-status, which run in any container. They need the static C library (libc6-dev on
-# Debian, glibc-static on Fedora).
+# Debian, glibc-static on Fedora). cargo locks its target directory, so they have their own, and can be built alongside the rest.
 static: ## build statically linked tools, for containers
-	$(call with_static,$(no_unwind_index)) scripts/build/cargo-build $(static) $(CARGO) build $(small) $(programs:%=--package %)
+	$(with_static) scripts/build/cargo-build $(static) $(CARGO) build --profile $(PROFILE) --target $(platform) \
+	    --target-dir $(target)/static/tools $(programs:%=--package %)
 	@! readelf -lW $(programs:%=$(static)/%) | grep INTERP || \
 	    { echo 'these programs are not static: set flags for rustc in RUSTFLAGS and nowhere else' >&2; exit 1; }
 

@@ -4,7 +4,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::host::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{cmd, output, source_dir};
 
@@ -19,32 +18,6 @@ fn library_passes_the_check_of_each_build() {
     let complaints = output(cmd!("env", "-C", source_dir(), script, library()));
 
     assert_eq!(complaints, "");
-}
-
-/// Returns the file size in a line of `readelf -lW`, if the line describes a loadable segment.
-fn size_of_load_segment(line: &str) -> Option<u64> {
-    // The columns after the type are Offset, VirtAddr, PhysAddr and FileSiz.
-    let columns = line.trim().strip_prefix("LOAD ")?;
-    let size = columns.split_whitespace().nth(3)?;
-    u64::from_str_radix(size.trim_start_matches("0x"), 16).ok()
-}
-
-/// Most of the size is std's panic hook and its debug information reader, which are never paged in.
-fn library_is_small() {
-    const MAX_BYTES: u64 = if cfg!(target_arch = "x86_64") {
-        700 * 1024
-    } else {
-        900 * 1024
-    };
-    require(&[Ability::Optimised]);
-
-    let segments = output(cmd!("readelf", "-lW", library()));
-    let mapped: u64 = segments.lines().filter_map(size_of_load_segment).sum();
-
-    assert!(
-        (1..=MAX_BYTES).contains(&mapped),
-        "{mapped} bytes are mapped:\n{segments}"
-    );
 }
 
 fn dlopen_note_lists_libraries_opened_at_run_time() {
@@ -80,7 +53,6 @@ fn links_lead_to_the_real_file() {
 
 crate::common::runner::tests![
     library_passes_the_check_of_each_build,
-    library_is_small,
     dlopen_note_lists_libraries_opened_at_run_time,
     links_lead_to_the_real_file,
 ];

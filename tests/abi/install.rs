@@ -206,9 +206,8 @@ fn addr2line(library: &Path, address: &str) -> String {
 fn addr2line_finds_source_of_stripped_library_in_debug_file() {
     let scratch = Scratch::new("strip");
     let library = install(&scratch, "prefix=/opt/libsam").join("opt/libsam/lib/libsam.so.4.4.0");
-    // The library is small, because its debug information is in a separate file.
-    let size = fs::metadata(&library).unwrap().len();
-    assert!(size < 1_000_000, "the installed library has {size} bytes");
+    let sections = output(cmd!("readelf", "-SW", library));
+    assert!(!sections.contains(".debug_line"), "{sections}");
 
     let symbols = output(cmd!("nm", "-D", library));
     let (address, _) = symbols

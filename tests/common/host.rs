@@ -66,7 +66,7 @@ pub enum Ability {
     CorosyncLibsam,
     /// Compiling with the headers of corosync's other libraries, and linking with libcpg.
     CorosyncClients,
-    /// Measuring the size and cost of the library. `make try` builds it without optimisation.
+    /// Measuring the cost of the library. `make try` builds it without optimisation.
     Optimised,
 }
 

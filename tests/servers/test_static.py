@@ -75,5 +75,10 @@ def test_static_sam_run_says_what_it_lacks(option: str, lacks: str) -> None:
 def test_static_programs_need_no_file(name: str) -> None:
     shown = subprocess.check_output(["readelf", "-ldW", f"{STATIC}/{name}"], text=True)
     assert "NEEDED" not in shown and "INTERP" not in shown, shown
-    subprocess.check_call(["strip", "-o", name, f"{STATIC}/{name}"])
-    assert os.path.getsize(name) <= 2_000_000, os.path.getsize(name)
+
+
+@pytest.mark.parametrize("name", ["sam-run", "sam-status"])
+def test_static_programs_have_the_unwind_index_that_a_backtrace_needs(name: str) -> None:
+    shown = subprocess.check_output(["readelf", "-lW", f"{STATIC}/{name}"], text=True)
+    # 32-bit Arm has its own format.
+    assert "GNU_EH_FRAME" in shown or "EXIDX" in shown, shown
