@@ -98,18 +98,7 @@ pub fn allow_lateness(limit: Duration) {
 /// Returns `true` if a test is in the directory or file that a word of SAM_TESTS names, such as
 /// `abi`, `elf` or `supervision::exits`.
 fn is_selected_by(word: &str, module: &str, test: &str) -> bool {
-    // Scripts may still use the earlier names of these modules.
-    let names: &[&str] = match word {
-        "behaviour" | "oracle" | "faults" => &["supervision"],
-        "operations" => &["settings", "reporting", "namespaces", "sam_status"],
-        "tools" => &["memory_checkers"],
-        _ => &[word],
-    };
-
-    let path = format!("::{module}::{test}");
-    names
-        .iter()
-        .any(|name| path.contains(&format!("::{name}::")))
+    format!("::{module}::{test}").contains(&format!("::{word}::"))
 }
 
 /// Removes the tests that no word of `wanted` selects.
