@@ -137,12 +137,6 @@ fn exception_that_leaves_cxx_block_stops_health_checking() {
     assert_example_prints("raii.cpp", &[], exit_code_after_exception, &expected);
 }
 
-fn python_program_that_crashes_is_restarted_with_its_data() {
-    let printed = output(cmd!("/usr/bin/python3", example("supervised.py")));
-
-    assert_eq!(printed, "instance 2 has one two three\n");
-}
-
 /// Sends a request on a new connection. Returns the response, which is empty if the server closes
 /// the connection.
 fn request(server: SocketAddr, line: &str) -> String {
@@ -282,7 +276,6 @@ crate::common::runner::tests![
     warning_handler_saves_only_consistent_state,
     quorum_is_waited_for_or_corosync_reported_unreachable,
     exception_that_leaves_cxx_block_stops_health_checking,
-    python_program_that_crashes_is_restarted_with_its_data,
     server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs,
     reloaded_configuration_survives_a_crash,
     systemd_accepts_the_unit,

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 use super::query::{HEALTHY, UNHEALTHY, list, wait_for_entry, wait_for_members, wait_for_state};
 use crate::common::host::{Ability, require, unshare};
+use crate::common::shell::read;
 use crate::common::supervised::supervised;
-use crate::common::tools::{Scratch, command_of, copy_program, example};
+use crate::common::tools::{Scratch, command_of, copy_program};
 use crate::common::{Built, Process, Program, Running, Status::Exit, TEST_TIMEOUT, build};
 use crate::common::{eventually, prefix, signal, unique_name, wait_until};
 
@@ -239,12 +240,11 @@ pub fn times_of_a_program_in_a_time_namespace_are_converted() {
     assert!(expected_left_ms.contains(&left_ms), "{details}");
 }
 
-/// Returns `examples/supervised.py`, changed to have no interval and to sleep after `sam_start`.
-fn sleeping_python_example() -> String {
+/// Returns `supervised.py`, changed to have no interval and to sleep after `sam_start`.
+fn sleeping_python_program() -> String {
     // The call of sam_start is the argument of another call, hence the unbalanced parentheses.
     let start_and_sleep = "sam.sam_start()); __import__('time').sleep(86400); str(0";
-    fs::read_to_string(example("supervised.py"))
-        .unwrap()
+    read("tests/harness/programs/supervised.py")
         .replace("sam_initialize(1000", "sam_initialize(0")
         .replace("sam.sam_start()", start_and_sleep)
 }
@@ -260,7 +260,7 @@ pub fn program_has_the_name_of_its_file_or_script() {
     run_binary.arg("initialize 0; register; start; hang");
 
     let script = directory.path("feed.py");
-    fs::write(&script, sleeping_python_example()).unwrap();
+    fs::write(&script, sleeping_python_program()).unwrap();
     let run_script = command_of(&["python3".into(), script]);
 
     for (command, name) in [(run_binary, LONG_NAME), (run_script, "feed.py")] {
