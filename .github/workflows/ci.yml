@@ -79,3 +79,6 @@ jobs:
       - uses: actions/checkout@v4
       # Configured in deny.toml.
       - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          # Otherwise only the root package would be checked.
+          arguments: --workspace

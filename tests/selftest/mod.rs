@@ -1,11 +1,17 @@
-//! Tests of the test support code in `tests/common` and `c-tests/steps`.
+//! Tests of the test support code in `tests/common`, `c-tests/steps` and `scripts`.
 
 mod driver;
 mod repetition;
+mod scripts;
 mod steps;
 
 use crate::common::runner::Module;
 
 pub fn modules() -> Vec<Module> {
-    vec![driver::tests(), repetition::tests(), steps::tests()]
+    vec![
+        driver::tests(),
+        repetition::tests(),
+        scripts::tests(),
+        steps::tests(),
+    ]
 }
