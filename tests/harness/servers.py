@@ -44,6 +44,11 @@ class Server:
     options: str = ""
 
 
+def as_user(uid: int) -> list[str]:
+    """Returns the words with which root runs a command as this user."""
+    return ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups"] if IS_ROOT else []
+
+
 def write(path: str, text: str) -> str:
     Path(path).write_text(text, encoding="utf-8")
     return path
@@ -131,14 +136,14 @@ def memcached(find: Find, folder: str, port: int) -> list[str]:
     return [find("usr/bin/memcached"), "-p", str(port), "-l", "127.0.0.1", "-A", "-u", "nobody"]
 
 
-def sshd(find: Find, folder: str, port: int) -> list[str]:
+def sshd(find: Find, folder: str, port: int, uid: int = 65534) -> list[str]:
     if not os.path.exists(f"{folder}/key"):
         subprocess.check_call([find("usr/bin/ssh-keygen"), "-q", "-t", "ed25519", "-N", "", "-f", f"{folder}/key"])
     if IS_ROOT:
         # As root sshd needs a user of its own, which the package would make.
-        os.chown(f"{folder}/key", 65534, 65534)
+        os.chown(f"{folder}/key", uid, uid)
     config = f"Port {port}\nListenAddress 127.0.0.1\nHostKey {folder}/key\nPidFile none\nUsePAM no\n"
-    return [*AS_USER, find("usr/sbin/sshd"), "-D", "-e", "-f", write(f"{folder}/config", config)]
+    return [*as_user(uid), find("usr/sbin/sshd"), "-D", "-e", "-f", write(f"{folder}/config", config)]
 
 
 def postgres(find: Find, folder: str, port: int) -> list[str]:

@@ -34,7 +34,7 @@ def test_main_process_that_is_none_of_the_program_is_refused() -> None:
 def test_program_that_replaces_itself_without_a_word_is_told_of_in_the_log() -> None:
     run = trapping("trap 'sh -c \"sleep 1000\" & exit 0' USR2")
     os.kill(run.pid, SIGUSR2)
-    run.logged("has to name it by MAINPID=", "restarted as instance 2")
+    run.logged("needs --pid-file or MAINPID=", "restarted as instance 2")
 
 
 def test_program_that_goes_on_in_another_process_says_so_by_mainpid() -> None:
@@ -100,4 +100,5 @@ def test_child_is_taken_for_a_daemon_only_if_the_program_may_still_be_starting()
     assert not is_adopted(healthy, start_child(healthy))
     assert not is_adopted(with_session, session)
     assert is_adopted(waiting, awaited)
+    waiting.logged("which is a guess. Use --pid-file, or keep the program in the foreground")
     assert is_adopted(late, start_child(late))

@@ -112,13 +112,13 @@ def test_server_and_filter_of_another_user_lose_nothing_without_cap_sys_ptrace()
     run.says("saved")
 
 
-def run_in_mount_namespace(command: list[str]) -> Run:
+def run_in_mount_namespace(command: list[str], options: str = "") -> Run:
     """Runs sam-run in the directory `work`, with mounts of its own."""
     os.mkdir("work")
     os.mkdir("hung")
     probe = capture("unshare", "--mount", PYTHON, f"{HERE}/hung_mount.py", "hung")
     require(probe.returncode == 0, "cannot mount file systems with FUSE")
-    return Run("", command, sam_run=["unshare", "--mount", SAM_RUN], cwd="work")
+    return Run(options, command, sam_run=["unshare", "--mount", SAM_RUN], cwd="work")
 
 
 def hang_mount(run: Run, directory: str) -> None:
@@ -137,6 +137,17 @@ def test_leftover_whose_input_is_on_a_hung_mount_does_not_delay_the_restart() ->
     run.says("opened")
     os.kill(run.program(), SIGKILL)
     run.logged("sent SIGTERM to what the program left behind: python", "restarted as instance 2")
+
+
+def test_pid_file_on_a_hung_mount_does_not_prevent_the_restart() -> None:
+    script = "echo up; until [ -e ../go ]; do sleep 0.05; done; rm ../go; sleep 1000 &"
+    run = run_in_mount_namespace(sh(script), "--pid-file ../hung/pid --start-timeout 1s")
+    run.says("up")
+    hang_mount(run, "hung")
+    Path("go").touch()
+    run.logged("the pid file ../hung/pid could not be read in time", "restarted as instance 2")
+    run.says("up")
+    assert run.end_by(SIGTERM) == -SIGTERM
 
 
 def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:

@@ -21,6 +21,10 @@ _sam_run() {
 
     local choices=
     case $prev in
+    --pid-file)
+        _filedir
+        return
+        ;;
     --restart) choices='always on-failure never' ;;
     --notify-access) choices='main all' ;;
     --*-signal)

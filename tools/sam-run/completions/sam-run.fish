@@ -45,6 +45,7 @@ complete -c sam-run -n __sam_run_takes_options -l restart -x -a 'always on-failu
 complete -c sam-run -n __sam_run_takes_options -l no-restart-on -x -d 'Exit codes after which not to restart'
 complete -c sam-run -n __sam_run_takes_options -l restart-limit -x -d 'Give up after N restarts in TIME'
 complete -c sam-run -n __sam_run_takes_options -l restart-delay -x -d 'Wait before a restart'
+complete -c sam-run -n __sam_run_takes_options -l pid-file -r -F -d 'File that names the main process'
 complete -c sam-run -n __sam_run_takes_options -l stop-signal -x -a '(__sam_run_signals)' -d 'Signal in place of SIGTERM'
 complete -c sam-run -n __sam_run_takes_options -l end-signal -x -a '(__sam_run_signals)' -d 'Signal that stops the program for good'
 complete -c sam-run -n __sam_run_takes_options -l warn-signal -x -a '(__sam_run_signals)' -d 'Signal that warns a silent program'

@@ -5,6 +5,7 @@
 
 mod clock;
 mod exit;
+mod handover;
 mod job_control;
 mod leftovers;
 mod main_process;
@@ -34,6 +35,7 @@ use crate::cli::options::Restart;
 use crate::log::Log;
 use crate::notify::relay::ServiceManager;
 use crate::notify::socket::NotifySocket;
+use crate::pid_file::PidFile;
 use crate::setup::Setup;
 use crate::state::{Effect, Event, Hold, Rules, State, Time};
 use crate::sys::process;
@@ -61,6 +63,7 @@ struct Agent {
     main: MainProcess,
     stage: Stage,
     check: Option<Check>,
+    pid_file: Option<PidFile>,
     evidence: Evidence,
     /// The reasons for which notifications were ignored so far. Each is logged only once.
     logged_rejections: Vec<&'static str>,
@@ -102,6 +105,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
         main: MainProcess::new(ProcessHandle::open(pid)),
         stage: Stage::Running,
         check,
+        pid_file: setup.options.pid_file.as_deref().map(PidFile::new),
         evidence: Evidence::default(),
         logged_rejections: Vec::new(),
     };
@@ -148,19 +152,28 @@ impl Agent {
             manager.send_unsent();
         }
         self.advance_exit();
+        self.read_pid_file_if_due();
     }
 
     fn run_check_timer(&mut self) {
         let Some(check) = &mut self.check else {
             return;
         };
-        if let Some(outcome) = check.run_due(self.clock.now(), self.main.pid()) {
+        if let Some(outcome) = check.run_due(self.clock.now(), self.main.living_pid()) {
             self.check_finished(&outcome);
         }
     }
 
     fn wants_checks(&self) -> bool {
-        self.state.wants_checks() && self.main.status.is_none()
+        let may_be_serving = matches!(self.stage, Stage::Running | Stage::Handover);
+        self.state.wants_checks() && may_be_serving
+    }
+
+    /// Returns the children of the agent that are not part of the program.
+    fn helpers(&self) -> Vec<Pid> {
+        let check = self.check.as_ref().and_then(Check::pid);
+        let reader = self.pid_file.as_ref().and_then(PidFile::reader);
+        check.into_iter().chain(reader).collect()
     }
 
     /// Sleeps until there is input or a timer expires.
@@ -202,6 +215,7 @@ impl Agent {
             self.state.next_tick(now),
             self.stage.due(now),
             self.main.next_poll(now),
+            self.next_pid_file_read(now),
         ];
 
         if self.wants_checks() {

@@ -224,8 +224,9 @@ impl Check {
         self.running.as_ref().map(|running| running.pid)
     }
 
-    /// Starts a check, or aborts one that takes too long. `main` is the program's main process.
-    pub fn run_due(&mut self, now: Time, main: Pid) -> Option<Outcome> {
+    /// Starts a check, or aborts one that takes too long. `main` is the program's main process, if
+    /// there is one at the moment.
+    pub fn run_due(&mut self, now: Time, main: Option<Pid>) -> Option<Outcome> {
         if let Some(outcome) = self.early_outcome() {
             return Some(outcome);
         }
@@ -288,7 +289,7 @@ impl Check {
         }
     }
 
-    fn start(&mut self, now: Time, main: Pid) -> io::Result<()> {
+    fn start(&mut self, now: Time, main: Option<Pid>) -> io::Result<()> {
         let pause = if self.has_passed {
             self.times.every
         } else {
@@ -312,7 +313,7 @@ impl Check {
         }
     }
 
-    fn run_in_child(&self, main: Pid, mut explanation_pipe: File) -> ! {
+    fn run_in_child(&self, main: Option<Pid>, mut explanation_pipe: File) -> ! {
         let _ = prctl::set_name(c"sam-check");
         let _ = prctl::set_pdeathsig(SIGTERM);
 

@@ -18,6 +18,7 @@ mod inherited;
 mod listen;
 mod log;
 pub mod notify;
+mod pid_file;
 mod setup;
 mod state;
 #[allow(unsafe_code)]

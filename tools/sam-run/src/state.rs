@@ -10,10 +10,12 @@
 //! - `deadlines`: timers, and killing a program that misses a deadline
 //! - `exit`: whether an exit is final
 //! - `daemon`: whether the program continues in another process after an exit
+//! - `handover`: the same with `--pid-file`, which needs no guess
 
 mod daemon;
 mod deadlines;
 mod exit;
+mod handover;
 mod health;
 mod notifications;
 mod quit;
@@ -31,6 +33,7 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
 
 pub use self::daemon::may_be_daemon;
+use self::handover::Handover;
 use self::health::Health;
 use self::quit::{Probe, Quit};
 pub use self::rules::Rules;
@@ -61,7 +64,11 @@ pub enum Event {
     Held(Option<Hold>),
     /// Time has passed, see [`State::next_tick`].
     Tick,
-    /// The main process has exited.
+    /// The main process has exited, but may have a successor, see [`State::may_hand_over`].
+    Handover,
+    /// The pid file, MAINPID= or the guess has named the main process.
+    MainNamed,
+    /// The main process has exited, and has no successor.
     Exited(ExitStatus),
 }
 
@@ -163,6 +170,9 @@ pub struct State {
     /// it again, so that a hung program cannot collect one excuse after another.
     can_excuse_shutdown: bool,
     hold: Option<Hold>,
+    /// `true` once there has been an [`Event::MainNamed`].
+    is_main_named: bool,
+    handover: Option<Handover>,
     /// The time of the next heartbeat on the program's behalf, if its silence is excused then.
     next_substitute: Time,
     /// The time at which a restarted program is assumed to have installed its signal handlers.
@@ -201,6 +211,8 @@ impl State {
             extension: None,
             can_excuse_shutdown: true,
             hold: None,
+            is_main_named: false,
+            handover: None,
             next_substitute: Time::ZERO,
             settled_at: (!rules.is_first && !rules.ready).then_some(NEW_INSTANCE_AGE),
             deferred_signals: Vec::new(),
@@ -239,7 +251,9 @@ impl State {
     fn is_relevant(&self, event: Event) -> bool {
         match event {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
-            Event::Exited(_) | Event::Held(_) => !self.has_exited(),
+            Event::Handover | Event::MainNamed | Event::Exited(_) | Event::Held(_) => {
+                !self.has_exited()
+            }
             // A program that shuts down may need more time, and so may what it has left behind.
             Event::Notified(Notification::Extend(_)) => !self.is_killed(),
             // The health of a program no longer matters once it has to exit, or has exited.
@@ -255,6 +269,8 @@ impl State {
             Event::Signal(signal) => self.on_signal(now, signal),
             Event::Delivered(signal) => self.on_delivered_signal(now, signal),
             Event::Tick => self.on_tick(now),
+            Event::Handover => self.on_handover(now),
+            Event::MainNamed => self.on_main_named(now),
             Event::Exited(status) => self.on_exit(now, status),
             Event::Held(hold) => self.on_hold(hold),
             Event::Notified(notification) => self.on_notification(now, notification),
@@ -308,6 +324,7 @@ impl State {
             Some(Hold::Debugger) => Condition::Held,
             Some(Hold::CoreDump | Hold::Exiting) => Condition::Stopping,
             None if is_stopping => Condition::Stopping,
+            None if self.handover.is_some() => Condition::Starting,
             None if self.has_confirmed_startup(now) => Condition::Running,
             None => Condition::Starting,
         }

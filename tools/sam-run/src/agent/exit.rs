@@ -10,11 +10,12 @@ use libsam::engine::wrapper::DAEMON_GRACE;
 use nix::unistd::Pid;
 
 use super::Agent;
+use super::handover::HANDOVER_POLL;
 use super::leftovers::{self, Leftovers};
 use super::main_process::{MainProcess, possible_daemons};
 use crate::channel::protocol::Request;
-use crate::check::Check;
 use crate::cli::exit_code;
+use crate::pid_file::PidFile;
 use crate::state::{Event, Time};
 use crate::sys::{process, procfs};
 
@@ -31,6 +32,9 @@ const LISTEN_HINT: &str = "program failed at its start. If its address is in use
                            opened the port, and the program must take the socket from descriptor \
                            3, see LISTEN_FDS in sam-run(1)";
 
+const GUESS_HINT: &str =
+    ", which is a guess. Use --pid-file, or keep the program in the foreground";
+
 /// The agent's progress towards its own exit.
 #[derive(Debug)]
 pub enum Stage {
@@ -40,6 +44,8 @@ pub enum Stage {
         name: String,
         exited_at: Time,
     },
+    /// The main process has exited with 0, and the pid file may name its successor.
+    Handover,
     /// The program has exited, and the processes that it left behind are being terminated.
     CleaningUp(Leftovers),
 }
@@ -50,6 +56,7 @@ impl Stage {
         match self {
             Stage::Running => None,
             Stage::Daemonizing { .. } => Some(now + DAEMONIZE_POLL),
+            Stage::Handover => Some(now + HANDOVER_POLL),
             Stage::CleaningUp(leftovers) => Some(leftovers.due(now)),
         }
     }
@@ -93,8 +100,13 @@ impl Agent {
         }
     }
 
-    /// Handles the exit of a child other than the main process. Only the exit of a check matters.
+    /// Handles the exit of a child other than the main process. Only the agent's helpers matter.
     fn other_child_exited(&mut self, pid: Pid, status: ExitStatus) {
+        if self.pid_file.as_ref().and_then(PidFile::reader) == Some(pid) {
+            self.pid_file_read(status);
+            return;
+        }
+
         let Some(check) = &mut self.check else {
             return;
         };
@@ -104,12 +116,17 @@ impl Agent {
     }
 
     /// Handles the exit of the main process, whose name was `name`. After an unexpected exit with
-    /// status 0, a child of the same name may be about to become a daemon, so the agent waits for
-    /// that before it cleans up.
+    /// status 0, the program may continue in another process, so the agent waits for the pid file
+    /// or for a child of the same name to become a daemon before it cleans up.
     fn main_exited(&mut self, status: ExitStatus, name: Option<String>) {
         self.main.status = Some(status);
 
         let exited_at = self.clock.now();
+        if self.state.may_hand_over(exited_at, status) && self.has_program_processes() {
+            self.begin_handover();
+            return;
+        }
+
         let may_be_daemon = self.state.may_have_daemonized(exited_at, status) && has_children();
         match name {
             Some(name) if may_be_daemon && !possible_daemons(&name, exited_at).is_empty() => {
@@ -119,8 +136,8 @@ impl Agent {
         }
     }
 
-    /// Makes `pid` the main process of the program.
-    pub(super) fn set_main_process(&mut self, pid: Pid) {
+    /// Makes `pid` the main process of the program. `remark` is appended to the log line.
+    pub(super) fn set_main_process(&mut self, pid: Pid, remark: &str) {
         if pid == self.main.pid() || matches!(self.stage, Stage::CleaningUp(_)) {
             return;
         }
@@ -130,13 +147,19 @@ impl Agent {
             ));
             return;
         };
+        self.adopt(main, remark);
+    }
 
+    /// Continues with `main` as the main process. `remark` is appended to the log line.
+    pub(super) fn adopt(&mut self, main: MainProcess, remark: &str) {
+        let pid = main.pid();
         self.main = main;
         self.stage = Stage::Running;
         self.link.channel.send(Request::SetProgram(pid.as_raw()));
         self.log.warn(format_args!(
-            "pid {pid} is the main process of the program now"
+            "pid {pid} is the main process of the program now{remark}"
         ));
+        self.handle(Event::MainNamed);
 
         if self.state.is_stop_requested() {
             // The stop signal went to the previous main process.
@@ -160,9 +183,10 @@ impl Agent {
                     return;
                 }
                 if let Some(daemon) = candidates.find(|&pid| process::has_left_session(pid)) {
-                    self.set_main_process(daemon);
+                    self.set_main_process(daemon, GUESS_HINT);
                 }
             }
+            Stage::Handover => self.end_handover_if_failed(status),
             Stage::CleaningUp(leftovers) => {
                 if !has_children() {
                     process::exit_as(status);
@@ -181,7 +205,7 @@ impl Agent {
     }
 
     /// Handles the exit of the program. Exits at once unless it has left processes behind.
-    fn clean_up(&mut self, status: ExitStatus) {
+    pub(super) fn clean_up(&mut self, status: ExitStatus) {
         let now = self.clock.now();
         let is_unexpected = !self.state.is_expected_to_exit();
 
@@ -194,15 +218,18 @@ impl Agent {
             process::exit_as(status);
         }
 
-        let check_pid = self.check.as_ref().and_then(Check::pid);
+        let helpers = self.helpers();
         if let Some(check) = &mut self.check {
             check.abort();
         }
+        if let Some(pid_file) = &mut self.pid_file {
+            pid_file.abort();
+        }
 
         let deadline = self.state.cleanup_deadline().unwrap_or(now);
-        let may_be_daemon = is_unexpected && status == ExitStatus::Exited(0);
-        let leftovers =
-            Leftovers::terminate(now, deadline, check_pid, may_be_daemon, &mut self.log);
+        let may_be_daemon =
+            is_unexpected && status == ExitStatus::Exited(0) && self.pid_file.is_none();
+        let leftovers = Leftovers::terminate(now, deadline, helpers, may_be_daemon, &mut self.log);
         self.stage = Stage::CleaningUp(leftovers);
     }
 

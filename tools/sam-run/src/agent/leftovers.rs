@@ -30,8 +30,8 @@ const MAX_FILTER_GRACE: Duration = Duration::from_millis(2500);
 /// How often the agent looks at the leftovers. Only its own children announce their exit.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
-const DAEMON_HINT: &str = ". A program that continues in another process has to name it by \
-                           MAINPID=, or to stay in the foreground";
+const DAEMON_HINT: &str = ". A program that continues in another process needs --pid-file or \
+                           MAINPID=, or has to stay in the foreground";
 
 const STOP_TIMEOUT_HINT: &str = ". Use --stop-timeout to allow more time";
 
@@ -46,8 +46,8 @@ pub struct Leftovers {
     terminated: Vec<Pid>,
     /// `true` if /proc hides one of the leftovers, whose children are then unknown.
     has_hidden: bool,
-    /// The process of an aborted check, which cleans up after itself.
-    check: Option<Pid>,
+    /// The agent's own helpers, such as an aborted check, which cleans up after itself.
+    helpers: Vec<Pid>,
 }
 
 impl Leftovers {
@@ -56,7 +56,7 @@ impl Leftovers {
     pub fn terminate(
         now: Time,
         kill_deadline: Time,
-        check: Option<Pid>,
+        helpers: Vec<Pid>,
         may_be_daemon: bool,
         log: &mut Log,
     ) -> Leftovers {
@@ -66,11 +66,11 @@ impl Leftovers {
             last_writer: Some(now),
             terminated: Vec::new(),
             has_hidden: false,
-            check,
+            helpers,
         };
 
         if shows_our_pids() {
-            let all = descendants(check);
+            let all = descendants(&leftovers.helpers);
             leftovers.has_hidden = all.iter().any(|&pid| is_hidden(pid));
             let hint = if may_be_daemon { DAEMON_HINT } else { "" };
             leftovers.send_sigterm(&all, |pid| !is_filter(pid), hint, log);
@@ -93,7 +93,7 @@ impl Leftovers {
         // The children of a hidden process turn up when it exits and the agent inherits them.
         if self.has_hidden {
             let mut orphans = children();
-            orphans.retain(|&pid| Some(pid) != self.check && !procfs::has_exited(pid));
+            orphans.retain(|&pid| !self.helpers.contains(&pid) && !procfs::has_exited(pid));
             self.send_sigterm(&orphans, is_hidden, "", log);
         }
 
@@ -105,13 +105,13 @@ impl Leftovers {
         }
         if now >= filter_deadline(self.began, *last_writer, self.kill_deadline) {
             self.last_writer = None;
-            self.send_sigterm(&descendants(self.check), is_filter, "", log);
+            self.send_sigterm(&descendants(&self.helpers), is_filter, "", log);
         }
     }
 
     /// Logs the processes that [`kill`] is about to kill.
     pub fn log_survivors(&self, is_stop_requested: bool, log: &mut Log) {
-        let survivors: Vec<_> = descendants(self.check)
+        let survivors: Vec<_> = descendants(&self.helpers)
             .into_iter()
             .map(Named::new)
             .collect();

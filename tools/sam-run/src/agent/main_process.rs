@@ -1,6 +1,7 @@
 //! The main process of the program, which is the one whose exit counts.
 //!
-//! At first it is the agent's child. MAINPID= names another one, and daemon(3) leaves one behind.
+//! At first it is the agent's child. MAINPID= or the pid file names another one, and daemon(3)
+//! leaves one behind.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
@@ -52,6 +53,11 @@ impl MainProcess {
 
     pub fn pid(&self) -> Pid {
         self.handle.pid
+    }
+
+    /// Returns the pid, or `None` once the agent has handled the exit.
+    pub fn living_pid(&self) -> Option<Pid> {
+        self.status.is_none().then_some(self.pid())
     }
 
     /// Returns a descriptor that becomes readable when the process exits. Returns `None` once the

@@ -55,7 +55,7 @@ impl Agent {
 
         for &notification in &message.notifications {
             match notification {
-                Notification::MainPid(pid) => self.set_main_process(Pid::from_raw(pid)),
+                Notification::MainPid(pid) => self.set_main_process(Pid::from_raw(pid), ""),
                 _ => self.handle(Event::Notified(notification)),
             }
         }

@@ -29,7 +29,7 @@ const PIPE_BYTES: u64 = 64 * 1024;
 /// exit status and the last line of its output. `main` is the main process of the program.
 pub fn run(
     words: &[OsString],
-    main: Pid,
+    main: Option<Pid>,
     signals: &'static InheritedSignals,
 ) -> (ExitStatus, Vec<u8>) {
     // Adopt the command's orphans, or the agent would mistake them for part of the program.
@@ -46,7 +46,7 @@ pub fn run(
 
 fn try_run(
     words: &[OsString],
-    main: Pid,
+    main: Option<Pid>,
     signals: &'static InheritedSignals,
 ) -> io::Result<(ExitStatus, Vec<u8>)> {
     let signalfd = process::open_signalfd(&(SIGCHLD | SIGTERM))?;
@@ -80,14 +80,17 @@ fn try_run(
 
 fn spawn(
     words: &[OsString],
-    main: Pid,
+    main: Option<Pid>,
     output: &OwnedFd,
     signals: &'static InheritedSignals,
 ) -> io::Result<Pid> {
     let mut command = Command::new(&words[0]);
     command
         .args(&words[1..])
-        .env("MAINPID", main.to_string())
+        .env(
+            "MAINPID",
+            main.map(|pid| pid.to_string()).unwrap_or_default(),
+        )
         .stdin(Stdio::from(open_dev_null()?))
         .stdout(output.try_clone()?)
         .stderr(output.try_clone()?)

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -32,6 +32,7 @@ const DEFAULT_RESTART_DELAY: (Duration, Duration) =
 // The headings of `--help`, as in sam-run(1).
 const HANGS: &str = "Detecting hangs";
 const RESTARTING: &str = "Restarting";
+const DAEMONS: &str = "Daemons";
 const STOPPING: &str = "Stopping";
 const SOCKETS: &str = "Sockets";
 const CLUSTER: &str = "Cluster";
@@ -164,8 +165,8 @@ pub struct Options {
     #[arg(long, help_heading = HANGS)]
     pub ready: bool,
 
-    /// Time that a starting program has to send READY=1 [default: 90s] or, without --ready, to pass
-    /// its first check
+    /// Time that a starting program has to send READY=1 and to write its pid file [default: 90s]
+    /// or, without --ready, to pass its first check
     #[arg(long, value_name = "TIME", value_parser = time, help_heading = HANGS)]
     pub start_timeout: Option<Duration>,
 
@@ -204,6 +205,15 @@ pub struct Options {
     /// Wait before a restart, twice as long each time [default: none at first, then up to 10s]
     #[arg(long, value_name = "MIN..MAX", value_parser = restart_delay, help_heading = RESTARTING)]
     pub restart_delay: Option<(Duration, Duration)>,
+
+    /// When the main process exits with status 0, continue with the process that this file names
+    #[arg(
+        long,
+        value_name = "PATH",
+        value_parser = OsStringValueParser::new().try_map(values::path),
+        help_heading = DAEMONS
+    )]
+    pub pid_file: Option<PathBuf>,
 
     /// Signal to send to the program instead of SIGTERM
     #[arg(long, value_name = "SIGNAL", value_parser = signal, help_heading = STOPPING)]

@@ -1,4 +1,5 @@
-//! Parsers for the option values that the engine has no parser for: addresses, modes and commands.
+//! Parsers for the option values that the engine has no parser for: addresses, paths, modes and
+//! commands.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -139,6 +140,15 @@ pub fn listen(text: OsString) -> Result<Listen, String> {
         name: Some(String::from_utf8_lossy(name).into_owned()),
         address: address(OsStr::from_bytes(&bytes[end + 1..]))?,
     })
+}
+
+/// Parses the path of a file, without the blanks or the carriage return that an environment file
+/// may add.
+pub fn path(text: OsString) -> Result<PathBuf, String> {
+    match text.as_bytes().trim_ascii() {
+        [] => Err("expected the path of a file".to_owned()),
+        path => Ok(OsStr::from_bytes(path).into()),
+    }
 }
 
 /// Parses the mode of a file in octal digits, such as `0660`.
@@ -322,6 +332,12 @@ mod tests {
         let words = check_words(&os_string(b"test -d '\xe9 x'"), NO_SHELL).unwrap();
 
         assert_eq!(words[2], os_string(b"\xe9 x"));
+    }
+
+    #[test]
+    fn path_loses_surrounding_whitespace_and_must_not_be_blank() {
+        assert_eq!(path(" a b.pid\r".into()), Ok("a b.pid".into()));
+        assert!(path(" ".into()).is_err());
     }
 
     #[test]

@@ -194,10 +194,11 @@ impl Review<'_> {
         let options = self.options;
         match options.start_timeout {
             Some(_) if options.ready => {}
+            Some(_) if options.pid_file.is_some() && !options.has_check() => {}
             Some(_) if !options.has_check() => {
                 self.no_effect(
                     &["--start-timeout"],
-                    "on the start without --ready or a check",
+                    "on the start without --ready, --pid-file or a check",
                 );
             }
             Some(timeout) if timeout != options.check_start => self.warn(format!(
@@ -309,7 +310,13 @@ impl Review<'_> {
             self.no_effect(&["--name"], "with an empty name");
         }
 
-        for name in ["--name", "SAM_NAME", "--listen", "--check-http"] {
+        for name in [
+            "--name",
+            "SAM_NAME",
+            "--listen",
+            "--check-http",
+            "--pid-file",
+        ] {
             for text in self.values(name) {
                 if has_shell_variable(&text) {
                     self.warn(format!(
@@ -403,6 +410,7 @@ mod tests {
             "--no-restart-on 0,78,128,255",
             "--restart never --cmap --no-restart-on 0",
             "--quorum --warn-signal USR1",
+            "--pid-file /run/x.pid --start-timeout 5s",
             "--ready --start-timeout 5s --check true --check-start 1s",
             "--check true --start-timeout 5min --check-every 1min",
             "--check-http 127.0.0.1/$metadata -i 10s --check-every 5s",
@@ -477,7 +485,7 @@ mod tests {
         assert_warns(&[
             (
                 "--start-timeout 5min --watchdog",
-                "without --ready or a check",
+                "without --ready, --pid-file or a check",
             ),
             (
                 "--start-timeout 5s --check true",
@@ -525,6 +533,7 @@ mod tests {
             ("--end-signal KILL", "--end-signal SIGKILL has no effect"),
             ("--name=", "with an empty name"),
             ("--listen /run/${APP}.sock", "does not expand variables"),
+            ("--pid-file /run/$APP.pid", "does not expand variables"),
             ("--check-http :80/$PAGE", "does not expand variables"),
             ("--check-http 127.0.0.010", "means 127.0.0.8"),
         ]);

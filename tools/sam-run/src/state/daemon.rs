@@ -1,4 +1,5 @@
-//! Whether the program continues in another process after its main process has exited.
+//! The guess whether the program continues in another process after its main process has exited.
+//! It applies only without `--pid-file`.
 //!
 //! A process that serves a client, such as a session of sshd, looks just like a daemon: it has the
 //! program's name and a session of its own. What sets a daemon apart is that programs daemonize
@@ -19,11 +20,10 @@ const STARTUP_TIME: Duration = Duration::from_secs(10);
 impl State {
     /// Returns `true` if an exit with `status` may be that of a daemon's parent.
     pub fn may_have_daemonized(&self, now: Time, status: ExitStatus) -> bool {
-        let is_voluntary = !self.is_expected_to_exit() && !self.follows_warning(now, status);
         let healthy_since = self.health.healthy_since;
         let has_long_been_healthy = healthy_since.is_some_and(|since| now >= since + STARTUP_TIME);
 
-        status == ExitStatus::Exited(0) && is_voluntary && !has_long_been_healthy
+        !self.rules.pid_file && self.is_voluntary_success(now, status) && !has_long_been_healthy
     }
 }
 

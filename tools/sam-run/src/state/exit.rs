@@ -40,6 +40,7 @@ impl State {
         };
         self.phase = Phase::Exited { cleanup_until };
         self.hold = None;
+        self.handover = None;
     }
 
     /// Returns the time until which leftover processes may run after a requested stop. One of them
@@ -65,7 +66,7 @@ impl State {
             self.request_stop(now);
             return None;
         }
-        if self.follows_warning(now, status) {
+        if self.follows_warning(now, status) || self.has_missed_first_pid(now) {
             return Some(Fault::Silent);
         }
 
@@ -90,8 +91,14 @@ impl State {
         }
     }
 
+    /// Returns `true` if the program has exited with status 0 of its own accord.
+    pub(super) fn is_voluntary_success(&self, now: Time, status: ExitStatus) -> bool {
+        let is_voluntary = !self.is_expected_to_exit() && !self.follows_warning(now, status);
+        status == ExitStatus::Exited(0) && is_voluntary
+    }
+
     /// Returns `true` if the program has exited because of a warning, not of its own accord.
-    pub(super) fn follows_warning(&self, now: Time, status: ExitStatus) -> bool {
+    fn follows_warning(&self, now: Time, status: ExitStatus) -> bool {
         if self.warning != Warning::None {
             return true;
         }

@@ -47,7 +47,7 @@ impl State {
         }
     }
 
-    fn cancel_announced_shutdown(&mut self, now: Time) {
+    pub(super) fn cancel_announced_shutdown(&mut self, now: Time) {
         self.stopping = None;
         self.stop_deadline = None;
         self.extension = None;
@@ -116,6 +116,7 @@ impl State {
             Phase::Killed { .. } => {}
         }
         self.extend_shutdown(until);
+        self.extend_handover(until);
     }
 
     /// Lets the program be silent until `until`.

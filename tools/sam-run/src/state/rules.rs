@@ -16,6 +16,8 @@ pub struct Rules {
     pub check: bool,
     /// The start is complete only with READY=1.
     pub ready: bool,
+    /// A pid file names the main process.
+    pub pid_file: bool,
     /// The longest silence that the supervisor allows. `None` means no limit.
     pub interval: Option<Duration>,
     /// The longest time from one passing check to the next. Zero without a check.
@@ -80,6 +82,7 @@ impl Rules {
             watchdog: options.watchdog,
             check: options.has_check(),
             ready: options.ready,
+            pid_file: options.pid_file.is_some(),
             interval,
             check_period,
             check_start: options.check_start + extra_timeout,

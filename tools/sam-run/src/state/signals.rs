@@ -54,15 +54,24 @@ impl State {
         }
     }
 
-    /// Returns `true` if `signal` could kill a program that has not installed its handlers yet.
+    /// Returns `true` if `signal` could kill a program that has not installed its handlers yet, or
+    /// would be lost because there is no main process at the moment.
     fn must_defer(&self, signal: Signal) -> bool {
         let is_job_control = signal == Signal::CONT || Signal::JOB_CONTROL.contains(&signal);
-        let is_starting = self.settled_at.is_some() || matches!(self.phase, Phase::Starting { .. });
         let is_stopping = self.is_stop_requested || self.stopping.is_some();
-        is_starting && !is_stopping && !is_job_control
+        let is_too_early = self.may_lack_handlers() && !is_stopping;
+        (is_too_early || self.handover.is_some()) && !is_job_control
     }
 
+    pub(super) fn may_lack_handlers(&self) -> bool {
+        self.settled_at.is_some() || matches!(self.phase, Phase::Starting { .. })
+    }
+
+    /// Sends the signals that were held back, unless they have to wait for the end of a handover.
     pub(super) fn send_deferred_signals(&mut self) {
+        if self.handover.is_some() {
+            return;
+        }
         for signal in self.deferred_signals.drain(..) {
             self.effects.push(Effect::Send(signal));
         }

@@ -7,6 +7,7 @@ mod daemon;
 mod deadlines;
 mod exit;
 mod fixtures;
+mod handover;
 mod health;
 mod notifications;
 mod quit;

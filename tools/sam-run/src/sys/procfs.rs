@@ -17,7 +17,7 @@ use nix::unistd::{Pid, getpid};
 
 use super::process;
 
-/// The number of ancestors after which [`is_descendant`] gives up.
+/// The number of ancestors after which [`lineage`] ends.
 const MAX_DEPTH: usize = 64;
 
 /// The contents of /proc/PID/status.
@@ -115,15 +115,19 @@ impl Origin {
 /// Returns `true` if `pid` is known to descend from this process. For the agent, that includes the
 /// orphans of the program, because it is their subreaper.
 pub fn is_descendant(pid: Pid) -> bool {
-    let lineage = iter::successors(Some(pid), |&pid| Status::of(pid)?.parent());
-    lineage.take(MAX_DEPTH).any(process::is_child)
+    lineage(pid).any(process::is_child)
 }
 
-/// Returns the living descendants of this process, parents first. Leaves out `except` and its
+/// Returns `pid`, its parent and so on, as far as /proc shows them.
+pub fn lineage(pid: Pid) -> impl Iterator<Item = Pid> {
+    iter::successors(Some(pid), |&pid| Status::of(pid)?.parent()).take(MAX_DEPTH)
+}
+
+/// Returns the living descendants of this process, parents first. Leaves out `except` and their
 /// descendants.
 ///
 /// A process that /proc hides is found only if its parent is this process or a visible one.
-pub fn descendants(except: Option<Pid>) -> Vec<Pid> {
+pub fn descendants(except: &[Pid]) -> Vec<Pid> {
     // Without CONFIG_PROC_CHILDREN, the only way to find a child is to ask it for its parent.
     let mut visible_children: HashMap<Pid, Vec<Pid>> = HashMap::new();
     for pid in numbers_in("/proc") {
@@ -141,7 +145,7 @@ pub fn descendants(except: Option<Pid>) -> Vec<Pid> {
 
         for child in children {
             let is_new = seen.insert(child);
-            if is_new && Some(child) != except {
+            if is_new && !except.contains(&child) {
                 unvisited.push(child);
                 found.push(child);
             }

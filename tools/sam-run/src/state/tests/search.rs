@@ -14,6 +14,7 @@ use std::time::Duration;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
+use super::fixtures::SUCCESS;
 use super::{ms, new_state};
 use crate::notify::message::Notification;
 use crate::state::{Effect, Event, Hold, State, Time};
@@ -24,6 +25,7 @@ const STATUS_IS_TRUE: &str = "a silent program is not reported as healthy past i
 const WARNING_PERSISTS: &str = "after a warning, only a sign of health cancels the kill";
 const SHUTDOWN_HAS_TIME: &str = "a healthy program that begins to shut down has 90 s";
 const EXTENSION_IS_HONOURED: &str = "a program that asks for more time is not killed within it";
+const HANDOVER_ENDS: &str = "a program without a main process is soon given up";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
@@ -47,6 +49,9 @@ enum Action {
     TerminalSignal(Signal),
     /// A debugger holds the program for a while.
     AttachDebugger,
+    /// The main process exits with 0 and leaves other processes, if there is a pid file.
+    ExitMain,
+    WritePidFile,
 }
 
 const ACTIONS: &[Action] = &[
@@ -70,6 +75,8 @@ const ACTIONS: &[Action] = &[
     Action::TerminalSignal(Signal::QUIT),
     Action::Signal(Signal::TERM),
     Action::AttachDebugger,
+    Action::ExitMain,
+    Action::WritePidFile,
 ];
 
 /// The agent's state machine, the supervisor, and what an observer knows about the program.
@@ -77,6 +84,7 @@ const ACTIONS: &[Action] = &[
 struct World {
     state: State,
     now: Time,
+    /// `true` once the program has been killed, or has exited without a successor.
     is_killed: bool,
     condition: Condition,
 
@@ -96,6 +104,8 @@ struct World {
     last_quit: Option<Time>,
     /// The time of a SIGQUIT that followed a passing check, until a later check passes.
     draining_since: Option<Time>,
+    /// The time at which the main process has exited, until it has a successor.
+    main_exited_at: Option<Time>,
 }
 
 impl World {
@@ -113,6 +123,7 @@ impl World {
             is_stop_requested: false,
             last_quit: None,
             draining_since: None,
+            main_exited_at: None,
             state,
         }
     }
@@ -129,8 +140,11 @@ impl World {
             Action::Signal(signal) => self.signal(signal, Event::Signal(signal)),
             Action::TerminalSignal(signal) => self.signal(signal, Event::Delivered(signal)),
             Action::AttachDebugger => self.attach_and_detach_debugger(),
+            Action::ExitMain => self.exit_main(),
+            Action::WritePidFile => self.write_pid_file(),
         }
         self.handle(Event::Tick);
+        self.check_handover();
 
         let is_sign_of_health = matches!(
             action,
@@ -202,6 +216,35 @@ impl World {
         self.last_activity = self.now;
     }
 
+    fn exit_main(&mut self) {
+        if self.main_exited_at.is_none() && self.state.may_hand_over(self.now, SUCCESS) {
+            self.main_exited_at = Some(self.now);
+            self.handle(Event::Handover);
+        }
+    }
+
+    fn write_pid_file(&mut self) {
+        if self.state.rules.pid_file {
+            self.main_exited_at = None;
+            self.handle(Event::MainNamed);
+        }
+    }
+
+    /// Gives up a handover as the agent would, and asserts that none lasts longer than a start.
+    fn check_handover(&mut self) {
+        let Some(exited_at) = self.main_exited_at else {
+            return;
+        };
+        assert!(!self.is_reported_healthy(), "{STATUS_IS_TRUE}: handover");
+
+        if self.state.awaits_successor(self.now) {
+            let limit = self.extended_until.max(exited_at + GRACE);
+            assert!(self.now < limit, "{HANDOVER_ENDS}");
+        } else {
+            self.is_killed = true;
+        }
+    }
+
     /// Sends `signal` by means of `event`. In `ACTIONS`, any signal but SIGQUIT is a stop request.
     fn signal(&mut self, signal: Signal, event: Event) {
         if signal == Signal::QUIT {
@@ -250,6 +293,7 @@ impl World {
             // The status changes only with an event, so it is most outdated just before the next.
             self.now = next.unwrap_or(end).clamp(self.now, end);
             self.check_report();
+            self.check_handover();
             if next.is_none_or(|next| next > end) {
                 return;
             }
@@ -315,6 +359,7 @@ impl World {
         }
         let was_warned = self.warned_at.is_some();
 
+        self.apply(Action::WritePidFile);
         self.apply(Action::Notify(Notification::Extend(LONG_EXTENSION)));
         self.apply(Action::Wait(LONG_EXTENSION - ms(1)));
 
@@ -353,6 +398,7 @@ impl World {
         if self.state.stop_deadline.is_some() {
             return;
         }
+        self.apply(Action::WritePidFile);
         if !self.state.health.has_sent_ready {
             self.apply(Action::Notify(Notification::Ready));
         }
@@ -455,6 +501,8 @@ fn no_sequence_of_acts_breaks_a_promise() {
         (2, "--check true --ready"),
         (2, "--check true --check-every 60s"),
         (1, "--check true --stop-timeout 100s"),
+        (1, "--check true --pid-file x"),
+        (2, "--watchdog --ready --pid-file x"),
     ] {
         let states = explore(id, arguments, depth);
         println!("{arguments:34} depth {depth}, {states:9} states");

@@ -1,0 +1,127 @@
+"""--pid-file: following a program to the process that the file names, and files that name no such process."""
+
+import os
+import subprocess
+from pathlib import Path
+from signal import SIGHUP, SIGKILL, SIGTERM, SIGUSR2
+
+import pytest
+from harness.basics import cleanup, read, sh, wait_for
+from harness.processes import is_alive, name_of, wait_for_end
+from harness.run import IDLE, Run, trapping
+from harness.servers import write
+
+# Prints the pid of a process that is left behind. Neither its name nor its session suggests a daemon.
+LEAVE_PROCESS = "sleep 1000 & echo $!"
+
+
+def waiting(options: str = "", script: str = LEAVE_PROCESS) -> tuple[Run, int]:
+    """Runs a program whose first process exits, and returns the process that it has left behind."""
+    run = Run(f"--pid-file pid {options}", sh(f"echo $$; {script}"))
+    first, daemon = int(run.line()), int(run.line())
+    wait_for_end(first)
+    assert run.shown(state="starting") == 1
+    return run, daemon
+
+
+def test_daemon_that_writes_the_file_late_is_followed_in_every_instance() -> None:
+    run, daemon = waiting()
+    write("pid", f"{daemon}\n")
+    assert run.shown(pid=daemon, state="running", instance=1) == 0
+
+    os.kill(daemon, SIGKILL)
+    _first, next_daemon = run.line(), int(run.line())
+    run.shown(state="starting", instance=2)
+    assert read("pid") == f"{daemon}\n"
+
+    write("pid", str(next_daemon))
+    assert run.shown(pid=next_daemon, state="running", instance=2) == 0
+    assert run.stop() == -SIGTERM
+    assert read("pid") == str(next_daemon)
+
+
+def test_program_in_the_foreground_is_followed_to_its_successor() -> None:
+    run = trapping(f"echo $$ >pid; trap '{LEAVE_PROCESS}; echo $! >pid; exit 0' USR2", "--pid-file pid --check true")
+    os.kill(run.pid, SIGUSR2)
+    assert run.shown(pid=int(run.line()), state="running", instance=1) == 0
+
+
+def test_process_of_a_client_is_not_taken_for_the_daemon() -> None:
+    # The guess would adopt the subshell, which has the program's name.
+    serve = f"setsid sh -c '{IDLE}' &"
+    run, daemon = waiting(script=f"(trap 'rm pid; exit 0' TERM; sleep 0.1; {serve} wait) & echo $!")
+    run.says("ready")
+    write("pid", str(daemon))
+    run.shown(pid=daemon)
+
+    os.kill(daemon, SIGTERM)
+
+    run.logged("the pid file pid cannot be read: No such file or directory", "restarted as instance 2")
+    assert run.log().count("is the main process") == 1 and "--pid-file" not in run.log()
+
+
+def test_failure_is_restarted_whatever_the_file_says() -> None:
+    run = Run("--pid-file pid", sh("sleep 1000 & echo $! >pid; exit 1"))
+    run.logged("exited 1", "restarted as instance 2")
+    assert "is the main process" not in run.log()
+
+
+def test_daemon_that_dies_before_it_writes_the_file_is_restarted_at_once() -> None:
+    run, daemon = waiting("--start-timeout 1h --check true")
+    os.kill(daemon, SIGKILL)
+    run.logged("restarted as instance 2")
+
+
+def test_stop_request_ends_the_wait() -> None:
+    run, daemon = waiting("--start-timeout 1h")
+    assert run.end_by(SIGTERM) == 0 and not is_alive(daemon)
+
+
+def test_signal_during_the_wait_reaches_the_daemon() -> None:
+    run, daemon = waiting(script=f"(trap 'echo reloaded' HUP; sleep 0.1; {IDLE}) & echo $!")
+    run.says("ready")
+    os.kill(run.pid, SIGHUP)
+    write("pid", str(daemon))
+    run.says("reloaded")
+
+
+@pytest.mark.parametrize(("command", "problem"), [
+    (":", "cannot be read: No such file or directory"),
+    (": >pid", "contains no pid"),
+    ("echo -1 >pid", "contains no pid"),
+    ("truncate -s 1G pid", "contains no pid"),
+    ("mkfifo pid", "is not a regular file"),
+    ("ln -s /dev/zero pid", "is not a regular file"),
+])
+def test_start_fails_if_the_file_never_holds_a_pid(command: str, problem: str) -> None:
+    subprocess.check_call(sh(command))
+    run = Run("--pid-file pid --start-timeout 1s --restart never", sh(LEAVE_PROCESS))
+    daemon = int(run.line())
+    run.ends(124, f"the pid file pid {problem}")
+    assert not is_alive(daemon)
+
+
+def test_stale_file_gets_no_bystander_signalled() -> None:
+    bystander = cleanup.enter_context(subprocess.Popen(["sleep", "1000"]))
+    cleanup.callback(bystander.kill)
+    write("pid", f"{bystander.pid}\n")
+
+    run = Run("--pid-file pid --start-timeout 1s", sh(LEAVE_PROCESS))
+    run.logged(f"names pid {bystander.pid}, which is not a running process of the program", "restarted as instance 2")
+    run.end_by(SIGTERM)
+
+    assert bystander.poll() is None
+
+
+def test_process_of_the_check_is_not_adopted() -> None:
+    check = "--check 'echo $$ >pid; exec sleep 1000' --check-start 1s"
+    run = Run(f"--pid-file pid {check} --restart never", sh(LEAVE_PROCESS))
+    run.ends(124, "which is not a running process of the program")
+
+
+def test_symbolic_link_to_the_file_is_followed() -> None:
+    Path("pid").symlink_to("real")
+    run, daemon = waiting()
+    write("real", f"{daemon}\nmore lines\n")
+    run.shown(pid=daemon, state="running")
+    assert name_of(daemon) == "sleep"

@@ -1,0 +1,93 @@
+//! The *handover* with `--pid-file`: the wait for the pid file to name a successor, after the main
+//! process has exited by itself with status 0.
+//!
+//! A handover excuses no silence. The successor may be serving already, so checks go on, and all
+//! other deadlines apply as well.
+
+use std::time::Duration;
+
+use libsam::engine::process::ExitStatus;
+
+use super::silence::Warning;
+use super::{Phase, State, Time};
+
+/// The time that a successor has to write the pid file once the start is over. It delays the
+/// restart of a server that has exited while other processes were serving its clients.
+const HANDOVER_TIME: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct Handover {
+    deadline: Time,
+    /// `true` if the handover is part of the start, which fails if the deadline passes.
+    is_start: bool,
+}
+
+impl State {
+    /// Returns `true` if an exit with `status` begins a handover.
+    pub fn may_hand_over(&self, now: Time, status: ExitStatus) -> bool {
+        self.rules.pid_file && self.is_voluntary_success(now, status)
+    }
+
+    /// Returns `true` while a handover is under way and may still succeed.
+    pub fn awaits_successor(&self, now: Time) -> bool {
+        let is_wanted = !self.is_expected_to_exit() && self.warning == Warning::None;
+        let deadline = self.handover.map(|handover| handover.deadline);
+        is_wanted && deadline.is_some_and(|deadline| now < deadline)
+    }
+
+    /// Returns `true` while the program is starting, and its main process has not been named yet.
+    ///
+    /// The pid file of a program in the foreground names the process that sam-run has started. That
+    /// completes the start, so an exit soon afterwards does not cause the long wait for a daemon.
+    pub fn awaits_first_pid(&self, now: Time) -> bool {
+        self.rules.pid_file && !self.is_main_named && now < self.end_of_start()
+    }
+
+    /// Returns the latest time at which a starting program may write its pid file.
+    fn end_of_start(&self) -> Time {
+        match self.phase {
+            Phase::Starting { deadline } => deadline,
+            _ if self.rules.check && !self.rules.ready => self.rules.check_start,
+            _ => self.rules.time_until_ready(),
+        }
+    }
+
+    pub(super) fn on_handover(&mut self, now: Time) {
+        let is_start = self.awaits_first_pid(now);
+        let mut deadline = now + HANDOVER_TIME;
+        if is_start {
+            deadline = deadline.max(self.end_of_start());
+        }
+        self.handover = Some(Handover { deadline, is_start });
+    }
+
+    /// Gives a starting program until `until` to write its pid file.
+    pub(super) fn extend_handover(&mut self, until: Time) {
+        if let Some(handover) = self.handover.as_mut().filter(|handover| handover.is_start) {
+            handover.deadline = handover.deadline.max(until);
+        }
+    }
+
+    /// Completes the handover, if one is under way.
+    pub(super) fn on_main_named(&mut self, now: Time) {
+        self.is_main_named = true;
+        if self.handover.is_none() {
+            return;
+        }
+        self.handover = None;
+
+        // The process that has sent STOPPING=1 has exited, and its successor keeps running.
+        if self.stopping.is_some() && !self.is_stop_requested {
+            self.cancel_announced_shutdown(now);
+        }
+        if !self.may_lack_handlers() {
+            self.send_deferred_signals();
+        }
+    }
+
+    /// Returns `true` if the start has failed because the pid file has never named a process.
+    pub(super) fn has_missed_first_pid(&self, now: Time) -> bool {
+        self.handover
+            .is_some_and(|handover| handover.is_start && now >= handover.deadline)
+    }
+}

@@ -1,0 +1,143 @@
+//! Tests of the wait for the pid file.
+
+use libsam::engine::process::ExitStatus;
+use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::Condition;
+
+use super::fixtures::{CRASH, HUP, ONE_DAY_MS, Program, QUIT, SUCCESS, TERM};
+use super::ms;
+use crate::notify::message::Notification::{Extend, Ready, Stopping};
+use crate::state::{Effect, Event};
+
+#[track_caller]
+fn assert_waits_until(program: &Program, deadline_ms: u64) {
+    assert!(program.state.awaits_successor(ms(deadline_ms - 1)));
+    assert!(!program.state.awaits_successor(ms(deadline_ms)));
+}
+
+#[test]
+fn pid_file_replaces_the_guess_and_applies_at_any_time() {
+    let mut program = Program::first("--pid-file x");
+    assert!(!program.state.may_have_daemonized(ms(0), SUCCESS));
+
+    program.notifies(0, Ready);
+    assert!(program.state.may_hand_over(ms(ONE_DAY_MS), SUCCESS));
+    assert!(!Program::first("").state.may_hand_over(ms(0), SUCCESS));
+}
+
+#[test]
+fn failure_has_no_successor() {
+    let state = Program::first("--pid-file x").state;
+    for status in [ExitStatus::Exited(1), CRASH] {
+        assert!(!state.may_hand_over(ms(0), status), "{status:?}");
+    }
+}
+
+#[test]
+fn request_to_stop_or_warning_prevents_a_handover_or_ends_it() {
+    for cause in [TERM, QUIT, Event::Warned] {
+        let mut program = Program::first("--pid-file x --watchdog");
+        let mut waiting = program.clone();
+
+        program.handle(0, cause);
+        assert!(!program.state.may_hand_over(ms(0), SUCCESS), "{cause:?}");
+
+        waiting.handle(0, Event::Handover);
+        waiting.handle(0, cause);
+        assert!(!waiting.state.awaits_successor(ms(0)), "{cause:?}");
+    }
+}
+
+#[test]
+fn first_handover_may_take_as_long_as_the_start() {
+    for (arguments, deadline_ms) in [
+        ("", 90_000),
+        ("--start-timeout 5min", 300_000),
+        ("--check true", 30_000),
+        ("--check true --ready", 90_000),
+        // No handover gets less than 3 s.
+        ("--start-timeout 2s", 4000),
+    ] {
+        let mut program = Program::first(&format!("--pid-file x {arguments}"));
+        program.handle(1000, Event::Handover);
+        assert_waits_until(&program, deadline_ms);
+    }
+}
+
+#[test]
+fn handover_after_the_start_may_take_three_seconds() {
+    let mut named = Program::first("--pid-file x");
+    named.handle(0, Event::MainNamed);
+    named.handle(1000, Event::Handover);
+    assert_waits_until(&named, 4000);
+
+    let mut old = Program::first("--pid-file x");
+    old.handle(90_000, Event::Handover);
+    assert_waits_until(&old, 93_000);
+}
+
+#[test]
+fn only_the_first_handover_can_be_extended() {
+    let mut program = Program::first("--pid-file x");
+    program.handle(0, Event::Handover);
+    program.notifies(0, Extend(ms(200_000)));
+    assert_waits_until(&program, 200_000);
+
+    program.handle(1000, Event::MainNamed);
+    program.handle(2000, Event::Handover);
+    program.notifies(2000, Extend(ms(200_000)));
+    assert_waits_until(&program, 5000);
+}
+
+#[test]
+fn missing_pid_file_is_a_failure_only_at_the_start() {
+    let mut program = Program::first("--pid-file x --restart on-failure");
+    let mut started = program.clone();
+
+    program.handle(0, Event::Handover);
+    assert_eq!(program.exits(90_000, SUCCESS), []);
+    assert!(program.report.was_silent);
+
+    started.handle(0, Event::MainNamed);
+    started.handle(0, Event::Handover);
+    assert_eq!(started.exits(3000, SUCCESS), [Effect::Stop]);
+}
+
+#[test]
+fn program_is_not_shown_as_running_without_a_main_process() {
+    let mut program = Program::first("--pid-file x");
+
+    program.handle(0, Event::Handover);
+    assert_eq!(program.shown(), Condition::Starting);
+
+    program.handle(100, Event::MainNamed);
+    assert_eq!(program.shown(), Condition::Running);
+}
+
+#[test]
+fn signal_during_a_handover_reaches_the_successor() {
+    // A restarted instance also holds back signals for its first second.
+    for (named_ms, sent_ms) in [(500, 1000), (2000, 2000)] {
+        let mut program = Program::instance(2, "--pid-file x");
+        program.handle(0, Event::Handover);
+        assert_eq!(program.handle(0, HUP), []);
+
+        assert_eq!(program.tick(named_ms), []);
+        let mut effects = program.handle(named_ms, Event::MainNamed);
+        assert_eq!(effects.is_empty(), named_ms < sent_ms);
+
+        effects.extend(program.tick(sent_ms));
+        assert_eq!(effects, [Effect::Send(Signal::HUP)]);
+    }
+}
+
+#[test]
+fn successor_is_not_killed_for_the_shutdown_of_its_predecessor() {
+    let mut program = Program::first("--pid-file x --stop-timeout 10s");
+    program.notifies(0, Stopping);
+    program.handle(1000, Event::Handover);
+    program.handle(2000, Event::MainNamed);
+
+    assert_eq!(program.tick(ONE_DAY_MS), []);
+    assert_eq!(program.shown(), Condition::Running);
+}
