@@ -12,7 +12,7 @@ use std::{fs, io, iter};
 use libsam::engine::process::is_alive;
 use libsam::engine::procfs::{has_execed, is_mid_exec, read, start_time, values_of};
 use libsam::engine::signal::Signal;
-use nix::time::{ClockId, clock_gettime};
+use libsam::engine::time::since_boot;
 use nix::unistd::{Pid, getpid};
 
 use super::process;
@@ -104,10 +104,9 @@ impl Origin {
         }
         let stat = read(pid, "stat");
 
-        let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
         Some(Origin {
             has_execed: has_execed(&stat)?,
-            age: uptime.saturating_sub(start_time(&stat)?),
+            age: since_boot().saturating_sub(start_time(&stat)?),
         })
     }
 }
