@@ -22,6 +22,17 @@ def test_unit_applies_to_both_ends_of_a_range_if_that_is_valid(delay, logged):
     Run(env={"SAM_RESTART_DELAY": delay}).logged(f"restart delay {logged}")
 
 
+@pytest.mark.parametrize(("options", "message"), [
+    ("--watchdog -i 10", "the unit is missing"),
+    ("--stop-timeout 1m30", "the unit is missing"),
+    ("--restart false", "a similar value exists: 'never'"),
+    ("--pid-file=", "expected the path of a file"),
+])
+def test_error_for_an_invalid_value_says_what_to_write(options, message):
+    result = capture(SAM_RUN, *options.split(), "--", "true")
+    assert result.returncode == 125 and message in result.stderr
+
+
 def test_limit_per_hour_without_a_delay():
     run = Run("--restart-limit 5/hour", ["false"], {"SAM_RESTART_DELAY": "0s"})
     run.ends(1, "restarted as instance 6", "restart limit reached")

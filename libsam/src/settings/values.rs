@@ -54,7 +54,11 @@ fn unquote(value: &[u8]) -> &[u8] {
 /// Parses a time from 1 ms to one day, such as `500ms`, `1m30s` or `1min 30sec`.
 pub fn time(text: &str) -> Parsed<Duration> {
     const EXPECTED: &str = "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
-    parse(text, EXPECTED, |text| up_to_a_day(with_units(text)?))
+    const NO_UNIT: &str = "the unit is missing: expected a time such as 500ms, 5s or 1m30s";
+
+    let lacks_unit = parse(text, EXPECTED, |text| with_units(&format!("{text}ms"))).is_ok();
+    let expected = if lacks_unit { NO_UNIT } else { EXPECTED };
+    parse(text, expected, |text| up_to_a_day(with_units(text)?))
 }
 
 /// Like [`time`], but also accepts a plain number of milliseconds.
@@ -313,6 +317,22 @@ mod tests {
         ] {
             assert_eq!(time(text), Ok(ms(expected_ms)), "{text}");
             assert_eq!(time_or_ms(text), Ok(ms(expected_ms)), "{text}");
+        }
+    }
+
+    #[test]
+    fn error_says_whether_the_unit_is_missing() {
+        for (text, lacks_unit) in [
+            ("10", true),
+            ("0.5", true),
+            ("1m30", true),
+            ("'10'\r", true),
+            ("10x", false),
+            ("2d", false),
+            ("", false),
+        ] {
+            let error = time(text).unwrap_err();
+            assert_eq!(error.contains("unit is missing"), lacks_unit, "{text:?}");
         }
     }
 

@@ -44,12 +44,34 @@ const SWITCHES: [&str; 6] = [
     "--kill-group",
 ];
 
-/// Adds the option that is probably meant to the error about an unknown one.
+/// Adds the option or the value that is probably meant to the error about an unknown one.
 pub fn with_tip(mut error: clap::Error) -> clap::Error {
-    if error.kind() != ErrorKind::UnknownArgument {
-        return error;
+    match error.kind() {
+        ErrorKind::UnknownArgument => suggest_option(&mut error),
+        ErrorKind::InvalidValue => suggest_restart_policy(&mut error),
+        _ => {}
+    }
+    error
+}
+
+/// Answers a Boolean value of `--restart` by its meaning. clap goes by the spelling, in which
+/// `false` resembles `always`.
+fn suggest_restart_policy(error: &mut clap::Error) {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    if !context(ContextKind::InvalidArg).starts_with("--restart ") {
+        return;
     }
 
+    let policy = match switch(&context(ContextKind::InvalidValue)) {
+        Ok(true) => "always",
+        Ok(false) => "never",
+        Err(_) => return,
+    };
+    let suggestion = ContextValue::String(policy.to_owned());
+    error.insert(ContextKind::SuggestedValue, suggestion);
+}
+
+fn suggest_option(error: &mut clap::Error) {
     // Drop clap's own tip, which is to pass the option as the name of the program.
     error.remove(ContextKind::Suggested);
 
@@ -58,7 +80,6 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
         let suggestion = ContextValue::String(option.to_owned());
         error.insert(ContextKind::SuggestedArg, suggestion);
     }
-    error
 }
 
 fn intended_option(unknown: &str) -> Option<&'static str> {
@@ -157,6 +178,23 @@ mod tests {
 
             assert!(text.contains(&format!("'{meant}'")), "{text}");
             assert_eq!(text.matches("tip:").count(), 1, "{text}");
+        }
+    }
+
+    #[test]
+    fn boolean_restart_policy_gets_the_value_with_the_same_meaning() {
+        for (given, meant) in [
+            ("false", "never"),
+            ("OFF", "never"),
+            ("0", "never"),
+            ("true", "always"),
+            ("failure", "on-failure"),
+        ] {
+            let error = Options::try_parse_from(["sam-run", "--restart", given, "x"]).unwrap_err();
+
+            let text = with_tip(error).to_string();
+
+            assert!(text.contains(&format!("exists: '{meant}'")), "{text}");
         }
     }
 
