@@ -1,6 +1,7 @@
 """What the command of --check is given, what is logged of it, and how long it may fail at the start."""
 
 import os
+import shutil
 
 from harness.basics import read, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
@@ -16,6 +17,14 @@ def test_last_line_of_a_failed_check_is_logged_with_control_characters_escaped()
     run = Run("--check 'echo first; printf \"pool \\033[2J is empty\\n\\n\" >&2\nexit 1' --check-start 1ms -i 4s")
     run.logged(">&2\\nexit 1` exited 1: pool \\u{1b}[2J is empty\n")
     assert "\x1b" not in run.log()
+
+
+def test_characters_that_reorder_text_are_escaped_wherever_they_come_from() -> None:
+    override = "\u202e"
+    os.symlink(shutil.which("sleep"), f"a{override}b")
+    program = sh(f'"$@" STATUS=c{override}d; ./a{override}b 1000 & wait', PYTHON, "-c", NOTIFY)
+    run = Run(f"--check 'echo e{override}f; exit 1' --check-start 1s -i 2s", program)
+    run.logged("exited 1: e\\u{202e}f", 'last status: "c\\u{202e}d"', "left behind: a\\u{202e}b")
 
 
 def test_check_that_prints_without_end_is_killed_and_uses_no_memory() -> None:

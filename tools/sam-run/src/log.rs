@@ -19,18 +19,46 @@ impl Log {
         Log(log)
     }
 
-    /// Logs a warning. Control characters are escaped, because the text may quote a command, its
-    /// output or the name of a process.
+    /// Logs a warning. The text is [escaped](escape), because it may quote a command, its output or
+    /// the name of a process.
     pub fn warn(&mut self, text: impl Display) {
-        let mut line = String::new();
-        for character in text.to_string().chars() {
-            if character.is_control() {
-                line.extend(character.escape_default());
-            } else {
-                line.push(character);
-            }
-        }
+        let line = escape(&text.to_string());
         self.0
             .write_message(Priority::Warning, LogId::Program, &line);
+    }
+}
+
+/// Escapes control characters and invisible characters, such as those that change the direction of
+/// text, so that `text` can neither control a terminal nor pass for a different text.
+pub fn escape(text: &str) -> String {
+    // `escape_debug` knows the Unicode tables, but would also escape these three characters.
+    let is_kept = ['\\', '"', '\''];
+
+    let mut escaped = String::new();
+    for part in text.split_inclusive(is_kept) {
+        let body = part.strip_suffix(is_kept).unwrap_or(part);
+        escaped.extend(body.escape_debug());
+        escaped += &part[body.len()..];
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_and_invisible_characters_are_escaped() {
+        assert_eq!(escape("a\n\x1b[2J"), r"a\n\u{1b}[2J");
+        assert_eq!(
+            escape("\u{202e}a'\u{2066}\u{200f}\u{61c}\u{2028}\u{200b}"),
+            r"\u{202e}a'\u{2066}\u{200f}\u{61c}\u{2028}\u{200b}"
+        );
+    }
+
+    #[test]
+    fn visible_characters_are_kept() {
+        let text = "can't \"open\" C:\\ \u{e4} e\u{301} \u{5d0}\u{5d1} \u{7a0b}";
+        assert_eq!(escape(text), text);
     }
 }
