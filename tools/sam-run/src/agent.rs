@@ -4,6 +4,7 @@
 //! finally exits with the program's status.
 
 mod clock;
+mod exec_error;
 mod exit;
 mod handover;
 mod job_control;

@@ -10,8 +10,9 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
 
+use super::exec_error;
 use crate::cli::exit_code::{FAILED, exec_failure_code};
-use crate::log::Log;
+use crate::log::{Log, escape};
 use crate::setup::Setup;
 use crate::state::Rules;
 use crate::sys::{self, process};
@@ -44,22 +45,25 @@ impl StartError {
     }
 
     fn exec_failed(program: &OsStr, error: &io::Error) -> StartError {
-        let program = program.to_string_lossy();
-        let mut message = format!("cannot execute {program}: {error}");
-        if error.kind() == io::ErrorKind::NotFound && program.contains(' ') {
-            message +=
-                ". Write a program and its arguments without quotes around them, or after sh -c";
-        }
+        let name = program.to_string_lossy();
+        let cause = match exec_error::explain(program, error) {
+            Some(cause) => cause,
+            None if error.kind() == io::ErrorKind::NotFound && name.contains(' ') => format!(
+                "{error}. Write a program and its arguments without quotes around them, or after \
+                 sh -c"
+            ),
+            None => error.to_string(),
+        };
         StartError {
             code: exec_failure_code(error),
-            message,
+            message: format!("cannot execute {name}: {cause}"),
         }
     }
 
     /// Prints the error for the first instance, and logs it for any later one.
     pub fn report(&self, rules: &Rules, log: &mut Log) {
         if rules.is_first {
-            eprintln!("sam-run: {}", self.message);
+            eprintln!("sam-run: {}", escape(&self.message));
         } else {
             log.warn(&self.message);
         }

@@ -1,0 +1,51 @@
+"""The message for a program that exists but cannot be executed names the real cause."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from harness.run import Run
+
+
+def executable(path: str, contents: bytes) -> None:
+    Path(path).write_bytes(contents)
+    os.chmod(path, 0o755)
+
+
+@pytest.mark.parametrize(("first_line", "code", "cause"), [
+    ("#!/bin/sh\r", 127, r'"/bin/sh\r", which ends in a carriage return'),
+    ("#! moved/bin/python -u", 127, '"moved/bin/python", which does not exist'),
+    ("#!./link", 127, '"./link", which is a broken symbolic link to "python3.1"'),
+    ("#!./nested", 127, 'the #! line of "./nested" names the interpreter "missing", which does not exist'),
+    ("#!./data", 126, '"./data", which is not executable'),
+])
+@pytest.mark.parametrize("program", ["./script", "script"])
+def test_interpreter_is_named(program: str, first_line: str, code: int, cause: str) -> None:
+    executable("script", f"{first_line}\necho hello\n".encode())
+    executable("nested", b"#!missing\n")
+    os.symlink("python3.1", "link")
+    Path("data").touch()
+
+    Run("", [program], {"PATH": f"/nonexistent:{os.getcwd()}"}).ends(code, f"cannot execute {program}: ", cause)
+
+
+def test_dynamic_loader_is_named() -> None:
+    contents = Path(shutil.which("true")).read_bytes()
+    loader = re.search(rb"/[\w/]*/ld[\w.-]*\.so\.\d", contents)[0].decode()
+    missing = loader.replace("/ld", "/no")
+    executable("program", contents.replace(loader.encode(), missing.encode(), 1))
+
+    Run("", ["./program"]).ends(127, f'"./program" needs the dynamic loader "{missing}", which does not exist')
+
+
+def test_target_of_a_broken_link_is_named() -> None:
+    os.symlink("python3.1", "python")
+    Run("", ["./python"]).ends(127, '"./python" is a broken symbolic link to "python3.1"')
+
+
+def test_fault_of_the_script_itself_is_not_blamed_on_its_interpreter() -> None:
+    Path("script").write_text("#!missing\n")
+    Run("", ["./script"]).ends(126, "cannot execute ./script: Permission denied")
+    Run("", ["./other"]).ends(127, "cannot execute ./other: No such file or directory")
