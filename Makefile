@@ -316,7 +316,8 @@ SUITE   = trixie
 SETTING = root
 check-fresh:
 	scripts/ci/check-fresh $(target) $(SUITE) $(SETTING) 'make demo' 'make check' $(if $(filter sid-root,$(SUITE)-$(SETTING)), \
-	    'scripts/ci/install-packages rustfmt rust-clippy shellcheck python3-pip' 'make lint &' scripts/ci/debian-crates)
+	    'scripts/ci/install-packages rustfmt rust-clippy shellcheck python3-pip' 'make lint &' scripts/ci/debian-crates) \
+	    $(if $(filter user,$(SETTING)),'scripts/ci/check-cargo-install target')
 
 check-packages: dist
 	packaging/tests/run $(version) $(abspath $(target)) $(if $(QUICK),once)
