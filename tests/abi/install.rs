@@ -435,7 +435,7 @@ fn dpkg_names_the_owner_of_an_installed_file() {
     require(&[Ability::CorosyncLibsam]);
     let guard = source_dir().join("scripts/build/install-guard");
     let unowned = "/nonexistent/libsam.so.4";
-    let owned = "/usr/include/corosync/sam.h";
+    let owned = "/usr/include/corosync/corotypes.h";
 
     // Run only the guard. If it were broken, `make uninstall` would delete the system's header.
     let text = output_with_code(1, cmd!(guard, "refuse_owned", unowned, owned));
