@@ -153,6 +153,11 @@ pub mod status_page {
     pub use crate::shared::status_page::*;
 }
 
+/// Text from other processes.
+pub mod text {
+    pub use crate::printable::{is_printable, printable};
+}
+
 /// The clocks.
 pub mod time {
     pub use crate::sys::clock::{now, poll_until, since_boot};

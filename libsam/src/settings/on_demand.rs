@@ -4,6 +4,7 @@
 use once_cell::race::OnceBox;
 
 use super::values;
+use crate::printable::printable;
 use crate::sys::program;
 
 /// What a Rust application has chosen. The variables override it.
@@ -22,7 +23,7 @@ pub fn set_defaults(defaults: Defaults) {
 
 /// Returns the name of the program for the log and sam-status: SAM_NAME, or else the name that a
 /// Rust application has chosen, or else the name by which the program was invoked. Control
-/// characters become `?`.
+/// characters and invisible characters become `?`.
 pub fn program_name() -> String {
     let mut name = match program::variable("SAM_NAME") {
         Some(value) => values::name(&value).to_vec(),
@@ -31,7 +32,7 @@ pub fn program_name() -> String {
     if name.is_empty() {
         name = program::invocation_name();
     }
-    String::from_utf8_lossy(&name).replace(char::is_control, "?")
+    printable(String::from_utf8_lossy(&name))
 }
 
 /// Returns whether log lines on standard error begin with the time, if SAM_LOG_TIME says so.

@@ -18,6 +18,7 @@ pub use self::view::{Phase, View};
 use self::view::{Word, pid_from_word};
 pub use self::worker_name::WorkerName;
 
+use crate::printable::printable;
 use crate::signal::{Pid, Signal};
 use crate::sys::atomic::Ordering;
 use crate::sys::robust_futex::RobustList;
@@ -373,8 +374,8 @@ impl SupervisorSide {
         EventCount(&self.0.futexes()[ANSWERS]).notify();
     }
 
-    /// Returns the text stored by [`InstanceSide::set_evidence`], with control characters replaced
-    /// by `?`.
+    /// Returns the text stored by [`InstanceSide::set_evidence`], with control characters and invisible
+    /// characters replaced by `?`.
     pub fn evidence(&self) -> String {
         let words = &self.0.words()[Word::Evidence as usize..];
         let bytes: Vec<u8> = words
@@ -382,7 +383,7 @@ impl SupervisorSide {
             .flat_map(|word| word.load(Ordering::Acquire).to_ne_bytes())
             .take_while(|&byte| byte != 0)
             .collect();
-        String::from_utf8_lossy(&bytes).replace(char::is_control, "?")
+        printable(String::from_utf8_lossy(&bytes))
     }
 
     /// Informs a wrapper of a termination signal that its program may have received directly.
@@ -631,6 +632,15 @@ mod tests {
             supervisor.grant_start(at(5));
             waiter.join().unwrap();
         });
+    }
+
+    #[test]
+    fn evidence_cannot_control_a_terminal_or_the_direction_of_text() {
+        let (instance, supervisor) = both_sides();
+
+        instance.set_evidence("größe\x1b[2J \u{202e}gnorw");
+
+        assert_eq!(supervisor.evidence(), "größe?[2J ?gnorw");
     }
 
     #[test]

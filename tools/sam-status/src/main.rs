@@ -8,7 +8,6 @@ mod found;
 mod listing;
 mod memfd;
 mod metrics;
-mod printable;
 mod process;
 mod report;
 mod screen;

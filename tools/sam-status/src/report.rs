@@ -2,13 +2,13 @@
 
 use libsam::engine::control_page::Phase;
 use libsam::engine::status_page::Activity;
+use libsam::engine::text::printable;
 use libsam::engine::time::MonotonicTime;
 use nix::unistd::Uid;
 use serde::Serialize;
 
 use crate::clocks::{Now, ms_to_ns, ns_to_ms};
 use crate::found::Found;
-use crate::printable::printable;
 use crate::state::{State, Urgency};
 
 /// A program is failing once it has failed this often within five minutes.

@@ -8,7 +8,9 @@ pub fn printable(text: impl Display) -> String {
     text.to_string().replace(|c| !is_printable(c), "?")
 }
 
-fn is_printable(c: char) -> bool {
+/// Returns `false` for control characters and invisible characters, such as those that change the
+/// direction of text.
+pub fn is_printable(c: char) -> bool {
     // `escape_debug` knows the Unicode tables, and leaves a printable character as it is. It also
     // escapes a combining mark at the start of a string, so a letter is put first. Both characters
     // are unchanged if the result has a length of two.
