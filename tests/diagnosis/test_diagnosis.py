@@ -122,3 +122,20 @@ def test_program_is_restarted_without_a_diagnosis_where_there_is_no_proc(stuck: 
     run = Run(None, [*private, *sh('mount -t tmpfs none /proc; exec "$@"', stuck, "poll", "200")])
     run.logged("silent for", "restarted as instance 2")
     assert "was stuck" not in run.log()
+
+
+def test_locked_file_is_named_before_an_idle_pool() -> None:
+    require_system_calls_in_proc()
+    program = """if True:
+        import fcntl, multiprocessing, threading
+        pool = multiprocessing.get_context("fork").Pool(2)
+        holder, waiter = open("lock", "w"), open("lock", "w")
+        fcntl.flock(holder, fcntl.LOCK_EX)
+        pool.map(abs, range(4))
+        threading.Thread(target=fcntl.flock, args=(waiter, fcntl.LOCK_EX)).start()
+        threading.Event().wait()
+    """
+    run = Run("--watchdog -i 2s --restart-delay 0", [PYTHON, "-c", program])
+
+    locked = rf'"[^"]+" blocked in flock on fd \d+ \("{re.escape(os.path.abspath("lock"))}"\)'
+    diagnosed(run, rf"{locked}; main thread {re.escape(FUTEX)}; .* blocked in read on fd \d+ \(pipe\)")

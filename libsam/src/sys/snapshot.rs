@@ -6,7 +6,7 @@ use std::ffi::CString;
 use std::time::Duration;
 
 use self::thread::Reader;
-pub use self::thread::{Call, Thread};
+pub use self::thread::{Call, Target, Thread};
 use super::{clock, heap, proc};
 use crate::signal::Pid;
 use crate::time::MonotonicTime;

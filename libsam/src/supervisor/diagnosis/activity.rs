@@ -6,10 +6,14 @@
 use std::fmt::{self, Write};
 use std::time::Duration;
 
-use crate::sys::snapshot::{Call, Snapshot, Thread};
+use crate::printable::is_printable;
+use crate::sys::snapshot::{Call, Snapshot, Target, Thread};
 
 /// The maximum length at which the name of a thread or of a kernel function is shown.
 const MAX_NAME_CHARS: usize = 32;
+
+/// The maximum length at which a path is shown.
+const MAX_PATH_CHARS: usize = 120;
 
 /// A thread is starved if it is runnable throughout, but gets less than one part in this many of a
 /// CPU.
@@ -33,7 +37,7 @@ pub enum Activity<'a> {
     OnDescriptor {
         name: &'a str,
         fd: i32,
-        kind: Option<&'a str>,
+        target: Option<&'a Target>,
     },
     WaitingForChild,
     InKernelFunction(&'a str),
@@ -57,6 +61,8 @@ pub enum Rank {
     Reading,
     /// Most threads of a healthy program wait like this most of the time.
     Ordinary,
+    /// The thread waits on a pipe, as the idle workers of a pool do.
+    AwaitingWork,
 }
 
 impl<'a> Activity<'a> {
@@ -78,9 +84,11 @@ impl<'a> Activity<'a> {
         match *self {
             Activity::Uninterruptible(_) | Activity::Stopped | Activity::Traced => Rank::Halted,
             Activity::Starved | Activity::Running => Rank::Runnable,
-            Activity::OnDescriptor { name, kind, .. } => match (name, kind) {
+            Activity::OnDescriptor { name, target, .. } => match (name, target) {
                 ("accept", _) => Rank::Ordinary,
-                ("read", Some("eventfd" | "signalfd" | "timerfd" | "inotify")) => Rank::Ordinary,
+                ("read", Some(Target::Kind("eventfd" | "signalfd" | "timerfd" | "inotify"))) => {
+                    Rank::Ordinary
+                }
                 ("read" | "recv", _) => Rank::Reading,
                 _ => Rank::Blocked,
             },
@@ -94,11 +102,24 @@ impl<'a> Activity<'a> {
         }
     }
 
+    /// Returns `true` if the thread waits for input from a pipe.
+    pub fn reads_pipe(&self) -> bool {
+        match *self {
+            Activity::OnDescriptor { name, target, .. } => {
+                name == "read" && target == Some(&Target::Kind("pipe"))
+            }
+            Activity::InKernelFunction(function) => function.ends_with("pipe_read"),
+            _ => false,
+        }
+    }
+
     fn of_sleeping(thread: &'a Thread) -> Activity<'a> {
         match (&thread.call, thread.wait_channel.as_deref()) {
-            (&Some(Call::OnDescriptor { name, fd, kind }), _) => {
-                Activity::OnDescriptor { name, fd, kind }
-            }
+            (Some(Call::OnDescriptor { name, fd, target }), _) => Activity::OnDescriptor {
+                name,
+                fd: *fd,
+                target: target.as_ref(),
+            },
             (Some(Call::Futex), _) => Activity::WaitingOnFutex,
             (Some(Call::Poll), _) => Activity::Polling,
             (Some(Call::Sleep), _) => Activity::Sleeping,
@@ -163,8 +184,15 @@ impl fmt::Display for Activity<'_> {
             Activity::Traced => f.write_str("stopped by a debugger"),
             Activity::Starved => f.write_str("runnable but starved of CPU"),
             Activity::Running => f.write_str("running"),
-            Activity::OnDescriptor { name, fd, kind } => match kind {
-                Some(kind) => write!(f, "blocked in {name} on fd {fd} ({kind})"),
+            Activity::OnDescriptor { name, fd, target } => match target {
+                Some(Target::Kind(kind)) => write!(f, "blocked in {name} on fd {fd} ({kind})"),
+                Some(Target::Path(path)) => {
+                    write!(
+                        f,
+                        "blocked in {name} on fd {fd} (\"{}\")",
+                        UntrustedPath(path)
+                    )
+                }
                 None => write!(f, "blocked in {name} on fd {fd}"),
             },
             Activity::WaitingForChild => f.write_str("waiting for a child process"),
@@ -189,6 +217,24 @@ impl fmt::Display for Untrusted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for character in self.0.chars().take(MAX_NAME_CHARS) {
             let is_plain = matches!(character, ' '..='~') && !matches!(character, '"' | '\\');
+            f.write_char(if is_plain { character } else { '?' })?;
+        }
+        Ok(())
+    }
+}
+
+/// A path that is cut down to its end, and can neither leave its quotes nor control a terminal.
+struct UntrustedPath<'a>(&'a str);
+
+impl fmt::Display for UntrustedPath<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let excess = self.0.chars().count().saturating_sub(MAX_PATH_CHARS);
+        if excess > 0 {
+            f.write_str("...")?;
+        }
+
+        for character in self.0.chars().skip(excess) {
+            let is_plain = is_printable(character) && character != '"';
             f.write_char(if is_plain { character } else { '?' })?;
         }
         Ok(())

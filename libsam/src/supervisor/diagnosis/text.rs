@@ -106,7 +106,7 @@ impl<'a> Group<'a> {
     /// Returns `true` if one phrase can describe both groups. Processes always keep their names,
     /// and threads do unless their activity is ordinary.
     fn is_similar_to(&self, other: &Group) -> bool {
-        let keeps_name = self.role == Role::Child || self.activity.rank() != Rank::Ordinary;
+        let keeps_name = self.role == Role::Child || self.rank() != Rank::Ordinary;
         self.role == other.role
             && self.activity == other.activity
             && (self.stem == other.stem || !keeps_name)
@@ -125,10 +125,29 @@ impl<'a> Group<'a> {
         }
     }
 
+    /// Returns the rank of the activity in this place of the program.
+    ///
+    /// Pools hand out work and collect results through pipes, so a reader of a pipe says little,
+    /// unless it is the main thread or reads the program's standard input.
+    fn rank(&self) -> Rank {
+        let is_on_stdin = matches!(self.activity, Activity::OnDescriptor { fd: 0, .. });
+        let may_belong_to_pool = match self.role {
+            Role::MainThread => false,
+            Role::Thread => !is_on_stdin,
+            Role::Child | Role::ThreadOfChild => true,
+        };
+
+        if may_belong_to_pool && self.activity.reads_pipe() {
+            Rank::AwaitingWork
+        } else {
+            self.activity.rank()
+        }
+    }
+
     /// Returns the key by which groups are sorted. The main thread usually sends the heartbeats, so
     /// it comes first unless its activity is ordinary.
     fn position(&self) -> Option<(Rank, Role)> {
-        let rank = self.activity.rank();
+        let rank = self.rank();
         let comes_first = self.role == Role::MainThread && rank != Rank::Ordinary;
         (!comes_first).then_some((rank, self.role))
     }
@@ -202,7 +221,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::sys::snapshot::Call;
+    use crate::sys::snapshot::{Call, Target};
 
     const PROGRAM: i32 = 100;
     const ON_FUTEX: &str = "waiting on a futex (lock or condition variable)";
@@ -238,7 +257,7 @@ mod tests {
         Call::OnDescriptor {
             name,
             fd: 1,
-            kind: Some(kind),
+            target: Some(Target::Kind(kind)),
         }
     }
 
@@ -311,6 +330,56 @@ mod tests {
             "\"timer\" blocked in read on fd 1 (timerfd)",
         ];
         assert_eq!(phrases(threads), expected);
+    }
+
+    #[test]
+    fn readers_of_pipes_come_last_unless_they_read_the_input_of_the_program() {
+        let on_stdin = Call::OnDescriptor {
+            name: "read",
+            fd: 0,
+            target: Some(Target::Kind("pipe")),
+        };
+        let without_call = Thread {
+            wait_channel: Some("anon_pipe_read".to_owned()),
+            ..thread("hidden", 'S', None)
+        };
+        let threads = vec![
+            waiting("server", Call::Sleep),
+            child(101, waiting("worker", on_stdin.clone())),
+            child(102, without_call),
+            waiting("results", on("read", "pipe")),
+            waiting("stuck", Call::Futex),
+            waiting("input", on_stdin),
+        ];
+
+        let expected = [
+            "\"input\" blocked in read on fd 0 (pipe)",
+            "main thread sleeping",
+            &format!("\"stuck\" {ON_FUTEX}"),
+            "child process \"worker\" (pid 101) blocked in read on fd 0 (pipe)",
+            "child process \"hidden\" (pid 102) blocked in the kernel (anon_pipe_read)",
+            "\"results\" blocked in read on fd 1 (pipe)",
+        ];
+        assert_eq!(phrases(threads), expected);
+    }
+
+    #[test]
+    fn file_is_named_by_the_end_of_its_path_as_harmless_text() {
+        let long_name = "x".repeat(120);
+        for (path, shown) in [
+            ("/srv/größe.db", "/srv/größe.db"),
+            ("/a\")\n\x1b[2J\u{202e}b", "/a?)??[2J?b"),
+            (&format!("/srv/{long_name}"), &format!("...{long_name}")),
+        ] {
+            let call = Call::OnDescriptor {
+                name: "flock",
+                fd: 5,
+                target: Some(Target::Path(path.to_owned())),
+            };
+
+            let expected = format!("main thread blocked in flock on fd 5 (\"{shown}\")");
+            assert_eq!(phrases(vec![waiting("server", call)]), [expected]);
+        }
     }
 
     #[test]

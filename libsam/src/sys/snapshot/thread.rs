@@ -51,12 +51,21 @@ pub enum Call {
     OnDescriptor {
         name: &'static str,
         fd: i32,
-        kind: Option<&'static str>,
+        target: Option<Target>,
     },
     Futex,
     Poll,
     Sleep,
     WaitForChild,
+}
+
+/// What a descriptor refers to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// An object without a name, such as a "pipe".
+    Kind(&'static str),
+    /// A file, a FIFO or a device. The path is only text, and must never be opened.
+    Path(String),
 }
 
 /// Reads the files in /proc/PID/task for one process.
@@ -141,7 +150,7 @@ impl Reader {
             return Some(Call::OnDescriptor {
                 name,
                 fd,
-                kind: self.kind_of(thread, fd),
+                target: self.target_of(thread, fd),
             });
         }
 
@@ -149,14 +158,17 @@ impl Reader {
         Some(call.clone())
     }
 
-    /// Returns what kind of file a descriptor refers to, such as "pipe".
-    fn kind_of(&self, thread: i32, fd: i32) -> Option<&'static str> {
-        let target = fs::read_link(format!("/proc/{}/task/{thread}/fd/{fd}", self.process)).ok()?;
-        let target = target.as_os_str().as_encoded_bytes();
+    fn target_of(&self, thread: i32, fd: i32) -> Option<Target> {
+        let link = fs::read_link(format!("/proc/{}/task/{thread}/fd/{fd}", self.process)).ok()?;
+        let text = link.to_string_lossy();
+        if link.is_absolute() {
+            return Some(Target::Path(text.into_owned()));
+        }
+
         let (_, kind) = DESCRIPTOR_KINDS
             .iter()
-            .find(|(prefix, _)| target.starts_with(prefix.as_bytes()))?;
-        Some(kind)
+            .find(|(prefix, _)| text.starts_with(prefix))?;
+        Some(Target::Kind(kind))
     }
 }
 
@@ -196,7 +208,7 @@ fn parse_syscall(text: &str) -> Option<(libc::c_long, u64)> {
     (is_64_bit == cfg!(target_pointer_width = "64")).then_some((number, first_argument))
 }
 
-/// The kinds of descriptors, by the beginning of their link in /proc. The first match counts.
+/// The kinds of objects without a name, by the beginning of their link in /proc.
 const DESCRIPTOR_KINDS: &[(&str, &str)] = &[
     ("pipe:", "pipe"),
     ("socket:", "socket"),
@@ -204,11 +216,6 @@ const DESCRIPTOR_KINDS: &[(&str, &str)] = &[
     ("anon_inode:[signalfd]", "signalfd"),
     ("anon_inode:[timerfd]", "timerfd"),
     ("anon_inode:inotify", "inotify"),
-    ("/dev/pts/", "terminal"),
-    ("/dev/tty", "terminal"),
-    ("/dev/shm/", "file"),
-    ("/dev/", "device"),
-    ("/", "file or FIFO"),
 ];
 
 // These tables need not be complete, because the wait channel stands in for any other call.
