@@ -95,20 +95,37 @@ fn process_1_restarts_without_proc_in_a_read_only_root() {
     assert_eq!(outcome.log_events(), expected, "{outcome}");
 }
 
+fn without_proc(program: Program) -> Program {
+    const HIDE_PROC: &str = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
+    require(&[Ability::Container]);
+    let mut wrapper = unshare("--mount");
+    wrapper.extend(["sh", "-c", HIDE_PROC, "sh"]);
+    program.wrapped_by(&wrapper)
+}
+
+/// Without /proc the supervisor has to get rid of its log writer at each exit with 0. On one CPU,
+/// the writer has not yet written the previous lines by then.
+fn log_has_every_exit_once_without_proc() {
+    let mut scripts = vec!["one_processor; initialize 0; register; start"];
+    scripts.extend(["exit 0"; 20]);
+    scripts.push("stop");
+
+    let outcome = without_proc(Program::steps(&scripts)).expect_instances(21);
+
+    assert_eq!(outcome.logged("lost").len(), 20, "{outcome}");
+    assert_eq!(outcome.logged("restarted").len(), 20, "{outcome}");
+}
+
 /// Without /proc the supervisor cannot list its children, and it must not mistake its log writer
 /// for a daemon that the instance has forked.
 fn exit_with_0_after_a_fork_is_restarted_without_proc() {
-    const HIDE_PROC: &str = r#"mount -t tmpfs tmpfs /proc && exec "$@""#;
-    require(&[Ability::Container]);
-    let mut without_proc = unshare("--mount");
-    without_proc.extend(["sh", "-c", HIDE_PROC, "sh"]);
     let program = Program::steps(&[
         "initialize 0; register; start",
         "fork exit 0; wait; exit 0",
         "stop; exit 4",
     ]);
 
-    let outcome = program.wrapped_by(&without_proc).run();
+    let outcome = without_proc(program).run();
 
     outcome.expect(Exit(4), &["instance 1", "instance 2"]);
 }
@@ -218,6 +235,7 @@ crate::common::runner::tests![
     sigterm_to_process_1_stops_the_container,
     process_1_reaps_orphans,
     process_1_restarts_without_proc_in_a_read_only_root,
+    log_has_every_exit_once_without_proc,
     exit_with_0_after_a_fork_is_restarted_without_proc,
     hang_is_noticed_where_proc_shows_another_pid_namespace,
     outer_proc_is_not_trusted_if_the_supervisor_has_the_same_pid_there,

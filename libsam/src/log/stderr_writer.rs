@@ -19,6 +19,9 @@ use crate::sys::{clock, process, signals, stderr, wait};
 /// are lost.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The longest wait for a writer to write its queued lines before it is killed.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// The longest wait for a killed writer process to exit. The lock of a pipe may hold it for longer.
 const KILL_TIMEOUT: Duration = Duration::from_millis(10);
 
@@ -55,6 +58,14 @@ impl StderrWriter {
             self.pid = stderr::fork_writer(receiver).ok();
         }
         result
+    }
+
+    /// Kills the writer once it has written all lines, or after a short time if it cannot.
+    pub fn kill_when_idle(&mut self) {
+        if let (Some((sender, _)), Some(_)) = (&self.socket, self.pid) {
+            clock::poll_until(IDLE_TIMEOUT, || !sender.has_unread());
+        }
+        self.kill();
     }
 
     /// Kills the writer, for example to make room for an instance under a process limit. Queued

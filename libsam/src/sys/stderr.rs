@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{MsgFlags, recv};
 
 use super::fork::HelperNeeds;
 use super::{large_file, priority, process, signals};
@@ -72,14 +73,15 @@ pub fn write_lines(lines: &OwnedFd, timeout: PollTimeout) {
 
     let mut line = [0; MAX_LINE_LENGTH];
     let mut has_gap = false;
-    while let Ok(length @ 1..) = nix::unistd::read(lines, &mut line) {
-        if has_gap {
-            let notice = write(GAP_NOTICE, timeout);
-            if notice.is_err() {
-                continue; // this line is dropped too
-            }
+    while let Ok(length @ 1..) = recv(lines.as_raw_fd(), &mut line, MsgFlags::MSG_PEEK) {
+        let notice = if has_gap { GAP_NOTICE } else { &[] };
+        let result = write(notice, timeout).and_then(|()| write(&line[..length], timeout));
+        has_gap = result.is_err();
+
+        // Only now remove the line, so that it stays queued if this process is killed first.
+        if nix::unistd::read(lines, &mut line).is_err() {
+            return;
         }
-        has_gap = write(&line[..length], timeout).is_err();
     }
 }
 

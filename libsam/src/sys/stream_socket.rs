@@ -43,6 +43,10 @@ impl Stream {
             Err(Errno::EPIPE)
         }
     }
+
+    pub fn has_unread(&self) -> bool {
+        has_unread(&self.0)
+    }
 }
 
 /// Returns `true` if some of the data sent through this socket has not been read yet (`SIOCOUTQ`).

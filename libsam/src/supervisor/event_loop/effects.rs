@@ -158,11 +158,11 @@ impl Supervisor {
         let is_stopped = self.children.view().phase == Phase::Stopped;
 
         // Without /proc, the supervisor can only find out whether it has any child at all, so it
-        // has to get rid of its own. It does not after sam_stop, because killing the log writer may
-        // lose a line, which is too high a price for every clean exit.
+        // has to get rid of its own. It does not after sam_stop, because that would delay every
+        // clean exit.
         let lacks_proc = || proc::children().is_empty();
         if has_own_children && !is_stopped && lacks_proc() {
-            self.reporter.log.writer.kill();
+            self.reporter.log.writer.kill_when_idle();
             self.children.kill_spare();
             self.children.reap_killed_spare();
         }
