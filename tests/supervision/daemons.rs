@@ -7,6 +7,7 @@ use nix::sys::signal::Signal::SIGKILL;
 
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::constants::CS_ERR_LIBRARY;
+use crate::common::host::Ability;
 use crate::common::rows::{Row, row};
 
 /// Calls `sam_start` after two intervals without any call of the library.
@@ -21,11 +22,13 @@ pub fn rows() -> Vec<Row> {
         daemons_that_crash(),
         unusual_daemons(),
         daemons_that_exit_or_hang(),
+        daemons_that_never_call(),
         signals_to_the_supervisor(),
         supervisor_is_killed(),
         workers_after_a_final_exit(),
         helpers(),
         detached_helpers(),
+        programs_that_drop_root(),
         daemons_whose_parent_waits(),
         pid_namespaces(),
     ]
@@ -120,6 +123,32 @@ fn daemons_that_exit_or_hang() -> Vec<Row> {
             "stop",
         )
         .both(Exit(0), "instance 1, alive"),
+    ]
+}
+
+/// Heartbeats are due, but the daemon sends none, for example because the callback thread has not
+/// survived the fork. Corosync's libsam starts another copy alongside it after each interval.
+fn daemons_that_never_call() -> Vec<Row> {
+    let killed_before_restart = |name: &str, daemonize: &str| {
+        row(format!("{name}, and no further call"))
+            .script("note; initialize 1500; register")
+            .instance(1, format!("{daemonize}; hang"))
+            .instance(2, "exit 0")
+            .libsam_rs(Exit(0), "instance 1, warned, instance 2")
+    };
+
+    vec![
+        killed_before_restart(
+            "a callback, sam_start, daemon(3)",
+            "callback; start; daemon",
+        ),
+        killed_before_restart("sam_start, a double fork", "start; go_on; setsid; go_on"),
+        // A job that has closed our descriptor is no daemon. Instance 2 finds it alive and kills it.
+        row("a detached job is forked just before an exit with 0")
+            .script("initialize 1500; register")
+            .instance(1, "start; fork { setsid; close 3 63; sleep }; exit 0")
+            .instance(2, "kill child KILL")
+            .libsam_rs(Exit(0), "instance 1, instance 2"),
     ]
 }
 
@@ -269,6 +298,44 @@ fn detached_helpers() -> Vec<Row> {
         exits_despite_helper("after sam_stop", detach, "start; stop"),
         exits_despite_helper("before sam_start", detach, "exit 0"),
     ]
+}
+
+/// After setuid(2), /proc hides the descriptors of the program's processes from the supervisor.
+fn programs_that_drop_root() -> Vec<Row> {
+    let setup = "user 65534; initialize 0; register";
+    let helper = |name: &str, before_exit: &str| {
+        row(format!("without root, a detached helper {name}"))
+            .script(setup)
+            .instance(
+                1,
+                format!(
+                    "fork {{ setsid; close 3 63; files 40; set D; await E }}; \
+                     await D; start; sleep 2500; {before_exit}"
+                ),
+            )
+            // E: the helper may exit.
+            .instance(2, "set E")
+            .libsam_rs(Exit(0), "instance 1, instance 2")
+    };
+
+    let rows = [
+        helper("outlives an exit with 0", "exit 0"),
+        helper("outlives an exit with 0 and a spare", "exit 0").env("SAM_STANDBY", "1"),
+        helper(
+            "and a slow worker outlive an exit with 0",
+            "fork { orphan; sleep 500 }; exit 0",
+        ),
+        // The supervisor can forward the signal only if it has adopted the daemon.
+        row("without root, a daemon whose parent exits late is adopted")
+            .script(format!("on USR1 set S; {setup}"))
+            .instance(
+                1,
+                "start; go_on 2500; setsid; orphan; send USR1; await S; say alive; exit 0",
+            )
+            .instance(2, "exit 0")
+            .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED),
+    ];
+    rows.map(|row| row.needs(Ability::OtherUser)).to_vec()
 }
 
 /// Instance 1 forks a helper that runs `detach`, and later exits with 0. Instance 2 kills the

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 
+use super::finalize_socket::FinalizeSocket;
 use super::machine::{DaemonizedChild, Event, ExitedInstance};
 use super::orphans;
 use crate::shared::control_page::{self, InstanceSide, Phase, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
+use crate::sys::proc::ChildInfo;
 use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::robust_futex::RobustList;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wait::{self, ChildChange};
-use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, proc, signals};
 use crate::wrapper::DAEMON_GRACE;
 
@@ -366,10 +367,10 @@ impl Children {
     }
 
     /// Looks among the orphans for the process that continues after daemon(3). `known_children` are
-    /// those that are not orphans, such as the spare. `waker` is the instance's descriptor.
+    /// those that are not orphans, such as the spare.
     pub fn find_daemonized_child(
-        &self,
-        waker: Option<SocketWaker>,
+        &mut self,
+        socket: &mut FinalizeSocket,
         known_children: &[Pid],
     ) -> DaemonizedChild {
         let Some(instance) = &self.instance else {
@@ -406,18 +407,38 @@ impl Children {
             claimant: claimant.map(Pid::from_raw),
             expects_start: phase != Phase::Started && !is_grace_over,
         };
+        let waker = socket.waker_of_instance();
         let Some(mut orphans) = orphans::list(page, instance.born, waker, known_children) else {
             return self.choose_without_proc(exited, known_children);
         };
+
+        let has_caller = matches!(exited.choose(&orphans), DaemonizedChild::Caller(_));
+        if !has_caller && orphans::hide_descriptors(&orphans) {
+            self.ask_socket_about(&mut orphans, socket);
+        }
 
         // Do not wait long for such a worker, which may itself be waiting for getppid() to return
         // 1. A daemon has left the session by now.
         if is_stopped && is_grace_over {
             let may_be_daemon =
-                |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);
-            orphans.retain(|orphan| orphan.is_none_or(|orphan| may_be_daemon(orphan.pid)));
+                |orphan: ChildInfo| Some(orphan.pid) == exited.claimant || orphan.has_left_session;
+            orphans.retain(|orphan| orphan.is_none_or(may_be_daemon));
         }
         exited.choose(&orphans)
+    }
+
+    /// Finds out from `socket` whether the `orphans` still have the library's descriptor. The spare
+    /// has it too, so the answer has to wait until the spare is gone.
+    fn ask_socket_about(&mut self, orphans: &mut [Option<ChildInfo>], socket: &mut FinalizeSocket) {
+        let is_newly_retired = socket.retire();
+        if is_newly_retired {
+            self.kill_spare();
+        }
+
+        let is_closed_everywhere = socket.is_closed_everywhere();
+        if is_closed_everywhere || self.killed_spare.is_none() {
+            orphans::infer_descriptors(orphans, is_closed_everywhere);
+        }
     }
 
     /// Chooses the daemonized child when /proc is unavailable, as after chroot(2). `known_children`

@@ -7,7 +7,6 @@ mod effects;
 mod events;
 
 use std::collections::VecDeque;
-use std::os::fd::OwnedFd;
 
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
@@ -15,6 +14,7 @@ use nix::sys::signal::SigSet;
 use super::children::Children;
 use super::cluster_helper::ClusterHelper;
 use super::diagnosis::observer::HangObserver;
+use super::finalize_socket::FinalizeSocket;
 use super::log_event::{LogEvent, LogKind};
 use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::outcome::{InstanceStartupData, RegisterOutcome};
@@ -24,7 +24,6 @@ use crate::settings::Rules;
 use crate::shared::control_page::InstanceSide;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::signals::{self, SignalQueue};
-use crate::sys::wake::SocketWaker;
 use crate::sys::{clock, heap, proc, process};
 
 /// The maximum number of signals or child exits that the supervisor reads from one kernel queue
@@ -44,13 +43,9 @@ pub(super) struct Supervisor {
     pub(super) reporter: Reporter,
     pub(super) helper: Option<ClusterHelper>,
     observer: HangObserver,
-    pub(super) waker: Option<SocketWaker>,
-    /// Becomes readable at `sam_finalize`. It is never read and wakes the supervisor only once, so
-    /// a hostile instance gains nothing by writing to it.
-    finalize_socket: Option<OwnedFd>,
+    pub(super) finalize_socket: FinalizeSocket,
     /// `true` if there may be more children to reap. The supervisor does not sleep then.
     has_more_to_reap: bool,
-    was_woken_by_socket: bool,
     /// `true` while a pending signal is known to wait for a call of `sam_start`.
     holds_signal: bool,
 }
@@ -84,7 +79,6 @@ impl Supervisor {
         } else {
             None
         };
-        let (waker, finalize_socket) = SocketWaker::pair().ok().unzip();
 
         Ok(Supervisor {
             pid: process::own_pid(),
@@ -94,10 +88,8 @@ impl Supervisor {
             reporter,
             helper,
             observer: HangObserver::default(),
-            waker,
-            finalize_socket,
+            finalize_socket: FinalizeSocket::new(),
             has_more_to_reap: false,
-            was_woken_by_socket: false,
             holds_signal: false,
         })
     }
@@ -172,7 +164,7 @@ impl Supervisor {
             id,
             control_page,
             doorbell,
-            waker: self.waker,
+            waker: self.finalize_socket.waker_for_fork(),
         })
     }
 

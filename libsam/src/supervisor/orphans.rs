@@ -56,11 +56,39 @@ fn inspect(
     info.has_not_execed =
         info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
 
-    let may_be_daemon = info.has_not_execed && info.leads_session;
-    info.is_detached = may_be_daemon
-        && !has_last_caller_in_session(pid, page)
-        && waker.is_some_and(|waker| waker.is_closed_in(pid));
+    info.has_left_session = !process::shares_session_with(pid);
+    let may_be_detached =
+        info.has_not_execed && info.has_left_session && !has_last_caller_in_session(pid, page);
+    if let (true, Some(waker)) = (may_be_detached, waker) {
+        info.is_detached = waker.is_closed_in(pid);
+    }
     Some(info)
+}
+
+/// Returns `true` if /proc does not show whether one of the `orphans` has closed the library's
+/// descriptor. That is the case once the program has dropped root, unless the supervisor has
+/// CAP_SYS_PTRACE.
+pub fn hide_descriptors(orphans: &[Option<ChildInfo>]) -> bool {
+    orphans
+        .iter()
+        .flatten()
+        .any(|orphan| orphan.is_detached.is_none())
+}
+
+/// Fills in what /proc does not show. `is_closed_everywhere` says whether any process at all still
+/// has the library's descriptor. If one does, that is evidence about an only fork, and no other.
+pub fn infer_descriptors(orphans: &mut [Option<ChildInfo>], is_closed_everywhere: bool) {
+    let forks = orphans
+        .iter()
+        .flatten()
+        .filter(|orphan| orphan.has_not_execed);
+    if !is_closed_everywhere && forks.count() > 1 {
+        return;
+    }
+
+    for orphan in orphans.iter_mut().flatten() {
+        orphan.is_detached.get_or_insert(is_closed_everywhere);
+    }
 }
 
 /// Returns `true` if the last fork to call the library is `leader` or a member of its session. The

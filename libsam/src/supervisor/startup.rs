@@ -81,7 +81,7 @@ fn undo(supervisor: &mut Supervisor) {
     if let Some(helper) = supervisor.helper.take() {
         helper.withdraw();
     }
-    if let Some(waker) = supervisor.waker {
+    if let Some(waker) = supervisor.finalize_socket.waker_for_fork() {
         waker.close();
     }
 }

@@ -113,22 +113,24 @@ pub fn is_memfd(link: &Path, name: &CStr) -> bool {
     fs::read_link(link).is_ok_and(|target| target.as_os_str() == memfd_path(name).as_str())
 }
 
-/// Returns `true` if the descriptor `fd` of `process` is known not to refer to the socket with this
-/// inode number.
-pub fn has_closed_socket(process: Pid, fd: RawFd, inode: u64) -> bool {
+/// Returns whether the descriptor `fd` of `process` no longer refers to the socket with this inode
+/// number, or `None` if /proc does not show that.
+pub fn has_closed_socket(process: Pid, fd: RawFd, inode: u64) -> Option<bool> {
     let socket = format!("socket:[{inode}]");
-    let is_closed_in = |thread: &Pid| {
-        match fs::read_link(format!("/proc/{process}/task/{thread}/fd/{fd}")) {
-            Ok(target) => target.as_os_str() != socket.as_str(),
-            // Root in a container may not read the links of another user's process, but still
-            // sees which of them exist.
-            Err(error) => error.kind() == ErrorKind::NotFound,
-        }
-    };
 
     // Ask every thread, because a main thread that has exited shows no descriptors.
     let threads = threads_of(process);
-    !threads.is_empty() && threads.iter().all(is_closed_in)
+    let mut is_known = !threads.is_empty();
+    for thread in threads {
+        match fs::read_link(format!("/proc/{process}/task/{thread}/fd/{fd}")) {
+            Ok(target) if target.as_os_str() == socket.as_str() => return Some(false),
+            Ok(_) => {}
+            // Root in a container may not read the links of another user's process, but still
+            // sees which of them exist.
+            Err(error) => is_known &= error.kind() == ErrorKind::NotFound,
+        }
+    }
+    is_known.then_some(true)
 }
 
 /// Returns the parent of `process`, or `None` if it has none in this PID namespace.
@@ -235,9 +237,12 @@ pub struct ChildInfo {
     pub has_not_execed: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,
-    /// `true` if the child has closed the library's descriptor, and shows no sign of having called
-    /// the library. Only the supervisor sets this.
-    pub is_detached: bool,
+    /// `true` if the child is no longer in the supervisor's session, as after a double fork. Only
+    /// the supervisor sets this.
+    pub has_left_session: bool,
+    /// Whether the child has left the session, has closed the library's descriptor, and shows no
+    /// sign of having called the library. `None` if that is unknown. Only the supervisor sets this.
+    pub is_detached: Option<bool>,
     /// When the child was forked, as the time since boot, rounded down to a [`tick`].
     pub started: Duration,
     /// The real and the saved user id. A process with one of these ids may signal the child.
@@ -261,7 +266,8 @@ impl ChildInfo {
         Some(ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
-            is_detached: false,
+            has_left_session: false,
+            is_detached: Some(false),
             has_not_execed: !has_execed(stat)?,
             started: start_time(stat)?,
             users: [uid(0)?, uid(2)?],

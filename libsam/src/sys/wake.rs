@@ -1,8 +1,9 @@
 //! Ways to wake another thread or process, whether it waits on a counter or sleeps in poll(2).
 
-use std::os::fd::{BorrowedFd, IntoRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd, IntoRawFd, OwnedFd, RawFd};
 use std::time::Duration;
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType};
 
@@ -81,7 +82,7 @@ impl SocketWaker {
     pub fn pair() -> nix::Result<(SocketWaker, OwnedFd)> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let (sender, receiver) =
-            socket::socketpair(AddressFamily::Unix, SockType::Datagram, None, flags)?;
+            socket::socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         let sender = super::above_standard(sender)?;
         let receiver = super::above_standard(receiver)?;
 
@@ -100,15 +101,16 @@ impl SocketWaker {
         self.is_open() && socket::send(self.fd, &[0], flags).is_ok()
     }
 
-    /// Closes the socket. Call this only if no instance was started that could use it.
+    /// Closes the socket in this process.
     pub fn close(self) {
         if self.is_open() {
             let _ = nix::unistd::close(self.fd);
         }
     }
 
-    /// Returns `true` if `process`, which has inherited the socket, is known to have closed it.
-    pub fn is_closed_in(self, process: Pid) -> bool {
+    /// Returns whether `process`, which has inherited the socket, has closed it, or `None` if /proc
+    /// does not show that.
+    pub fn is_closed_in(self, process: Pid) -> Option<bool> {
         let (_, inode) = self.identity;
         proc::has_closed_socket(process, self.fd, inode)
     }
@@ -119,4 +121,15 @@ impl SocketWaker {
         let fd = unsafe { BorrowedFd::borrow_raw(self.fd) };
         large_file::stat(&fd).is_ok_and(|stat| (stat.st_dev, stat.st_ino) == self.identity)
     }
+}
+
+/// Returns `true` if every process has closed the waker that belongs to `receiver`.
+pub fn has_hung_up(receiver: &OwnedFd) -> bool {
+    // poll(2) reports POLLHUP without being asked.
+    let mut fds = [PollFd::new(receiver.as_fd(), PollFlags::empty())];
+    let is_ready = poll(&mut fds, PollTimeout::ZERO) == Ok(1);
+    is_ready
+        && fds[0]
+            .revents()
+            .is_some_and(|events| events.contains(PollFlags::POLLHUP))
 }

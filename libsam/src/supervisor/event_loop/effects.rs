@@ -29,7 +29,10 @@ impl Supervisor {
         match effect {
             Effect::Launch { id, warn_signal } => match self.launch(id, warn_signal) {
                 Ok(ForkResult::Child(page)) => return Some(self.child_outcome(Some(id), page)),
-                Ok(ForkResult::Parent(pid)) => events.push_front(Event::Launched(pid)),
+                Ok(ForkResult::Parent(pid)) => {
+                    self.finalize_socket.note_launch();
+                    events.push_front(Event::Launched(pid));
+                }
                 Err(errno) => events.push_front(self.launch_failure(errno)),
             },
             Effect::MakeSpare => match self.children.fork_spare() {
@@ -41,7 +44,11 @@ impl Supervisor {
             Effect::ReleaseListeners => self.release_listeners(),
             Effect::ReleaseAll => self.release_all(),
             Effect::FindDaemonizedChild => {
+                let had_spare = self.children.spare.is_some();
                 events.push_front(Event::Searched(self.find_daemonized_child()));
+                if had_spare && self.children.spare.is_none() {
+                    events.push_front(Event::SpareLost);
+                }
             }
             Effect::Adopt(pid) => self.children.adopt(pid),
             Effect::Send(signal) => self.send(signal, events),
@@ -167,8 +174,9 @@ impl Supervisor {
             self.children.reap_killed_spare();
         }
 
+        let known_children = self.known_children();
         self.children
-            .find_daemonized_child(self.waker, &self.known_children())
+            .find_daemonized_child(&mut self.finalize_socket, &known_children)
     }
 
     fn release_listeners(&mut self) {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::iter;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -67,14 +67,6 @@ impl Supervisor {
         Some(earliest.saturating_since(now))
     }
 
-    /// Returns the socket that becomes readable at `sam_finalize`, unless it already has.
-    fn finalize_notifier(&self) -> Option<BorrowedFd<'_>> {
-        if self.was_woken_by_socket {
-            return None;
-        }
-        self.finalize_socket.as_ref().map(AsFd::as_fd)
-    }
-
     /// Sleeps until a signal arrives, a child exits, another process wakes the supervisor, or a
     /// deadline is reached. Returns `false` in the last case.
     pub(super) fn wait(&mut self) -> bool {
@@ -91,7 +83,7 @@ impl Supervisor {
         let other_signals = polls_other_signals.then_some(self.signals.deferred.as_fd());
         let helper = self.helper.as_ref().map(ClusterHelper::notifier);
         let exit = self.children.living().and_then(Child::exit_notifier);
-        let finalize = self.finalize_notifier();
+        let finalize = self.finalize_socket.notifier();
 
         // `urgent_signals` stands in for any absent descriptor, so that the array has a fixed size
         // and needs no allocation.
@@ -108,7 +100,9 @@ impl Supervisor {
         let has_exited = exit.is_some() && exit_result.any() == Some(true);
         let has_finalized = finalize.is_some() && finalize_result.any() == Some(true);
         self.holds_signal |= awaits_start && has_signal;
-        self.was_woken_by_socket |= has_finalized;
+        if has_finalized {
+            self.finalize_socket.note_wake_up();
+        }
         if has_exited {
             self.children.note_zombie();
         }

@@ -33,6 +33,9 @@ pub enum DaemonizedChild {
     /// No process has called the library yet, but some still may. The pid is given if there is only
     /// one candidate.
     Silent(Option<Pid>),
+    /// Like `Silent`, but `pid` has done what daemon(3) does: it was forked just before the exit,
+    /// has left the session, and has kept the library's descriptor. No other process has.
+    SilentDaemon { pid: Pid, is_only_candidate: bool },
     /// The daemonized child has called the library, and failed before it could be adopted.
     Failed(ExitStatus),
     /// The search is impossible: the instance's orphans are not reparented to the supervisor, or
@@ -74,9 +77,17 @@ impl ExitedInstance {
             if self.looks_like_daemon(orphan) {
                 daemon = Some(orphan.pid);
                 daemon_count += 1;
-            } else if orphan.is_detached && self.expects_start {
-                may_find_more = true;
+            } else if orphan.leads_session {
+                may_find_more |= self.expects_start || orphan.is_detached.is_none();
             }
+        }
+
+        if let Some(pid) = self.only_child_of_daemon_call(orphans) {
+            let is_only_candidate = daemon_count == 1;
+            return DaemonizedChild::SilentDaemon {
+                pid,
+                is_only_candidate,
+            };
         }
 
         match daemon_count {
@@ -99,8 +110,26 @@ impl ExitedInstance {
     /// A helper may call setsid(2) too, so an old orphan must also have kept our descriptor.
     /// Corosync's libsam likewise follows a child only while that keeps its pipe open.
     fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
-        let is_young = orphan.started + MAX_DAEMON_AGE >= self.exited_at;
-        is_young || (orphan.leads_session && !orphan.is_detached)
+        self.is_young(orphan) || (orphan.leads_session && orphan.is_detached == Some(false))
+    }
+
+    fn is_young(&self, orphan: &ChildInfo) -> bool {
+        orphan.started + MAX_DAEMON_AGE >= self.exited_at
+    }
+
+    /// Returns the orphan that [`DaemonizedChild::SilentDaemon`] describes, if there is one.
+    fn only_child_of_daemon_call(&self, orphans: &[Option<ChildInfo>]) -> Option<Pid> {
+        let mut matching = orphans.iter().flatten().filter(|orphan| {
+            self.may_be_replaced_by(orphan)
+                && self.is_young(orphan)
+                && orphan.has_left_session
+                && orphan.is_detached == Some(false)
+        });
+
+        match (matching.next(), matching.next()) {
+            (Some(only), None) => Some(only.pid),
+            _ => None,
+        }
     }
 }
 
@@ -148,7 +177,11 @@ impl Machine {
             && cx.now >= exited_at + SETTLE_TIME;
         match found {
             DaemonizedChild::Caller(pid) => self.adopt(pid, cx),
-            DaemonizedChild::Silent(Some(pid)) if adopts_silent => self.adopt(pid, cx),
+            DaemonizedChild::Silent(Some(pid))
+            | DaemonizedChild::SilentDaemon {
+                pid,
+                is_only_candidate: true,
+            } if adopts_silent => self.adopt(pid, cx),
             DaemonizedChild::Failed(status) => self.handle_exit(status, cx),
             _ => self.continue_search(exited_at, found, cx),
         }
@@ -184,16 +217,22 @@ impl Machine {
         self.wake = Some(deadline.map_or(retry_at, |deadline| deadline.min(retry_at)));
     }
 
-    /// Treats the exit like any other, unless the program may still be running out of the
-    /// supervisor's reach. A restart would then run it twice, so the supervisor exits.
+    /// Treats the exit like any other, unless a restart would run the program twice.
+    ///
+    /// A daemon whose heartbeat is overdue is adopted, so that it is killed as hung. If the program
+    /// may still be running out of the supervisor's reach, the supervisor exits.
     fn give_up_search(
         &mut self,
         exited_at: MonotonicTime,
         found: DaemonizedChild,
         cx: &mut EventContext,
     ) {
-        let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
         let may_be_silent = self.interval_in_force(cx.view).is_none();
+        if let (DaemonizedChild::SilentDaemon { pid, .. }, false) = (found, may_be_silent) {
+            return self.adopt(pid, cx);
+        }
+
+        let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
         let may_be_running = found == DaemonizedChild::OutOfReach
             && cx.view.phase != Phase::Stopped
             && (has_new_heartbeat || may_be_silent);
@@ -255,7 +294,7 @@ impl Machine {
 
 #[cfg(test)]
 mod tests {
-    use super::DaemonizedChild::{Caller, Silent};
+    use super::DaemonizedChild::{Caller, Silent, SilentDaemon};
     use super::*;
 
     const ROOT: u32 = 0;
@@ -269,7 +308,8 @@ mod tests {
         pid: PID,
         has_not_execed: true,
         leads_session: false,
-        is_detached: false,
+        has_left_session: false,
+        is_detached: Some(false),
         started: Duration::from_secs(199),
         users: [1, DAEMON_USER],
     };
@@ -288,11 +328,12 @@ mod tests {
     };
     const SESSION_LEADER: ChildInfo = ChildInfo {
         leads_session: true,
+        has_left_session: true,
         ..WORKER
     };
     const DETACHED_HELPER: ChildInfo = ChildInfo {
         pid: Pid::from_raw(69),
-        is_detached: true,
+        is_detached: Some(true),
         ..SESSION_LEADER
     };
 
@@ -343,10 +384,43 @@ mod tests {
     }
 
     #[test]
+    fn only_a_young_orphan_in_another_session_with_the_descriptor_is_surely_a_daemon() {
+        let instance = ExitedInstance {
+            user: ROOT,
+            exited_at: EXITED_AT,
+            claimant: None,
+            expects_start: false,
+        };
+        let daemon = ChildInfo {
+            has_left_session: true,
+            ..DAEMON
+        };
+        let hidden_helper = ChildInfo {
+            is_detached: None,
+            ..DETACHED_HELPER
+        };
+        let found = |is_only_candidate| SilentDaemon {
+            pid: PID,
+            is_only_candidate,
+        };
+
+        for (orphans, expected) in [
+            (vec![Some(daemon), Some(WORKER)], found(true)),
+            (vec![Some(daemon), Some(OTHER_DAEMON)], found(false)),
+            (vec![Some(daemon), Some(daemon)], Silent(None)),
+            // An old orphan whose descriptors are unknown is awaited, but not chosen.
+            (vec![Some(hidden_helper), Some(WORKER)], Silent(None)),
+        ] {
+            assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");
+        }
+    }
+
+    #[test]
     fn detached_orphan_is_chosen_only_if_it_is_young() {
         let detached_daemon = ChildInfo {
             leads_session: true,
-            is_detached: true,
+            has_left_session: true,
+            is_detached: Some(true),
             ..DAEMON
         };
 
