@@ -14,6 +14,9 @@ use crate::state::{State, Urgency};
 /// A program is failing once it has failed this often within five minutes.
 const FAILING_THRESHOLD: u64 = 3;
 
+/// How long a restarted instance may take to call `sam_start` before it needs attention.
+const RESTART_TIME_LIMIT_MS: u64 = 60_000;
+
 /// How late a working supervisor may act, on top of the one interval by which it may postpone.
 const TOLERATED_DELAY_MS: u64 = 1000;
 
@@ -192,9 +195,21 @@ impl Report {
     pub fn urgency(&self) -> Urgency {
         if self.failing {
             Urgency::Critical
+        } else if self.is_late_to_start() {
+            Urgency::Attention
         } else {
             self.state.urgency()
         }
+    }
+
+    /// Returns `true` if a restarted instance has gone too long without calling `sam_start`.
+    ///
+    /// A program need not call it at all. One that was restarted does, or is expected to by
+    /// SAM_START_TIMEOUT, because nothing else leads to a first restart.
+    pub fn is_late_to_start(&self) -> bool {
+        self.state == State::Registered
+            && self.restarts.is_some_and(|restarts| restarts > 0)
+            && self.uptime_ms.is_some_and(|ms| ms >= RESTART_TIME_LIMIT_MS)
     }
 }
 

@@ -259,8 +259,16 @@ fn clock_dependent(report: &Report, value: Option<impl ToString>) -> String {
 fn state(report: &Report) -> String {
     match (report.failing, report.state) {
         (true, State::Running) => FAILING.to_owned(),
-        (true, state) => format!("{FAILING}, {}", state.name()),
-        (false, state) => state.name().to_owned(),
+        (true, _) => format!("{FAILING}, {}", state_name(report)),
+        (false, _) => state_name(report).to_owned(),
+    }
+}
+
+fn state_name(report: &Report) -> &'static str {
+    if report.is_late_to_start() {
+        "late to start"
+    } else {
+        report.state.name()
     }
 }
 
@@ -273,7 +281,7 @@ fn state_highlight(report: &Report) -> Highlight {
     let text = if report.failing {
         FAILING
     } else {
-        report.state.name()
+        state_name(report)
     };
     Highlight { text, color }
 }

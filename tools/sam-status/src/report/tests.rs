@@ -473,3 +473,21 @@ fn stopping_program_needs_attention_and_has_no_heartbeat() {
     found.status.activity = Some(Activity::Warned);
     assert_eq!(Report::new(&found).state, State::Warned);
 }
+
+#[test]
+fn restarted_instance_needs_attention_after_a_minute_without_sam_start() {
+    for (phase, restarts, uptime_ms, is_healthy) in [
+        (Phase::Registered, 1, 60_000, false),
+        (Phase::Registered, 1, 59_999, true),
+        (Phase::Registered, 0, 60_000, true),
+        (Phase::Stopped, 1, 60_000, true),
+    ] {
+        let mut found = supervisor(Activity::Watched, view(phase, RECENT_HEARTBEAT));
+        found.status.restarts = Some(restarts);
+        found.seen_at.boottime += (uptime_ms - UPTIME_MS) * MS;
+
+        let report = Report::new(&found);
+
+        assert_eq!(report.is_healthy, is_healthy, "{report:?}");
+    }
+}
