@@ -381,7 +381,7 @@ impl Options {
             "SAM_RESTART_DELAY" => self.restart_delay.is_some(),
             "SAM_WARN_SIGNAL" => self.warn_signal.is_some(),
             "SAM_HANG_SIGNAL" => self.hang_signal.is_some(),
-            "SAM_KILL_GROUP" => true,
+            "SAM_KILL_GROUP" | "SAM_START_TIMEOUT" => true,
             _ => false,
         }
     }
@@ -512,7 +512,11 @@ mod tests {
 
     #[test]
     fn variable_that_is_overridden_may_be_malformed() {
-        let variables = ["SAM_RESTART_LIMIT=x", "SAM_KILL_GROUP=x"];
+        let variables = [
+            "SAM_RESTART_LIMIT=x",
+            "SAM_KILL_GROUP=x",
+            "SAM_START_TIMEOUT=x",
+        ];
 
         assert!(settings("--restart-limit 5/60 x", &variables).is_ok());
     }

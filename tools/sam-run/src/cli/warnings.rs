@@ -97,7 +97,10 @@ impl Review<'_> {
 
     fn unsupported_variables(&mut self) {
         for (name, option) in option_variables() {
-            if self.is_given(&name) && !variable_names().any(|known| known == name) {
+            // SAM_START_TIMEOUT limits the time until `sam_start`, which the program never calls.
+            let applies =
+                variable_names().any(|known| known == name) && name != "SAM_START_TIMEOUT";
+            if self.is_given(&name) && !applies {
                 self.warn(format!("{name} is ignored: use the option {option}"));
             }
         }
@@ -430,6 +433,7 @@ mod tests {
             ("SAM_INTERVAL_MS=5000", "use the option --interval"),
             ("SAM_CHECK_HTTP=:80", "use the option --check-http"),
             ("SAM_STOP_TIMEOUT=5s", "use the option --stop-timeout"),
+            ("SAM_START_TIMEOUT=5s", "use the option --start-timeout"),
             ("SAM_MAX_RESTARTS=5", "use the option --restart-limit"),
         ]);
     }
