@@ -4,7 +4,6 @@ Each function writes what its server needs to a folder, and returns the command.
 """
 
 import os
-import signal
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,29 +17,30 @@ AS_USER = NOBODY if IS_ROOT else []
 
 SSL_REQUEST = b"\0\0\0\x08\x04\xd2\x16\x2f"
 HTTP = b"GET / HTTP/1.0\r\n\r\n"
-# A request of FastCGI for /ping: the begin of request 1, its parameters, their end, and an empty input.
-PARAMETERS = b"".join(bytes([len(name), len(value)]) + name + value for name, value in [
-    (b"REQUEST_METHOD", b"GET"), (b"SCRIPT_NAME", b"/ping"), (b"SCRIPT_FILENAME", b"/ping")])
-FASTCGI = (b"\1\1\0\1\0\x08\0\0\0\1\0\0\0\0\0\0" + b"\1\4\0\1" + len(PARAMETERS).to_bytes(2, "big") + b"\0\0" + PARAMETERS
-           + b"\1\4\0\1\0\0\0\0" + b"\1\5\0\1\0\0\0\0")
+
+
+def fastcgi_request(script: bytes) -> bytes:
+    """Returns the records of a request: its beginning, its parameters, their end, and an empty input."""
+    parameters = b"".join(bytes([len(name), len(value)]) + name + value for name, value in [
+        (b"REQUEST_METHOD", b"GET"), (b"SCRIPT_NAME", script), (b"SCRIPT_FILENAME", script)])
+    return (b"\1\1\0\1\0\x08\0\0\0\1\0\0\0\0\0\0" + b"\1\4\0\1" + len(parameters).to_bytes(2, "big") + b"\0\0" + parameters
+            + b"\1\4\0\1\0\0\0\0" + b"\1\5\0\1\0\0\0\0")
 
 
 @dataclass
 class Server:
-    """A server, and how it is asked and told to reload."""
+    """A server, and how it is asked."""
 
     name: str
     command: Callable[[Find, str, int], list[str]]
     # None: it has no port, and touches the file `beat`.
     question: bytes | None = HTTP
     answer: bytes = b"HTTP/1."
-    reload: signal.Signals | None = None
-    # The signal at which it finishes its work and ends.
-    stop: str = "TERM"
     # It opens its port itself, so HAProxy takes the clients, and connects to it.
     is_behind_haproxy: bool = False
     # Ends a running server by its own means.
     quit: Callable | None = None
+    # What sam-run needs in addition to --listen.
     options: str = ""
 
 
@@ -78,14 +78,16 @@ def haproxy_before(find: Find, folder: str, port: int) -> list[str]:
 
 
 def lighttpd(find: Find, folder: str, port: int) -> list[str]:
+    write(f"{folder}/index.html", "here")
     config = write(f"{folder}/lighttpd.conf",
                    f"server.document-root = \"{folder}\"\nserver.systemd-socket-activation = \"enable\"\n"
-                   f"server.bind = \"127.0.0.1\"\nserver.port = {port}\n")
+                   f"server.bind = \"127.0.0.1\"\nserver.port = {port}\nindex-file.names = (\"index.html\")\n")
     return [find("usr/sbin/lighttpd"), "-D", "-f", config, "-m", find("usr/lib/lighttpd")]
 
 
 def node(find: Find, folder: str, port: int) -> list[str]:
-    return [find("usr/bin/node"), "-e", "require('http').createServer((_, answer) => answer.end('here')).listen({fd: 3})"]
+    script = "require('http').createServer((request, answer) => answer.end('here')).listen({fd: 3})"
+    return [find("usr/bin/node"), write(f"{folder}/server.js", script)]
 
 
 def gunicorn(find: Find, folder: str, port: int) -> list[str]:
@@ -107,23 +109,27 @@ def mariadb(find: Find, folder: str, port: int) -> list[str]:
     # Folder and files are named after mysql before version 11, and after mariadb since.
     system_tables = find("usr/share/m*/m*_system_tables.sql")
     data, share = f"{folder}/data", os.path.dirname(system_tables)
+    # A starting server deletes the temporary tables that it finds, so two must not share --tmpdir.
     options = [find("usr/sbin/mariadbd"), "--no-defaults", f"--datadir={data}", f"--lc-messages-dir={share}",
-               f"--socket={folder}/socket", "--skip-grant-tables", "--innodb-buffer-pool-size=8M"]
+               f"--socket={folder}/socket", f"--tmpdir={folder}", "--innodb-buffer-pool-size=8M"]
     os.mkdir(data)
     tables = "create database mysql;\nuse mysql;\n"
     for name in [system_tables, system_tables.replace(".sql", "_data.sql")]:
         tables += Path(name).read_text(encoding="utf-8")
     root = ["--user=root"] if IS_ROOT else []
-    subprocess.run([*options, *root, "--bootstrap"], input=tables, text=True, capture_output=True, check=True)
-    return [*options, *root]
+    subprocess.run([*options, *root, "--bootstrap"], input=tables, text=True, check=True)
+    account = write(f"{folder}/init.sql", "create user if not exists health@'127.0.0.1';\n")
+    return [*options, *root, "--skip-name-resolve", f"--init-file={account}"]
 
 
 def apache(find: Find, folder: str, port: int) -> list[str]:
     modules = find("usr/lib/apache2/modules")
+    write(f"{folder}/index.html", "here")
     config = write(f"{folder}/apache.conf",
                    f"ServerRoot {folder}\nServerName localhost\nPidFile {folder}/pid\nErrorLog /dev/stderr\n"
                    f"LoadModule mpm_event_module {modules}/mod_mpm_event.so\n"
                    f"LoadModule authz_core_module {modules}/mod_authz_core.so\n"
+                   f"LoadModule dir_module {modules}/mod_dir.so\nDocumentRoot {folder}\n"
                    f"DefaultRuntimeDir {folder}\nListen 127.0.0.1:{port}\nUser nobody\nGroup nogroup\n")
     return [find("usr/sbin/apache2"), "-D", "FOREGROUND", "-f", config]
 
@@ -151,20 +157,21 @@ def postgres(find: Find, folder: str, port: int) -> list[str]:
     if not os.path.exists(data):
         os.chmod(folder, 0o777)
         subprocess.check_output([*AS_USER, f"{programs}/initdb", "-D", data, "-A", "trust", "-N", "-U", "test"])
+        single_user = [*AS_USER, f"{programs}/postgres", "--single", "-F", "-D", data, "postgres"]
+        subprocess.check_output(single_user, input=b"create user health\n")
     return [*AS_USER, f"{programs}/postgres", "-D", data, "-p", str(port), "-k", folder, "-h", "127.0.0.1"]
 
 
-# The table in docs/sam-run.md: how each takes the socket of --listen.
+# The servers of the tables in docs/sam-run.md, by their names there.
 SERVERS = [
-    Server("nginx", lambda *place: ["env", "NGINX=3;", *nginx(*place)], reload=signal.SIGHUP, stop="QUIT",
-           options="--non-blocking"),
-    Server("apache", apache, reload=signal.SIGUSR1, stop="WINCH", is_behind_haproxy=True),
-    Server("haproxy", haproxy, reload=signal.SIGUSR2, stop="USR1"),
-    Server("lighttpd", lighttpd, reload=signal.SIGUSR1, stop="INT"),
-    Server("node", node),
-    Server("gunicorn", gunicorn, reload=signal.SIGHUP),
-    Server("php_fpm", php_fpm, FASTCGI, b"\1\6", reload=signal.SIGUSR2, stop="QUIT"),
-    Server("mariadb", mariadb, b"", b"", reload=signal.SIGHUP),
-    Server("postgres", postgres, SSL_REQUEST, b"N", reload=signal.SIGHUP, stop="INT", is_behind_haproxy=True),
-    Server("redis", redis, b"PING\r\n", b"+PONG", is_behind_haproxy=True),
+    Server("nginx", lambda *place: ["env", "NGINX=3;", *nginx(*place)], options="--non-blocking"),
+    Server("Apache", apache, is_behind_haproxy=True),
+    Server("HAProxy", haproxy),
+    Server("lighttpd", lighttpd),
+    Server("Node.js", node),
+    Server("gunicorn", gunicorn),
+    Server("PHP-FPM", php_fpm, fastcgi_request(b"/ping"), b"\1\6"),
+    Server("MariaDB", mariadb, b"", b""),
+    Server("PostgreSQL", postgres, SSL_REQUEST, b"N", is_behind_haproxy=True),
+    Server("Redis", redis, b"PING\r\n", b"+PONG", is_behind_haproxy=True),
 ]

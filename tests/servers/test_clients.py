@@ -4,11 +4,10 @@ import os
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
-from harness import servers
+from harness import guide, servers
 from harness.basics import wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
-from harness.paths import STATIC_SERVER
 from harness.processes import descendants, handles, send
 from harness.run import GUARD, Run
 from harness.servers import Server
@@ -24,19 +23,20 @@ def test_refuses_no_client(server: Server) -> None:
         own = free_port()
         Run(listen, servers.haproxy_before(unpacked, folder, own))
         listen = ""
-    check = f"--check '{STATIC_SERVER} ask {own}' --check-start=5s --warn-signal=none -i2s"
-    run = Run(f"{listen} {check} {server.options} --stop-signal {server.stop}", server.command(unpacked, folder, own))
+    options, reload = guide.options(server, own), guide.reload_signal(server)
+    run = Run(f"{listen} {server.options} {options} -i3s", server.command(unpacked, folder, own), guide.environment(server))
 
     def answer_of_next(last_guard: int | None) -> list[int]:
         wait_for("the next instance", lambda: run.chain()[GUARD] != last_guard)
         wait_for("an answer", lambda: ask(port, server.question, server.answer))
         # Workers may answer before their main process has its handlers.
-        wait_for("its handlers", lambda: not server.reload or handles(run.program(), server.reload))
+        wait_for("its handlers", lambda: not reload or handles(run.program(), reload))
+        run.shown(state="running")
         return run.chain()
     _, guard, _, main = answer_of_next(None)
     with clients(port, server.question, server.answer) as counts:
-        if server.reload:
-            os.kill(run.pid, server.reload)
+        if reload:
+            os.kill(run.pid, reload)
             answered = counts["answered"]
             wait_for("more answers", lambda: counts["answered"] > answered + 100)
             assert run.program() == main, "a reload has ended the program"

@@ -1,18 +1,21 @@
-"""The first block of docs/sam-run.md works when it is pasted whole."""
+"""The commands of docs/sam-run.md work when they are pasted."""
 
 import os
+import pty
+import subprocess
+from pathlib import Path
 
-from harness.basics import capture, require
+from harness import guide
+from harness.basics import PATIENCE, capture, read, require, wait_for
 from harness.network import free_port
 from harness.packages import unpacked
-from harness.paths import LIBRARIES, PREFIX, REPOSITORY
+from harness.paths import LIBRARIES, PREFIX
 
 
 def test_redis_is_started_restarted_and_stopped():
     server = unpacked("usr/bin/redis-server")
     require(os.path.exists(server), "redis-server is not installed")
-    guide = (REPOSITORY / "docs/sam-run.md").read_text()
-    block = guide.split("```sh\n")[1].split("```")[0]
+    block = guide.block("redis-server")
 
     # Other tests may be running Redis too, so use another port and another name.
     name = f"redis-{os.getpid()}"
@@ -25,3 +28,23 @@ def test_redis_is_started_restarted_and_stopped():
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert result.stdout.count("Ready to accept connections") == 2, result.stdout + result.stderr
+
+
+def test_program_keeps_printing_after_its_terminal_is_closed():
+    Path("server").write_text("#!/bin/sh -e\nuntil [ -e closed ]; do echo before; sleep 0.05; done\necho after\nexec sleep 1000\n")
+    os.chmod("server", 0o755)
+    terminal, device = pty.openpty()
+    login = ["setsid", "--ctty", "bash", "--norc", "-i"]
+    environment = os.environ | {"PATH": f"{PREFIX}/bin:{os.environ['PATH']}", "HISTFILE": ""}
+    with subprocess.Popen(login, stdin=device, stdout=device, stderr=device, env=environment) as shell:
+        os.close(device)
+        try:
+            os.write(terminal, guide.block("setsid").encode())
+            wait_for("the program", lambda: "before" in read("server.log"))
+        finally:
+            os.close(terminal)
+        shell.wait(PATIENCE)
+
+    Path("closed").touch()
+    wait_for("more output", lambda: "\nafter\n" in read("server.log"))
+    assert "supervising instance 1" in read("server.log") and "restarted" not in read("server.log")
