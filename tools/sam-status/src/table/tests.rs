@@ -76,14 +76,16 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 
 #[test]
 fn failing_program_is_shown_with_its_state_unless_it_runs() {
-    for (state, failing, shown) in [
-        (State::Registered, true, "failing, registered"),
-        (State::Running, true, "failing"),
-        (State::Registered, false, "registered"),
+    for (state, failing, uptime_ms, shown) in [
+        (State::Registered, true, 1000, "failing, registered"),
+        (State::Running, true, 1000, "failing"),
+        (State::Registered, false, 1000, "registered"),
+        (State::Registered, false, 61_000, "late to start"),
     ] {
         let report = Report {
             state,
             failing,
+            uptime_ms: Some(uptime_ms),
             ..Report::example()
         };
 
@@ -96,6 +98,7 @@ fn only_the_word_failing_is_colored_in_the_state_of_a_failing_program() {
     let report = Report {
         state: State::Registered,
         failing: true,
+        uptime_ms: Some(1000),
         ..Report::example()
     };
 
