@@ -153,7 +153,7 @@ def install_packages(environment: Path) -> Path:
 
 def write_service(directory: Path, prefix: Path) -> None:
     shutil.copytree(REPOSITORY / "python/libsam_rs", directory / "libsam_rs")
-    shutil.copy(prefix / "lib/libsam.so.4", directory / "libsam_rs/_libsam.abi3.so")
+    shutil.copy(prefix / "python/_libsam.so", directory / "libsam_rs")
     shutil.copy(REPOSITORY / "examples/fastapi_service.py", directory)
     (directory / "service.py").write_text(SERVICE)
 

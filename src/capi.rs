@@ -6,7 +6,7 @@
 #![allow(non_camel_case_types)]
 
 pub mod corotypes;
-mod guard;
+pub(crate) mod guard;
 mod log;
 
 use core::ffi::{c_int, c_uint, c_void};
@@ -215,6 +215,17 @@ pub extern "C-unwind" fn sam_warn_signal_set(warn_signal: c_int) -> cs_error_t {
 /// instance_id is NULL or points to an unsigned int.
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn sam_register(instance_id: *mut c_uint) -> cs_error_t {
+    // SAFETY: the requirements are the same.
+    unsafe { register(instance_id) }
+}
+
+/// The body of `sam_register`, for calls within the library. The dynamic linker could bind the
+/// exported name to corosync's libsam, if the process has loaded that too.
+///
+/// # Safety
+/// As for `sam_register`.
+#[inline]
+pub(crate) unsafe fn register(instance_id: *mut c_uint) -> cs_error_t {
     guarded(|| {
         let session = session::get()?;
 
@@ -247,6 +258,12 @@ pub unsafe extern "C-unwind" fn sam_register(instance_id: *mut c_uint) -> cs_err
 /// May be called from any thread and from any signal handler.
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn sam_hc_send() -> cs_error_t {
+    send_heartbeat()
+}
+
+/// The body of `sam_hc_send`, for the same reason as [`register`].
+#[inline(always)]
+pub(crate) fn send_heartbeat() -> cs_error_t {
     if session::is_forked() {
         guarded(|| session::get()?.heartbeat_of_forked())
     } else {

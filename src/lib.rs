@@ -6,6 +6,8 @@
 )]
 
 pub mod capi;
+#[cfg(feature = "python")]
+mod python;
 
 #[global_allocator]
 static HEAP: libsam::engine::heap::Heap = libsam::engine::heap::Heap::new();

@@ -8,8 +8,9 @@
             instance.heartbeat()
 """
 
+from ._deadline import deadline
 from ._instance import Instance
 from ._library import Error
 from ._register import register
 
-__all__ = ["Error", "Instance", "register"]
+__all__ = ["Error", "Instance", "deadline", "register"]

@@ -14,6 +14,7 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, NoReturn
 
+from . import _deadline
 from ._event_loop import HealthCheck, HeartbeatTimer
 from ._failure import exit_for
 from ._library import (
@@ -22,11 +23,12 @@ from ._library import (
     LIBRARY,
     OK,
     SUPERVISOR_LOST,
+    TIMEOUT,
     Error,
     check,
-    libc,
     libsam,
-    sam_hc_send,
+    libsam_with_gil,
+    sam_python_heartbeat,
 )
 
 if TYPE_CHECKING:
@@ -38,9 +40,6 @@ INTERRUPTIONS = (KeyboardInterrupt, asyncio.CancelledError, GeneratorExit)
 # A program that is warned with one of these signals may answer with a graceful shutdown, which may take this long.
 SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 SHUTDOWN_TIME_S = 90
-
-# A callback for the library's thread that needs no GIL, and always returns 0 for "healthy", see sched_yield(2).
-ALWAYS_HEALTHY = ctypes.cast(libc.sched_yield, ctypes.c_void_p)
 
 HEALTH_CHECKING_ERRORS = {LIBRARY: SUPERVISOR_LOST, BAD_HANDLE: "supervision has ended"}
 STORE_ERRORS = {
@@ -100,7 +99,8 @@ class Instance:
     def heartbeat(self) -> None:
         """Tells the supervisor that the program is making progress. This never blocks.
 
-        It has no effect after the block, or inside `checked_by`, where it would hide a check that hangs.
+        It has no effect after the block, while a deadline is overdue, or inside `checked_by`, where it would hide a
+        check that hangs.
 
         Raises Error before the block, or if the supervisor has died.
         """
@@ -134,9 +134,10 @@ class Instance:
 
     @contextlib.contextmanager
     def suspended(self) -> Iterator[None]:
-        """Returns a context manager for a long step, during which no heartbeats and no health checks are due.
+        """Returns a context manager for a long step or a wait, during which no heartbeats or health checks are due.
 
-        A crash still leads to a restart. Suspensions may be nested, and may overlap in different threads or tasks.
+        A crash or an overdue deadline still leads to a restart. Suspensions may be nested, and may overlap in different
+        threads or tasks.
         """
         if self._owner_pid != os.getpid():
             raise Error("cannot suspend health checking: this process has not entered `with instance:`")
@@ -144,7 +145,7 @@ class Instance:
         with self._lock:
             self._send_heartbeat()
             if self._suspensions == 0:
-                self._set_callback(ALWAYS_HEALTHY)
+                self._hand_over_heartbeats()
             self._suspensions += 1
         try:
             yield
@@ -152,7 +153,7 @@ class Instance:
             with self._lock:
                 self._suspensions -= 1
                 if self._suspensions == 0:
-                    self._set_callback(None)
+                    self._take_back_heartbeats()
 
     def checked_by(self, health_check: HealthCheck) -> contextlib.AbstractAsyncContextManager[Instance]:
         """Returns a replacement for `async with instance:` that also calls `health_check` once per interval.
@@ -247,12 +248,14 @@ class Instance:
 
     def _send_heartbeat(self) -> None:
         sent_at = monotonic()
-        code = sam_hc_send()
+        code = sam_python_heartbeat()
         if code == OK:
             self._note_heartbeat(sent_at)
+        elif code == TIMEOUT:
+            _deadline.report_overdue()
         elif self._owner_pid is None:
             raise Error("cannot send a heartbeat before `with instance:` has started health checking")
-        # BAD_HANDLE means that supervision has ended, or that another thread is in `_set_callback`.
+        # BAD_HANDLE means that supervision has ended.
         elif code != BAD_HANDLE:
             check(code, "send a heartbeat", HEALTH_CHECKING_ERRORS)
 
@@ -268,30 +271,30 @@ class Instance:
     def _may_have_been_warned(self) -> bool:
         """Returns True if a warning may have caused the shutdown, in which case one stall must not end the service.
 
-        The C interface does not report warnings, so they are inferred from late heartbeats.
+        The C interface does not report warnings, so they are inferred from late heartbeats and overdue deadlines.
         """
         if self._warn_signal not in SHUTDOWN_SIGNALS:
             return False
-        return self._needs_quorum or monotonic() < self._last_late_heartbeat + SHUTDOWN_TIME_S
+        last_delay = max(self._last_late_heartbeat, _deadline.last_overdue)
+        return self._needs_quorum or monotonic() < last_delay + SHUTDOWN_TIME_S
 
     def _start(self) -> None:
         check(libsam.sam_start(), "start health checking", HEALTH_CHECKING_ERRORS)
-        self._heartbeat_due = math.inf
         self._send_heartbeat()
 
-    def _set_callback(self, callback: ctypes.c_void_p | None) -> None:
-        """Hands the heartbeats over to a thread of the library, or with None takes them back.
+    def _owes_heartbeats(self) -> bool:
+        return self._interval is not None and not self._has_ended and self._owner_pid == os.getpid()
 
-        Simply stopping health checking would also turn off the restart after a crash.
-        """
-        if self._interval is None or self._has_ended or self._owner_pid != os.getpid():
-            return
+    def _hand_over_heartbeats(self) -> None:
+        """Lets a thread of the library send the heartbeats. `sam_stop` would turn off the restart after a crash."""
+        if self._owes_heartbeats():
+            check(libsam_with_gil.sam_python_suspend(_deadline.REPORT_OVERDUE), "start the thread for heartbeats")
 
-        check(libsam.sam_stop(), "suspend or resume health checking", HEALTH_CHECKING_ERRORS)
-        try:
-            check(libsam.sam_hc_callback_register(callback), "start the thread that sends heartbeats")
-        finally:
-            self._start()
+    def _take_back_heartbeats(self) -> None:
+        if self._owes_heartbeats():
+            check(libsam_with_gil.sam_python_resume(), "resume health checking", HEALTH_CHECKING_ERRORS)
+            self._heartbeat_due = math.inf
+            self._send_heartbeat()
 
     def _stored_size(self) -> int:
         size = ctypes.c_size_t()

@@ -1,14 +1,15 @@
-"""The C interface of libsam-rs, and the exceptions for its error codes."""
+"""The C interface of libsam-rs, the private functions of src/python.rs, and the exceptions for its error codes."""
 
 from __future__ import annotations
 
 import ctypes
 import os
-from ctypes import POINTER, c_char_p, c_int, c_size_t, c_uint, c_void_p
+from ctypes import POINTER, c_bool, c_char_p, c_int, c_size_t, c_uint, c_uint64, c_ulong
 
 # The values of cs_error_t that the package tells apart.
 OK = 1
 LIBRARY = 2
+TIMEOUT = 5
 INVALID_PARAM = 7
 NO_MEMORY = 8
 BAD_HANDLE = 9
@@ -30,20 +31,27 @@ class Error(RuntimeError):
 
 
 # The path is absolute, because a search for libsam.so.4 may find corosync's libsam.
-PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_libsam.abi3.so")
+PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_libsam.so")
 
 libsam = ctypes.CDLL(PATH, use_errno=True)
 libsam.sam_initialize.argtypes = [c_int, c_uint]
-libsam.sam_hc_callback_register.argtypes = [c_void_p]
 libsam.sam_data_getsize.argtypes = [POINTER(c_size_t)]
 libsam.sam_data_restore.argtypes = [c_char_p, c_size_t]
 libsam.sam_data_store.argtypes = [c_char_p, c_size_t]
 
-# These two keep the GIL. A fork needs it, and a heartbeat would have to wait for other threads to give it back.
-sam_register = ctypes.PyDLL(PATH, use_errno=True).sam_register
-sam_hc_send = ctypes.PyDLL(PATH).sam_hc_send
+# These calls keep the GIL. A fork needs it, and the others would have to wait for other threads to give it back.
+libsam_with_gil = ctypes.PyDLL(PATH, use_errno=True)
+
+# The frequent calls also skip the exchange of errno.
+sam_python_heartbeat = ctypes.PyDLL(PATH).sam_python_heartbeat
+sam_python_open_deadline = ctypes.PyDLL(PATH).sam_python_open_deadline
+sam_python_open_deadline.restype = c_uint64
+sam_python_close_deadline = ctypes.PyDLL(PATH).sam_python_close_deadline
+sam_python_close_deadline.argtypes = [c_uint64]
+sam_python_close_deadline.restype = c_bool
 
 libc = ctypes.CDLL(None)
+libc.pthread_self.restype = c_ulong
 libc.secure_getenv.argtypes = [c_char_p]
 libc.secure_getenv.restype = c_char_p
 

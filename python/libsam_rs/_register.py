@@ -8,11 +8,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Literal
 
-from . import _failure, _fork, _library, _settings
+from . import _deadline, _failure, _fork, _inherited, _library, _log_files, _openmp, _settings, _threads
 from ._instance import Instance
 from ._library import Error, check, libsam
-
-MAX_INTERVAL_MS = 2**31 - 1
+from ._settings import MAX_INTERVAL_MS
 
 
 @dataclass(frozen=True)
@@ -66,8 +65,8 @@ def register(
     which sam_environment(7) describes. `warn_signal=None` turns the warning off.
 
     Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error
-    if the process has other threads or a running event loop, if it has already registered, if a variable is invalid,
-    or if corosync is needed and unavailable. Nothing has forked in any of these cases.
+    if the process has a running event loop or other threads that are not daemons, if it has already registered, if a
+    variable is invalid, or if corosync is needed and unavailable. Nothing has forked in any of these cases.
     """
     global is_registered
 
@@ -99,9 +98,15 @@ def register(
 
     if is_registered:
         raise Error("cannot register twice: this process is an instance, or was forked from one")
-    _fork.require_single_thread()
-    _fork.require_no_event_loop()
-    _fork.warn_of_epoll()
+    threads = _threads.other_threads()
+    _threads.require_only_daemons(threads)
+    _inherited.require_no_event_loop()
+    _inherited.warn_of_epoll()
+    _inherited.warn_of_multiprocessing()
+
+    socket_files = _inherited.socket_files()
+    log_handlers = _log_files.find_handlers()
+    _openmp.pause_runtimes()
 
     # Unlike os.getpid, this is right even if /proc belongs to another PID namespace.
     supervisor_directory = os.path.realpath("/proc/self")
@@ -115,8 +120,15 @@ def register(
 
     _failure.print_stacks_on_failure([warn_signal, hang_signal])
     if instance_id == 1:
-        _fork.warn_of_native_threads(supervisor_directory)
-    return Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
+        _threads.warn_of_lost_daemons(threads)
+        _threads.warn_of_native_threads(supervisor_directory, python_threads=len(threads) + 1)
+    else:
+        _log_files.update(log_handlers)
+        _inherited.warn_of_removed_sockets(socket_files)
+
+    instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
+    _deadline.enable(instance.interval)
+    return instance
 
 
 def initialize(session: Session) -> None:

@@ -15,6 +15,7 @@ from ._library import Error, libc
 T = TypeVar("T")
 
 DAY_MS = 24 * 60 * 60 * 1000
+MAX_INTERVAL_MS = 2**31 - 1
 
 
 def milliseconds(name: str, time: object, least_ms: int = 1, most_ms: int = DAY_MS) -> int:

@@ -14,7 +14,7 @@ use super::corotypes::cs_error_t;
 /// Cancellation of the calling thread is disabled meanwhile, because the C library would unwind
 /// through Rust frames. `body` is `Copy` so that this frame has nothing to drop if it is unwound.
 #[inline(always)]
-pub(super) fn guarded(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
+pub(crate) fn guarded(body: impl FnOnce() -> Result<()> + Copy) -> cs_error_t {
     // With asynchronous cancellation, the thread may be cancelled at any instruction before `begin`
     // and after `end`. A frame that catches or drops something cannot be unwound from every
     // instruction, so that work is kept in a separate frame.

@@ -27,7 +27,7 @@ def install() -> str:
     """Puts the package and the library under test into the working directory, and returns that directory."""
     if not os.path.exists("libsam_rs"):
         shutil.copytree(REPOSITORY / "python/libsam_rs", "libsam_rs", ignore=shutil.ignore_patterns("*.so"))
-        os.symlink(f"{PREFIX}/lib/libsam.so.4", "libsam_rs/_libsam.abi3.so")
+        os.symlink(f"{PREFIX}/python/_libsam.so", "libsam_rs/_libsam.so")
     return os.getcwd()
 
 

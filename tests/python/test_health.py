@@ -177,6 +177,31 @@ def test_failure_while_suspended_restarts(statement, interval):
     run.ends(0)
 
 
+def test_crash_while_a_suspension_begins_or_ends_restarts():
+    run = run_python("""
+        import itertools
+
+        def crash_at_line(number):
+            lines = itertools.count(1)
+
+            def trace(*_):
+                if next(lines) == number:
+                    os._exit(1)
+                return trace
+            sys.settrace(trace)
+
+        # Each instance gets one line further than the last.
+        with sam.register(60, restart_delay=(0, 0), log="off") as instance:
+            crash_at_line(instance.id)
+            with instance.suspended():
+                pass
+            sys.settrace(None)
+            say(instance.id > 20)
+    """)
+
+    assert run.output() == "True\n"
+
+
 def test_threads_may_suspend_send_heartbeats_and_store_at_once():
     run = run_python("""
         from concurrent.futures import ThreadPoolExecutor

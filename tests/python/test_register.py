@@ -1,8 +1,7 @@
-"""The arguments of `register`, what an instance inherits, and calls at the wrong time."""
+"""The arguments of `register`, the store, and calls at the wrong time."""
 
 import glob
 import re
-import signal
 
 import pytest
 from harness.basics import read, require
@@ -189,7 +188,7 @@ def test_wrong_calls_in_an_instance_raise():
 def test_other_threads_are_refused_by_name():
     run = run_python(ATTEMPT + """
 done = threading.Event()
-thread = threading.Thread(target=done.wait, name="mailer", daemon=True)
+thread = threading.Thread(target=done.wait, name="mailer")
 thread.start()
 attempt("sam.register(1)")
 
@@ -205,12 +204,6 @@ attempt("sam.register(1)")
 def test_running_event_loop_is_refused():
     assert_errors({"asyncio.run(main())": "Error: cannot register in a running event loop"},
                   before="async def main(): sam.register(1)")
-
-
-def test_idle_event_loop_gets_a_warning():
-    run = run_python("loop = asyncio.new_event_loop(); sam.register(1)")
-
-    run.ends(0, "program.py:6: RuntimeWarning: all instances will share the epoll descriptor")
 
 
 def test_register_can_be_repeated_after_a_system_error():
@@ -229,44 +222,6 @@ attempt("sam.register(2)", "sam.register(1, name='shop')")
     run.says("OSError: [Errno 24] cannot register: Too many open files", "same process", "name")
     assert "same arguments" in run.line()
     run.says("no error", "forked")
-
-
-OPENMP = """
-def run_parallel_region():
-    ctypes.CDLL("libgomp.so.1").GOMP_parallel(ctypes.CDLL(None).getpid, None, 0, 0)
-
-run_parallel_region()
-with sam.register(1, recovery="quit"):
-    run_parallel_region()
-"""
-
-
-def test_openmp_pool_hangs_and_gets_a_warning():
-    run = run_python(OPENMP, {"OMP_NUM_THREADS": "3"})
-
-    run.ends(-signal.SIGUSR1, "RuntimeWarning: native threads that were started before register (2)", "OMP_NUM_THREADS=1")
-
-
-def test_remedy_for_openmp_works():
-    run = run_python(OPENMP, {"OMP_NUM_THREADS": "1"})
-
-    run.ends(0)
-    assert "RuntimeWarning" not in run.log()
-
-
-def test_thread_that_a_fork_handler_stops_gets_no_warning():
-    # This is what OpenBLAS does.
-    run = run_python("""
-        libc = ctypes.CDLL(None)
-        thread = ctypes.c_ulong()
-        assert libc.pthread_create(ctypes.byref(thread), None, libc.usleep, ctypes.c_void_p(1_000_000)) == 0
-        stop = ctypes.CFUNCTYPE(None)(lambda: libc.pthread_join(thread, None))
-        getattr(libc, "__register_atfork")(stop, None, None, None)
-        sam.register(1)
-    """)
-
-    run.ends(0)
-    assert "RuntimeWarning" not in run.log()
 
 
 def test_own_library_is_used_even_if_that_of_corosync_is_loaded():

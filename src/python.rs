@@ -1,0 +1,118 @@
+//! The private functions of the Python package, which only the wheel's library exports. They may
+//! change with every version.
+
+mod deadlines;
+
+use core::ffi::{c_int, c_uint};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use libsam::engine::error::Errno;
+use libsam::engine::ffi::HealthCheck;
+use libsam::engine::session;
+
+use crate::capi::corotypes::cs_error_t;
+use crate::capi::guard::guarded;
+use crate::capi::{register, send_heartbeat};
+
+/// A function of the interpreter, or a ctypes callback. It may unwind, because an interpreter that
+/// is shutting down calls pthread_exit(3) in a thread that asks for the GIL.
+type PythonFunction = unsafe extern "C-unwind" fn();
+
+/// The function that prints the overdue deadlines.
+static REPORT_OVERDUE: OnceLock<PythonFunction> = OnceLock::new();
+
+/// Calls `sam_register` between Python's fork hooks, as `os.fork` calls fork(2).
+///
+/// No bytecode may run between the fork and `after_in_child`. It could yield the GIL to a thread
+/// that exists only in the supervisor, and would never get it back.
+///
+/// # Safety
+/// `instance_id` is as for `sam_register`. The hooks are `PyOS_BeforeFork`, `PyOS_AfterFork_Parent`
+/// and `PyOS_AfterFork_Child`, and the caller holds the GIL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C-unwind" fn sam_python_register(
+    instance_id: *mut c_uint,
+    before: PythonFunction,
+    after_in_parent: PythonFunction,
+    after_in_child: PythonFunction,
+) -> cs_error_t {
+    // SAFETY: the caller holds the GIL.
+    unsafe { before() };
+    // SAFETY: the caller promises that `instance_id` is valid.
+    let code = unsafe { register(instance_id) };
+
+    if code == cs_error_t::CS_OK {
+        // SAFETY: this is a new process, in which Python has not run since `before`.
+        unsafe { after_in_child() };
+    } else {
+        let errno = Errno::last_raw();
+        // SAFETY: this is the process and the thread that has called `before`.
+        unsafe { after_in_parent() };
+        Errno::set_raw(errno);
+    }
+    code
+}
+
+/// Like `sam_hc_send`, but returns `CS_ERR_TIMEOUT` and sends nothing while a deadline is overdue.
+#[unsafe(no_mangle)]
+pub extern "C-unwind" fn sam_python_heartbeat() -> cs_error_t {
+    if deadlines::is_any_overdue() {
+        return cs_error_t::CS_ERR_TIMEOUT;
+    }
+    send_heartbeat()
+}
+
+/// Lets the library's thread send the heartbeats. While a deadline is overdue, the thread calls
+/// `report_overdue` instead, so it needs the GIL only once the instance counts as hung.
+///
+/// # Safety
+/// `report_overdue` is the same in every call. It can be called from any thread for as long as a
+/// deadline is open.
+#[unsafe(no_mangle)]
+pub unsafe extern "C-unwind" fn sam_python_suspend(report_overdue: PythonFunction) -> cs_error_t {
+    guarded(|| {
+        REPORT_OVERDUE.get_or_init(|| report_overdue);
+        // SAFETY: `check_deadlines` can be called from any thread.
+        let condition = unsafe { HealthCheck::new(check_deadlines) };
+        session::get()?.send_heartbeats_while(Some(condition))
+    })
+}
+
+/// Undoes [`sam_python_suspend`].
+#[unsafe(no_mangle)]
+pub extern "C-unwind" fn sam_python_resume() -> cs_error_t {
+    guarded(|| session::get()?.send_heartbeats_while(None))
+}
+
+/// Returns 0 unless a deadline is overdue.
+extern "C-unwind" fn check_deadlines() -> c_int {
+    if !deadlines::is_any_overdue() {
+        return 0;
+    }
+
+    if let Some(report_overdue) = REPORT_OVERDUE.get() {
+        // SAFETY: the caller of `sam_python_suspend` allows this call while a deadline is open.
+        unsafe { report_overdue() };
+    }
+    1
+}
+
+/// Opens a deadline, and returns the time at which it is due, in nanoseconds of `CLOCK_MONOTONIC`.
+/// No other open deadline has the same time.
+#[unsafe(no_mangle)]
+pub extern "C" fn sam_python_open_deadline(duration_ms: c_uint) -> u64 {
+    deadlines::open(Duration::from_millis(duration_ms.into()))
+}
+
+/// Closes the deadline that is due at `due_ns`, and returns `true` if it was overdue.
+#[unsafe(no_mangle)]
+pub extern "C" fn sam_python_close_deadline(due_ns: u64) -> bool {
+    deadlines::close(due_ns)
+}
+
+/// Closes all deadlines.
+#[unsafe(no_mangle)]
+pub extern "C" fn sam_python_clear_deadlines() {
+    deadlines::clear();
+}

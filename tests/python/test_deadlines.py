@@ -1,0 +1,162 @@
+"""`sam.deadline` in threads and tasks, with and without a suspension."""
+
+import textwrap
+
+import pytest
+from harness.python_package import run_python
+
+JOBS = """
+@sam.deadline(0.2)
+def hanging_job():
+    time.sleep(1000)
+
+async def hanging_query():
+    await asyncio.Event().wait()
+
+@sam.deadline(0.2)
+async def hanging_request():
+    await hanging_query()
+
+def in_thread(job):
+    threading.Thread(target=job, daemon=True).start()
+"""
+
+
+def first_instance(body, env=None, before=""):
+    """Runs `body` in the block of the first instance. Each instance that gets to the end reports its id."""
+    return run_python(f"""{JOBS}
+{before}
+with sam.register(1) as instance:
+    if instance.id == 1:
+{textwrap.indent(textwrap.dedent(body), " " * 8)}
+    say("instance", instance.id)
+""", env)
+
+
+@pytest.mark.parametrize(("body", "logged"), [
+    ("with instance.suspended(): hanging_job()", "in hanging_job"),
+    ("with instance.suspended(), sam.deadline(0.2): sum(range(10**15))", "in <module>"),
+    ("with instance.suspended(): asyncio.run(hanging_request())", "in hanging_query"),
+    ("""
+        in_thread(hanging_job)
+        while True:
+            instance.heartbeat()
+            time.sleep(0.05)
+    """, "A deadline of 0.2 s is overdue in thread 0x"),
+    ("""
+        in_thread(hanging_job)
+        while True:
+            with instance.suspended(), sam.deadline(60):
+                time.sleep(0.3)
+    """, "in hanging_job"),
+    ("""
+        async def serve():
+            async with instance:
+                await asyncio.create_task(hanging_request(), name="checkout")
+        asyncio.run(serve())
+    """, "overdue in task 'checkout'"),
+], ids=["suspended", "GIL held", "task while suspended", "heartbeats", "other jobs finish", "event loop"])
+def test_overdue_deadline_is_a_hang(body, logged):
+    run = first_instance(body)
+
+    assert run.output() == "instance 2\n"
+    run.ends(0, logged, "SIGUSR1")
+    assert run.log().count("is overdue") <= 1
+
+
+def test_overdue_deadline_leads_to_sigkill_if_there_is_no_warning():
+    run = first_instance("with instance.suspended(): hanging_job()", {"SAM_WARN_SIGNAL": "none"})
+
+    assert run.output() == "instance 2\n"
+    run.ends(0, "SIGKILL")
+
+
+def test_graceful_shutdown_after_an_overdue_deadline_restarts():
+    run = first_instance("with instance.suspended(): hanging_job()", {"SAM_WARN_SIGNAL": "TERM"},
+                         before="signal.signal(signal.SIGTERM, lambda *_: sys.exit())")
+
+    assert run.output() == "instance 2\n"
+
+
+def test_neither_a_wait_nor_a_slow_job_that_holds_the_gil_is_a_hang():
+    run = first_instance("""
+        import contextlib
+
+        with instance.suspended():
+            with contextlib.suppress(ZeroDivisionError), sam.deadline(0.2):
+                1 / 0
+            with sam.deadline(60):
+                # PyDLL keeps the GIL.
+                ctypes.PyDLL(None).usleep(2_500_000)
+    """)
+
+    assert run.output() == "instance 1\n"
+
+
+def test_each_user_of_a_shared_deadline_closes_its_own():
+    run = first_instance("""
+        limit = sam.deadline(0.5)
+
+        async def hang():
+            with limit:
+                await hanging_query()
+
+        async def serve():
+            with limit:
+                hung = asyncio.create_task(hang(), name="hung")
+                await asyncio.sleep(0)
+            while True:
+                with limit:
+                    await asyncio.sleep(0)
+
+        with instance.suspended():
+            asyncio.run(serve())
+    """)
+
+    assert run.output() == "instance 2\n"
+    run.logged("overdue in task 'hung'", "in hanging_query")
+
+
+def test_child_does_not_inherit_open_deadlines():
+    run = first_instance("""
+        with sam.deadline(0.2):
+            if os.fork() == 0:
+                for _ in range(25):
+                    instance.heartbeat()
+                    time.sleep(0.1)
+                os._exit(0)
+        os.wait()
+    """)
+
+    assert run.output() == "instance 1\n"
+
+
+def test_decorator_keeps_the_function_and_does_nothing_without_supervision():
+    run = run_python("""
+        import inspect
+
+        @sam.deadline(0.001)
+        def add(a, *, b=1):
+            time.sleep(0.01)
+            return a + b
+
+        class Application:
+            async def __call__(self, a):
+                return -a
+
+        negate = sam.deadline(1)(Application())
+        say(add.__name__, inspect.signature(add), add(1, b=2), inspect.iscoroutinefunction(negate), asyncio.run(negate(1)))
+    """)
+
+    assert run.output() == "add (a, *, b=1) 3 True -1\n"
+    assert run.log() == ""
+
+
+@pytest.mark.parametrize(("program", "status", "logged"), [
+    ("sam.deadline(0)", 1, "ValueError: a deadline must be from 0.001 to 2147483 seconds, not 0"),
+    ("@sam.deadline\ndef job(): pass", 1, "TypeError: a deadline must be a number of seconds or a timedelta, not function"),
+    ("@sam.deadline(1)\ndef jobs(): yield", 1, "TypeError: a deadline cannot decorate a generator"),
+    ("with sam.register(None), sam.deadline(1): pass", 0, "program.py:6: RuntimeWarning: deadlines have no effect"),
+])
+def test_deadline_that_cannot_work_is_reported(program, status, logged):
+    run_python(program).ends(status, logged)
