@@ -4,10 +4,11 @@
 mod deadlines;
 
 use core::ffi::{c_int, c_uint};
+use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use libsam::engine::error::Errno;
+use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::HealthCheck;
 use libsam::engine::session;
 
@@ -52,6 +53,21 @@ pub unsafe extern "C-unwind" fn sam_python_register(
         Errno::set_raw(errno);
     }
     code
+}
+
+/// Like `sam_start`, but returns `CS_ERR_INTERRUPT` if a stop request ends the wait for quorum.
+#[unsafe(no_mangle)]
+pub extern "C-unwind" fn sam_python_start() -> cs_error_t {
+    let result = Cell::new(Ok(()));
+    let code = guarded(|| {
+        result.set(session::get()?.start());
+        result.get()
+    });
+
+    match result.get() {
+        Err(Error::StopRequested) => cs_error_t::CS_ERR_INTERRUPT,
+        _ => code,
+    }
 }
 
 /// Like `sam_hc_send`, but returns `CS_ERR_TIMEOUT` and sends nothing while a deadline is overdue.

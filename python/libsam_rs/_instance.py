@@ -14,11 +14,12 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, NoReturn
 
-from . import _deadline
+from . import _deadline, _exit_handlers
 from ._event_loop import HealthCheck, HeartbeatTimer
 from ._failure import exit_for
 from ._library import (
     BAD_HANDLE,
+    INTERRUPT,
     INVALID_PARAM,
     LIBRARY,
     OK,
@@ -56,6 +57,8 @@ class Instance:
 
     Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt and CancelledError propagate,
     and leave the program one interval to exit. Any other exception is printed, and terminates the process at once.
+
+    With `quorum`, entering the block waits for quorum, and raises SystemExit(0) if the program is asked to stop.
     """
 
     __module__ = "libsam_rs"
@@ -66,6 +69,7 @@ class Instance:
         self._warn_signal = warn_signal
         self._needs_quorum = needs_quorum
 
+        self._first_pid = os.getpid()
         # The process that has started health checking. A process that it forks must not stop it.
         self._owner_pid: int | None = None
         self._is_in_block = False
@@ -183,8 +187,7 @@ class Instance:
 
         # Health checking is still active if an interruption has left the block.
         if self._owner_pid is None:
-            with default_stop_signals() if self._needs_quorum else contextlib.nullcontext():
-                self._start()
+            self._start()
             self._owner_pid = os.getpid()
         self._is_in_block = True
         return self
@@ -209,6 +212,8 @@ class Instance:
             with self._lock:
                 self._has_ended = True
                 check(libsam.sam_finalize(), "end supervision")
+        else:
+            _exit_handlers.keep_callers_alive()
 
     async def __aenter__(self) -> Self:
         block = self._in_event_loop(None)
@@ -242,6 +247,12 @@ class Instance:
             finally:
                 self._is_async = False
                 self._has_health_check = False
+
+    def _is_exit_a_failure(self, restarts_early: bool) -> bool:
+        """Returns True if an exit of this process would call for a restart, unless the program was asked to stop."""
+        if self._owner_pid is None:
+            return restarts_early and self._first_pid == os.getpid()
+        return self._owner_pid == os.getpid() and not self._has_ended
 
     def _is_suspended(self) -> bool:
         return self._suspensions > 0
@@ -279,7 +290,13 @@ class Instance:
         return self._needs_quorum or monotonic() < last_delay + SHUTDOWN_TIME_S
 
     def _start(self) -> None:
-        check(libsam.sam_start(), "start health checking", HEALTH_CHECKING_ERRORS)
+        with default_sigint() if self._needs_quorum else contextlib.nullcontext():
+            code = libsam.sam_python_start()
+
+        # A stop request has ended the wait for quorum. The block must not run, and the program has not failed.
+        if code == INTERRUPT:
+            raise SystemExit(0)
+        check(code, "start health checking", HEALTH_CHECKING_ERRORS)
         self._send_heartbeat()
 
     def _owes_heartbeats(self) -> bool:
@@ -307,12 +324,12 @@ class Instance:
 
 
 @contextlib.contextmanager
-def default_stop_signals() -> Iterator[None]:
-    """Lets SIGTERM and SIGINT terminate a process that waits for quorum, where Python cannot run their handlers."""
+def default_sigint() -> Iterator[None]:
+    """Lets SIGINT terminate a process that waits for quorum without a traceback, unless the program handles it."""
+    # Only the main thread may change a handler.
+    is_main_thread = threading.current_thread() is threading.main_thread()
     with contextlib.ExitStack() as stack:
-        # Only the main thread runs handlers, and only that thread may change them.
-        if threading.current_thread() is threading.main_thread():
-            for number in [signal.SIGTERM, signal.SIGINT]:
-                if callable(signal.getsignal(number)):
-                    stack.callback(signal.signal, number, signal.signal(number, signal.SIG_DFL))
+        if is_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+            signal.signal(signal.SIGINT, signal.SIG_DFL)
+            stack.callback(signal.signal, signal.SIGINT, signal.default_int_handler)
         yield

@@ -13,6 +13,7 @@ TIMEOUT = 5
 INVALID_PARAM = 7
 NO_MEMORY = 8
 BAD_HANDLE = 9
+INTERRUPT = 16
 NOT_SUPPORTED = 19
 
 # The bits of sam_recovery_policy_t.

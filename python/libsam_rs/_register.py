@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import signal
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Literal
 
-from . import _deadline, _failure, _fork, _inherited, _library, _log_files, _openmp, _settings, _threads
+from . import _deadline, _exit_handlers, _failure, _fork, _inherited, _library, _log_files, _openmp, _settings, _threads
 from ._instance import Instance
 from ._library import Error, check, libsam
 from ._settings import MAX_INTERVAL_MS
@@ -43,6 +44,7 @@ def register(
     restart_early: bool | None = None,
     standby: bool | None = None,
     kill_group: bool | None = None,
+    start_timeout: float | timedelta | None = None,
     hang_signal: int | None = None,
     hang_grace: float | timedelta | None = None,
     core_grace: float | timedelta | None = None,
@@ -62,7 +64,8 @@ def register(
 
     `recovery="quit"` turns restarts off. `quorum` lets the program run only while its corosync node has quorum, and
     `cmap` publishes its state there. Each other argument sets the default of the SAM_* variable of the same name,
-    which sam_environment(7) describes. `warn_signal=None` turns the warning off.
+    which sam_environment(7) describes. `warn_signal=None` turns the warning off. `start_timeout` limits the time from
+    this call to `with instance:` in each instance.
 
     Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error
     if the process has a running event loop or other threads that are not daemons, if it has already registered, if a
@@ -87,6 +90,7 @@ def register(
         restart_early=restart_early,
         standby=standby,
         kill_group=kill_group,
+        start_timeout=start_timeout,
         hang_signal=hang_signal,
         hang_grace=hang_grace,
         core_grace=core_grace,
@@ -115,19 +119,23 @@ def register(
         check(libsam.sam_warn_signal_set(warn_signal), "set the warning signal")
         warn_signal = _settings.signal_in("SAM_WARN_SIGNAL", default=warn_signal)
         hang_signal = _settings.signal_in("SAM_HANG_SIGNAL", default=0)
+        restart_early = _settings.is_on("SAM_RESTART_EARLY")
         instance_id = start_supervisor()
     is_registered = True
 
+    instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
+    if recovery == "restart":
+        is_exit_a_failure = functools.partial(instance._is_exit_a_failure, restart_early and instance_id != 1)
+        _exit_handlers.skip_inherited_before_restart(is_exit_a_failure, supervisor_directory)
+    _deadline.enable(instance.interval)
     _failure.print_stacks_on_failure([warn_signal, hang_signal])
+
     if instance_id == 1:
         _threads.warn_of_lost_daemons(threads)
         _threads.warn_of_native_threads(supervisor_directory, python_threads=len(threads) + 1)
     else:
         _log_files.update(log_handlers)
         _inherited.warn_of_removed_sockets(socket_files)
-
-    instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
-    _deadline.enable(instance.interval)
     return instance
 
 

@@ -125,6 +125,7 @@ FORMATS: dict[str, Callable[[str, object], str]] = {
     "restart_early": format_switch,
     "standby": format_switch,
     "kill_group": format_switch,
+    "start_timeout": format_time,
     "hang_signal": format_signal,
     "hang_grace": format_time,
     "core_grace": format_time,
@@ -169,13 +170,22 @@ def describe_environment() -> str:
     return ", ".join(f"{name}={value!r}" for name, value in sorted(os.environ.items()) if name.startswith("SAM_"))
 
 
+def normalized(value: str) -> str:
+    return value.strip().strip("\"'").strip().upper()
+
+
+def is_on(variable: str) -> bool:
+    """Returns True if a switch is set and on. The library must have accepted the value."""
+    return normalized(getenv(variable) or "") in ("1", "YES", "TRUE", "ON")
+
+
 def signal_in(variable: str, default: int) -> int:
     """Returns the signal that a variable names, or 0 for none. The library must have accepted the value."""
     value = getenv(variable)
     if value is None:
         return default
 
-    text = value.strip().strip("\"'").strip().upper()
+    text = normalized(value)
     if text == "NONE":
         return 0
     if text.isdigit():

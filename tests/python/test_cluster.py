@@ -34,7 +34,27 @@ def test_instance_runs_only_with_quorum_and_can_be_stopped_while_it_waits(corosy
     lose_quorum(corosync)
     run.shown(instance=2, state="waiting for quorum")
 
-    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+    assert run.end_by(signal.SIGTERM) == 0
+
+
+@pytest.mark.parametrize(("setup", "number", "status"), [
+    ("signal.signal(signal.SIGINT, lambda *_: None)", signal.SIGINT, 0),
+    ("signal.signal(signal.SIGTERM, lambda *_: None)", signal.SIGTERM, 0),
+    ("", signal.SIGINT, -signal.SIGINT),
+    ("", signal.SIGTERM, -signal.SIGTERM),
+])
+def test_stop_request_ends_the_wait_for_quorum_without_a_traceback(corosync, setup, number, status):
+    lose_quorum(corosync)
+    run = run_python(f"""
+        {setup}
+        with sam.register(60, quorum=True):
+            say("running without quorum")
+    """)
+    run.shown(state="waiting for quorum")
+
+    assert run.end_by(number) == status
+    assert run.output() == ""
+    assert "Traceback" not in run.log()
 
 
 def test_graceful_shutdown_after_a_loss_of_quorum_restarts(corosync):

@@ -1,5 +1,6 @@
 """What follows each way of leaving `with instance:`."""
 
+import glob
 import os
 import signal
 
@@ -156,6 +157,63 @@ def test_signal_to_the_instance_restarts_the_program(program, number, output, st
     run.says(*output)
     assert int(run.line()) != first
     run.ends(0)
+
+
+TEMPORARY_DIRECTORY = """
+import atexit, tempfile
+
+def main():
+    directory = tempfile.TemporaryDirectory(dir=".", prefix="work")
+    atexit.register(say, "inherited handler")
+    instance = sam.register(1, {arguments})
+    atexit.register(say, "own handler")
+    say(instance.id, os.path.exists(directory.name))
+    {before}
+    try:
+        with instance:
+            if instance.id == 1:
+                {statement}
+    except {caught}:
+        pass
+
+main()
+"""
+
+
+def with_temporary_directory(statement, arguments="", before="", caught="()"):
+    return run_python(TEMPORARY_DIRECTORY.format(statement=statement, arguments=arguments, before=before, caught=caught))
+
+
+@pytest.mark.parametrize("case", [
+    {"statement": "raise KeyboardInterrupt"},
+    {"statement": "raise asyncio.CancelledError", "caught": "asyncio.CancelledError"},
+    {"statement": "time.sleep(1000)", "arguments": "warn_signal=signal.SIGTERM",
+     "before": "signal.signal(signal.SIGTERM, lambda *_: sys.exit())"},
+], ids=["uncaught", "caught", "warned"])
+def test_inherited_exit_handlers_do_not_run_before_a_restart(case):
+    run = with_temporary_directory(**case)
+
+    assert run.output() == "1 True\nown handler\n2 True\nown handler\ninherited handler\n"
+    run.ends(0)
+    assert not glob.glob("work*")
+
+
+def test_inherited_exit_handlers_do_not_run_before_an_early_restart():
+    run = with_temporary_directory("os._exit(1)", "restart_early=True", before="assert instance.id != 2")
+
+    assert run.output() == "1 True\n2 True\nown handler\n3 True\nown handler\ninherited handler\n"
+
+
+@pytest.mark.parametrize("send", [os.kill, os.killpg])
+def test_inherited_exit_handlers_run_after_a_stop_request(send):
+    run = with_temporary_directory("with instance.suspended(): say('running'); time.sleep(1000)")
+    run.says("1 True", "running")
+
+    send(run.pid, signal.SIGINT)
+
+    run.says("own handler", "inherited handler")
+    run.ends(-signal.SIGINT)
+    assert not glob.glob("work*")
 
 
 def test_signal_during_a_fork_reaches_its_handler():

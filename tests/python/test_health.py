@@ -60,6 +60,24 @@ def test_stacks_are_not_written_if_there_is_no_standard_error():
     assert "culprit" not in run.log()
 
 
+def test_hang_before_the_block_restarts_after_the_start_timeout():
+    run = run_python("""
+        def connect():
+            time.sleep(1000)
+
+        instance = sam.register(60, start_timeout=2)
+        if instance.id == 2:
+            connect()
+        with instance:
+            if instance.id == 1:
+                os._exit(1)
+            say("instance", instance.id)
+    """)
+
+    assert run.output() == "instance 3\n"
+    run.ends(0, "in connect")
+
+
 def test_heartbeats_keep_the_instance_alive():
     run = run_python("""
         with sam.register(1) as instance:

@@ -58,6 +58,7 @@ def test_bad_argument_raises_before_anything_forks():
         "1, restart_delay=(2, 1)": "ValueError: restart_delay",
         "1, restart_delay=(0, 1)": "ValueError: restart_delay",
         "1, core_grace=86401": "ValueError: core_grace",
+        "1, start_timeout=0": "ValueError: start_timeout",
         "1, priority=100": "ValueError: priority",
         "1, priority='high'": "ValueError: priority",
     }
@@ -103,7 +104,7 @@ def test_arguments_reach_the_library_and_not_the_children():
             timedelta(seconds=40.03), name="shop", log="stderr", log_time=False, restart_limit=(5, timedelta(minutes=1)),
             restart_delay=(0.0001, 4.03), restart_reset=30, restart_early=True, standby=False, kill_group=True,
             hang_signal=signal.SIGABRT, hang_grace=3, core_grace=4, debug_hold=True, forward_signals=True,
-            notify="readiness", priority="off",
+            notify="readiness", priority="off", start_timeout=90,
         ):
             os.system("echo children see $(env | grep ^SAM_)")
             time.sleep(1000)
@@ -113,7 +114,7 @@ def test_arguments_reach_the_library_and_not_the_children():
         "SAM_CORE_GRACE=5s", "SAM_DEBUG_HOLD=1", "SAM_FORWARD_SIGNALS=1", "SAM_HANG_GRACE=3000ms", "SAM_HANG_SIGNAL=6",
         "SAM_KILL_GROUP=1", "SAM_LOG=stderr", "SAM_LOG_TIME=0", "SAM_NAME=shop", "SAM_NOTIFY=ready", "SAM_PRIORITY=off",
         "SAM_RESTART_DELAY=1ms..4030ms", "SAM_RESTART_EARLY=1", "SAM_RESTART_LIMIT=5/60000ms",
-        "SAM_RESTART_RESET=30000ms", "SAM_STANDBY=0",
+        "SAM_RESTART_RESET=30000ms", "SAM_STANDBY=0", "SAM_START_TIMEOUT=90000ms",
     ]
     run.says("children see SAM_CORE_GRACE=5s")
     run.shown(program="shop", interval_ms=40030)

@@ -2,7 +2,6 @@
 
 import ctypes
 import shutil
-import signal
 from pathlib import Path
 
 import pytest
@@ -50,22 +49,6 @@ with sam.register(60, restart_delay=(0.1, 0.1)) as instance:
         os._exit(1)
     say("recovered")
 """)
-
-
-@pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, -signal.SIGTERM), (signal.SIGINT, 0)])
-def test_daemon_thread_in_the_supervisor_does_not_take_a_stop_request(number, status):
-    run = run_python("""
-        threading.Thread(target=time.sleep, args=[1000], daemon=True).start()
-        signal.signal(signal.SIGINT, lambda *_: sys.exit())
-        with sam.register(None):
-            say("running")
-            while True:
-                time.sleep(0.01)
-    """)
-    run.says("running")
-
-    assert run.end_by(number) == status
-    run.logged("the supervisor ends")
 
 
 @pytest.mark.parametrize("setup", ["""
