@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A FastAPI service that recovers from a crash, a blocked event loop and a deadlocked thread pool.
+"""A FastAPI service that recovers from a crash, a blocked event loop and a request that hangs.
 
     examples/fastapi_service.py 8000 &
     curl -X POST http://127.0.0.1:8000/visits
@@ -16,13 +16,14 @@ import sys
 import libsam_rs as sam
 import uvicorn
 from fastapi import FastAPI
-from fastapi.concurrency import run_in_threadpool
 
 # Imports and everything else before `register` run only once, so load models and data here.
 app = FastAPI()
 
 
+# A request that hangs in a task or in the thread pool does not block the event loop, so give each endpoint a deadline.
 @app.post("/visits")
+@sam.deadline(10)
 async def count_visit() -> int:
     instance: sam.Instance = app.state.instance
     visits = int(instance.restore() or 0) + 1
@@ -30,14 +31,9 @@ async def count_visit() -> int:
     return visits
 
 
-async def thread_pool_responds() -> bool:
-    """FastAPI runs plain `def` endpoints in a pool of threads, whose deadlock would not block the event loop."""
-    return await run_in_threadpool(lambda: True)
-
-
 async def serve(instance: sam.Instance, server: uvicorn.Server, listener: socket.socket) -> None:
     app.state.instance = instance
-    async with instance.checked_by(thread_pool_responds):
+    async with instance:
         await server.serve([listener])
 
 

@@ -4,6 +4,7 @@ TEST_PYTHON names the interpreter, for example that of an older version.
 """
 
 import os
+import re
 import shutil
 import textwrap
 from pathlib import Path
@@ -29,6 +30,13 @@ def install() -> str:
         shutil.copytree(REPOSITORY / "python/libsam_rs", "libsam_rs", ignore=shutil.ignore_patterns("*.so"))
         os.symlink(f"{PREFIX}/python/_libsam.so", "libsam_rs/_libsam.so")
     return os.getcwd()
+
+
+def guide_program(text: str) -> str:
+    """Returns the only program in docs/python.md that contains `text`."""
+    programs = re.findall(r"```python\n(.*?)```", (REPOSITORY / "docs/python.md").read_text(), re.DOTALL)
+    [program] = [program for program in programs if text in program]
+    return program
 
 
 def run_python(source: str, env: dict[str, str] | None = None, prelude: str = PRELUDE) -> Run:

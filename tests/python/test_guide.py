@@ -1,33 +1,54 @@
-"""The programs in docs/python.md."""
+"""The programs in docs/python.md that need only the standard library. check_libraries.py runs the others."""
 
 import os
-import re
 import signal
+import socket
 
-import pytest
-from harness.basics import read, wait_for
-from harness.network import ask, free_port
-from harness.paths import REPOSITORY
-from harness.python_package import run_python
-
-SERVICE, *OTHERS = re.findall(r"```python\n(.*?)```", read(REPOSITORY / "docs/python.md"), re.DOTALL)
+from harness.basics import wait_for
+from harness.network import free_port
+from harness.python_package import guide_program, run_python
 
 
-def test_first_service_keeps_its_count_across_a_crash():
+def test_queue_worker_keeps_its_count_across_a_crash():
     port = free_port()
-    run = run_python(SERVICE.replace("8000", str(port)), prelude="")
-    assert wait_for("the service", lambda: ask(port, b"", timeout=60)) == b"visit 1, instance 1\n"
+    run = run_python(guide_program("queue.recv").replace("8000", str(port)), prelude="")
+    run.shown(state="running")
 
-    os.kill(run.status()["pid"], signal.SIGKILL)
-    run.shown(instance=2)
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        client.sendto(b"first", ("127.0.0.1", port))
+        run.says("job 1 first")
+        wait_for("the wait for the next job", lambda: is_asleep(run.status()["pid"]))
 
-    assert ask(port, b"", timeout=60) == b"visit 2, instance 2\n"
+        os.kill(run.status()["pid"], signal.SIGKILL)
+        run.shown(instance=2)
+        client.sendto(b"second", ("127.0.0.1", port))
+        run.says("job 2 second")
+
     assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
 
 
-@pytest.mark.parametrize("program", OTHERS, ids=["asyncio", "settings"])
-def test_other_program_finishes_without_a_restart(program):
-    run = run_python(program, prelude="")
+def is_asleep(pid):
+    with open(f"/proc/{pid}/status") as status:
+        return "State:\tS" in status.read()
+
+
+def test_program_with_settings_finishes_without_a_restart():
+    run = run_python(guide_program("restart_limit"), prelude="")
 
     assert run.output() == "instance 1 is done\n"
     run.ends(0)
+
+
+def test_pdb_works_in_an_instance_without_an_interval():
+    run = run_python("""
+        commands, writer = os.pipe()
+        os.dup2(commands, 0)
+        os.write(writer, b"p 'instance', instance.id\\nquit\\ny\\n")
+        with sam.register(interval=None, recovery="quit") as instance, sam.deadline(0.001):
+            breakpoint()
+            time.sleep(1000)
+    """)
+
+    output = run.output()
+
+    assert output.count("(Pdb) ('instance', 1)") == 1

@@ -29,13 +29,25 @@ async def block_loop():
 def spin_in_c():
     sum(range(10**15))
 
-def deadlock():
+@app.post("/hang_in_thread")
+@sam.deadline(1)
+def hang_in_thread():
     threading.Event().wait()
 
-@app.post("/deadlock_pool")
-async def deadlock_pool():
-    threads = int(anyio.to_thread.current_default_thread_limiter().total_tokens)
-    await asyncio.gather(*[anyio.to_thread.run_sync(deadlock) for _ in range(threads)])
+@app.post("/hang_in_task")
+@sam.deadline(1)
+async def hang_in_task():
+    await asyncio.Event().wait()
+
+@app.post("/work")
+@sam.deadline(2)
+def work():
+    time.sleep(0.1)
+    return app.state.instance.id
+
+@app.post("/shrink_pool")
+async def shrink_pool():
+    anyio.to_thread.current_default_thread_limiter().total_tokens = 1
 
 @app.post("/slow")
 async def slow():
@@ -102,7 +114,8 @@ def service(fastapi):
     ("/crash", "in crash"),
     ("/block_loop", "in block_loop"),
     ("/spin_in_c", "in spin_in_c"),
-    ("/deadlock_pool", "in deadlock"),
+    ("/hang_in_thread", "in hang_in_thread"),
+    ("/hang_in_task", "in hang_in_task"),
 ])
 def test_service_recovers_with_its_state_and_refuses_no_client(service, path, logged):
     run, port = service
@@ -115,6 +128,16 @@ def test_service_recovers_with_its_state_and_refuses_no_client(service, path, lo
 
     assert body_of(send_request(port, "/visits")) == "2"
     run.logged(logged)
+
+
+def test_requests_that_wait_for_a_busy_pool_cause_no_restart(service):
+    _, port = service
+    assert body_of(send_request(port, "/shrink_pool")) == "null"
+
+    # The last request waits for longer than its deadline and the interval together.
+    requests = [send_request(port, "/work") for _ in range(50)]
+
+    assert [body_of(request) for request in requests] == ["1"] * 50
 
 
 def test_service_drains_and_exits_on_sigterm(service):

@@ -1,0 +1,181 @@
+"""What docs/python.md says about other packages, including a real PyTorch model.
+
+These tests need the packages in libraries.txt. pytest does not collect this file by itself: `make check-model` names it.
+"""
+
+import http.server
+import json
+import os
+import signal
+import threading
+import urllib.request
+
+import pytest
+from harness.basics import PATIENCE, cleanup, wait_for
+from harness.network import free_port
+from harness.python_package import guide_program, run_python
+
+MODEL = "sentence-transformers/all-MiniLM-L6-v2"
+
+
+def get(port, path):
+    """Returns the body of the reply, or None if there is no server or the instance has died."""
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with client.open(f"http://127.0.0.1:{port}{path}", timeout=PATIENCE) as reply:
+            return reply.read()
+    except OSError:
+        return None
+
+
+def test_model_server_recovers_from_a_crash_and_two_kinds_of_hang():
+    port = free_port()
+    hang = "@app.get('/hang')\n@sam.deadline(1)\ndef hanging_request():\n    threading.Event().wait()\n\n"
+    program = guide_program(MODEL).replace("8000", str(port)).replace("async def serve", hang + "async def serve")
+    run = run_python(program, {"OMP_NUM_THREADS": "2"})
+    # The first run downloads the model.
+    while "supervising" not in run.log():
+        assert run.process.poll() is None
+        threading.Event().wait(0.1)
+
+    embedding = json.loads(get(port, "/embed?text=hello"))
+    assert len(embedding) == 384
+
+    def assert_served_by(instance):
+        run.shown(instance=instance)
+        assert json.loads(get(port, "/embed?text=hello")) == pytest.approx(embedding, abs=1e-5)
+
+    os.kill(run.status()["pid"], signal.SIGSEGV)
+    assert_served_by(2)
+
+    os.kill(run.status()["pid"], signal.SIGSTOP)
+    assert_served_by(3)
+
+    assert get(port, "/hang") is None
+    assert_served_by(4)
+    run.logged("in hanging_request")
+    assert "daemon threads" not in run.log()
+
+    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+
+
+def test_wsgi_server_recovers_from_a_hung_request():
+    port = free_port()
+    run = run_python(f"""
+import socket, flask, waitress
+
+app = flask.Flask(__name__)
+
+@app.get("/")
+def index():
+    return str(instance.id)
+
+@app.get("/hang")
+def hanging_view():
+    threading.Event().wait()
+
+{guide_program("waitress").replace("8000", str(port)).replace("(30)", "(3)")}""")
+    assert wait_for("the server", lambda: get(port, "/")) == b"1"
+
+    assert get(port, "/hang") is None
+
+    assert get(port, "/") == b"2"
+    run.logged("in hanging_view")
+
+
+def test_sentry_gets_a_report_of_each_failure():
+    reports = []
+
+    class Sentry(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            reports.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(200)
+            self.end_headers()
+
+    server = cleanup.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Sentry))
+    threading.Thread(target=server.serve_forever).start()
+    cleanup.callback(server.shutdown)
+
+    run = run_python(f"""
+import sentry_sdk
+
+sentry_sdk.init("http://key@127.0.0.1:{server.server_port}/1", auto_enabling_integrations=False, http_proxy="")
+{guide_program("sentry_sdk")}
+with sam.register(20) as instance:
+    assert instance.id > 3
+""")
+
+    run.ends(0)
+    assert len(reports) == 3
+
+
+def use_twice(setup, work, env=None):
+    """Runs `setup` once, and `work` in two instances, of which the first crashes."""
+    return run_python(f"""
+{setup}
+with sam.register(10, restart_limit=(1, 600)) as instance:
+    {work}
+    if instance.id == 1:
+        os._exit(1)
+""", env)
+
+
+SCIKIT_LEARN = """
+import numpy
+from sklearn.ensemble import HistGradientBoostingClassifier
+
+X = numpy.random.rand(300, 5)
+model = HistGradientBoostingClassifier(max_iter=3).fit(X, X[:, 0] > 0.5)
+"""
+TOKENIZERS = f"""
+import tokenizers
+
+tokenizer = tokenizers.Tokenizer.from_pretrained("{MODEL}")
+tokenizer.encode_batch(["warm-up"] * 100)
+"""
+TOKENIZE = "tokenizer.encode_batch(['hello'] * 100)"
+ONNXRUNTIME = """
+import numpy, onnxruntime.datasets
+
+options = onnxruntime.SessionOptions()
+options.intra_op_num_threads = 1
+session = onnxruntime.InferenceSession(onnxruntime.datasets.get_example("sigmoid.onnx"), options)
+"""
+QUERY = "polars.DataFrame({'a': [1, 2] * 50_000}).group_by('a').len()"
+OPENTELEMETRY = """
+from opentelemetry.sdk.trace import TracerProvider, export
+
+provider = TracerProvider()
+provider.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
+"""
+GEVENT = """
+import gevent.monkey; gevent.monkey.patch_all()
+import socket
+
+socket.getaddrinfo("localhost", 80)
+"""
+
+
+@pytest.mark.parametrize(("setup", "work", "env", "has_warning"), [
+    pytest.param(SCIKIT_LEARN, "model.predict(X)", {"OMP_NUM_THREADS": "3"}, False, id="scikit-learn"),
+    pytest.param(TOKENIZERS, TOKENIZE, {}, True, id="tokenizers"),
+    pytest.param(TOKENIZERS, TOKENIZE, {"TOKENIZERS_PARALLELISM": "false"}, False, id="tokenizers in one thread"),
+    pytest.param(ONNXRUNTIME, "session.run(None, {'x': numpy.ones((3, 4, 5), 'float32')})", {}, False, id="onnxruntime"),
+    pytest.param("import polars", QUERY, {}, True, id="Polars"),
+    pytest.param("import tqdm; list(tqdm.tqdm([1]))", "list(tqdm.tqdm([1]))", {}, False, id="tqdm"),
+    pytest.param(OPENTELEMETRY, "assert provider.force_flush()", {}, False, id="OpenTelemetry"),
+    pytest.param(GEVENT, "gevent.reinit(); socket.getaddrinfo('localhost', 80)", {}, True, id="gevent"),
+])
+def test_library_works_in_each_instance(setup, work, env, has_warning):
+    run = use_twice(setup, work, env)
+
+    run.ends(0)
+    assert ("RuntimeWarning" in run.program_log()) == has_warning
+
+
+@pytest.mark.parametrize(("setup", "work", "env"), [
+    pytest.param(TOKENIZERS, TOKENIZE, {"TOKENIZERS_PARALLELISM": "true"}, id="tokenizers"),
+    pytest.param(f"import polars; {QUERY}", QUERY, {}, id="Polars"),
+])
+def test_library_that_hangs_gets_a_warning(setup, work, env):
+    use_twice(setup, work, env).logged("RuntimeWarning: native threads", "SIGUSR1")
