@@ -1,9 +1,11 @@
 //! The parameters of the agent, and its conformance to OCF.
 
+use super::machine::install_script;
 use super::resource::*;
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::shell::assert_contains;
 use crate::common::tools::output_of;
+use crate::common::wait_until;
 
 pub fn ocf_tester_passes() {
     let machine = Machine::new();
@@ -47,6 +49,49 @@ pub fn command_gets_its_user_directory_environment_and_log() {
     machine.shell("sam-status --user nobody web");
     resource.expect("monitor", SUCCESS);
     resource.expect_complete_stop();
+}
+
+pub fn command_does_not_inherit_the_umask_of_pacemaker() {
+    let machine = Machine::new();
+    let command = "touch /run/file; sam-run --listen /run/socket -- sleep 1000";
+
+    for logfile in ["/dev/null", LOG_FILE] {
+        let mut resource = machine.resource("web", command).with("logfile", logfile);
+        resource.wrapper = &["sh", "-c", "umask 026; exec \"$0\" \"$1\""];
+        resource.expect("start", SUCCESS);
+
+        let modes = machine.shell("stat -c %a /run/file /run/socket; rm /run/file");
+        assert_eq!(modes, "644\n666");
+        resource.expect_complete_stop();
+    }
+    assert_eq!(machine.shell(&format!("stat -c %a {LOG_FILE}")), "640");
+}
+
+pub fn errors_without_a_log_file_are_discarded() {
+    let machine = Machine::new();
+    // The helper writes again when it is asked to stop, which is after the supervisor has exited.
+    let script = r#"
+        trap 'sleep 0.5; echo bye >&2 && touch /run/data/stopped; exit' TERM
+        head -c 50000000 /dev/zero >/dev/stderr && touch /run/data/written
+        while :; do sleep 0.1; done"#;
+    install_script(&machine.namespace, "helper", script);
+    machine.shell("install -d -o nobody /run/data");
+    let resource = machine
+        .resource("web", &format!("helper & {WITH_SAM_RUN}"))
+        .with("user", "nobody")
+        .with("logfile", "/dev/null");
+
+    resource.expect("start", SUCCESS);
+
+    wait_until("the output", || machine.shell("ls /run/data") == "written");
+    let used_kib = machine.shell("df --output=used /run | tail -n 1");
+    assert!(
+        used_kib.trim().parse::<u32>().unwrap() < 10_000,
+        "{used_kib}"
+    );
+    assert_eq!(resource.expect("stop", SUCCESS), "", "needs no SIGKILL");
+    assert_eq!(machine.shell("ls /run/data"), "stopped\nwritten");
+    machine.assert_no_process();
 }
 
 pub fn variables_appear_on_no_command_line() {
@@ -96,6 +141,30 @@ pub fn invalid_parameters_fail_the_start_but_not_the_probe_or_the_stop() {
         resource.expect_reason("start", code, reason);
         resource.expect_complete_stop();
     }
+
+    // The start finds these only by trying.
+    for (parameter, value) in [
+        ("restart_limit", "5/10mn"),
+        ("environment", "JAVA_OPTS=-Xms1g -Xmx2g"),
+    ] {
+        let resource = valid.with(parameter, value);
+        resource.expect_reason("validate-all", ERR_CONFIGURED, parameter);
+
+        let resource = resource.with("command", "sam-run --check false false");
+        resource.expect_reason("start", ERR_GENERIC, parameter);
+    }
+
+    // An invalid limit does no harm if the command overrides it.
+    let resource = machine
+        .resource("web", "sam-run --restart-limit 1/1h sleep 1000")
+        .with("restart_limit", "5/10mn");
+    resource.expect("start", SUCCESS);
+    resource.expect_complete_stop();
+
+    // Validation runs no part of a parameter.
+    let resource = valid.with("environment", "A=$(touch /run/ran) B='a b'");
+    resource.expect("validate-all", SUCCESS);
+    machine.shell("test ! -e /run/ran");
 
     // At this level, a parameter need not be valid on the host.
     let mut resource = valid.with("user", "no-such-user");

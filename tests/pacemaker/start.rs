@@ -67,6 +67,53 @@ pub fn start_fails_at_once_if_the_program_exits() {
     }
 }
 
+pub fn failed_start_gives_the_error_of_the_command() {
+    let machine = Machine::new();
+    let cases = [
+        ("sam-run --intervall 2s sleep 1000", "'--intervall'"),
+        ("sam-run sleep --forever", "option '--forever'"),
+        (
+            &format!("SAM_RESTART_DELAY=soon {WITH_LIBRARY}"),
+            "SAM_RESTART_DELAY is \"soon\"",
+        ),
+        (
+            r#"sam-run --check false -- sh -c 'printf "one\nno\033%%s \\\\c\n\n" >&2; exit 3'"#,
+            r"status 3: no %s \c",
+        ),
+    ];
+
+    for logfile in ["/dev/null", LOG_FILE] {
+        for (command, reason) in cases {
+            let resource = machine.resource("web", command).with("logfile", logfile);
+            resource.expect_reason("start", ERR_GENERIC, reason);
+            machine.assert_no_process();
+        }
+    }
+
+    // The errors of earlier runs are still in the log file.
+    let errors = machine
+        .resource("web", "exit 3")
+        .expect("start", ERR_GENERIC);
+    assert_contains(&errors, &["exited with status 3\n"]);
+}
+
+pub fn start_that_the_supervisor_cuts_short_names_the_limit() {
+    let machine = Machine::new();
+
+    for options in [
+        "--interval 1s --check false --check-start 1s",
+        "--interval 1s --check false --check-start 3s --restart never",
+        "--ready --start-timeout 3s",
+    ] {
+        let resource = machine.resource("web", &format!("sam-run {options} sleep 1000"));
+        resource.expect_reason("start", ERR_GENERIC, "--start-timeout, --check-start");
+    }
+
+    let command = "SAM_START_TIMEOUT=1s steps 'initialize 1000; register; sleep'";
+    let resource = machine.resource("web", command);
+    resource.expect_reason("start", ERR_GENERIC, "SAM_START_TIMEOUT or");
+}
+
 pub fn start_fails_and_cleans_up_if_the_program_is_not_supervised() {
     require(&[Ability::CorosyncLibsam]);
     let machine = Machine::new();
