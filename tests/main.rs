@@ -33,7 +33,11 @@ fn main() -> ExitCode {
 
     // These have make targets of their own, and run only if SAM_TESTS is set.
     if env::var_os("SAM_TESTS").is_some() {
-        modules.extend([pacemaker::tests(), pacemaker::benchmark::tests()]);
+        modules.extend([
+            pacemaker::tests(),
+            pacemaker::benchmark::tests(),
+            pacemaker::fencing::tests(),
+        ]);
     }
 
     if common::prefix().join("lib/libsam.so.4").exists() {

@@ -7,6 +7,7 @@ use crate::cluster::corosync::Cluster;
 use crate::cluster::namespace::Namespace;
 use crate::cluster::timing::observe_for;
 use crate::common::runner::explain_failure;
+use crate::common::shell::read;
 use crate::common::tools::output_of;
 use crate::common::{Running, wait_until};
 
@@ -18,7 +19,7 @@ const QUERY_PAUSE_MS: u64 = 500;
 
 const LOG_PATH: &str = "/var/log/pacemaker/pacemaker.log";
 
-/// The initial configuration. The nodes cannot be fenced. By default, the first election would
+/// The initial configuration. Fencing is off. By default, the first election would
 /// begin only after 20 seconds, and a busy host would get one action at a time.
 const CIB: &str = r#"
 <cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0">
@@ -88,6 +89,19 @@ impl Pacemaker {
     /// Runs a shell script on the first node. It must succeed.
     pub fn shell(&self, script: &str) -> String {
         output_of(&mut self.node(0).command(&["sh", "-ec", script]))
+    }
+
+    /// Runs the first block of commands in docs/pacemaker.md, and then the script `adjustments`.
+    /// The resources start only after that.
+    pub fn create_documented_resources(&self, adjustments: &str) {
+        let guide = read("docs/pacemaker.md");
+        let (_, rest) = guide.split_once("```sh\n").unwrap();
+        let (commands, _) = rest.split_once("```").unwrap();
+
+        self.shell("crm_attribute --name maintenance-mode --update true");
+        self.shell(commands);
+        self.shell(adjustments);
+        self.shell("crm_attribute --name maintenance-mode --delete");
     }
 
     /// Returns the state of the cluster, with all failures, as the first node sees it.

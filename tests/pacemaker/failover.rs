@@ -5,7 +5,7 @@
 use super::cluster::Pacemaker;
 use super::service::Service;
 use crate::cluster::timing::observe_for;
-use crate::common::shell::{assert_contains, read};
+use crate::common::shell::assert_contains;
 use crate::common::wait_until;
 
 /// The agent's defaults.
@@ -22,6 +22,12 @@ const PREFERENCES: &str = r#"
         done
     done"#;
 
+/// The test waits twice for the SIGKILL of a stop, which comes after two thirds of the timeout.
+const SHORTER_STOPS: &str = r#"
+    for resource in web counter; do
+        cibadmin --modify --xml-text "<op id='$resource-stop-interval-0s' timeout='20s'/>"
+    done"#;
+
 pub fn documented_resources_recover_locally_and_then_move() {
     let pacemaker = Pacemaker::start();
     let services = &mut [
@@ -29,11 +35,7 @@ pub fn documented_resources_recover_locally_and_then_move() {
         Service::install(&pacemaker, "counter", "library"),
     ];
 
-    // In maintenance mode, nothing starts before the preferences are known.
-    pacemaker.shell("crm_attribute --name maintenance-mode --update true");
-    pacemaker.shell(&documented_commands());
-    pacemaker.shell(PREFERENCES);
-    pacemaker.shell("crm_attribute --name maintenance-mode --delete");
+    pacemaker.create_documented_resources(&format!("{PREFERENCES}{SHORTER_STOPS}"));
     expect_start_on(0, &pacemaker, services);
 
     crash_and_hang_are_no_failure_for_pacemaker(&pacemaker, services);
@@ -48,14 +50,6 @@ pub fn documented_resources_recover_locally_and_then_move() {
     quorum_loss_moves_the_service(&pacemaker, services);
 
     clones_are_listed_under_their_names(&pacemaker);
-}
-
-/// Returns the first block of commands in docs/pacemaker.md.
-fn documented_commands() -> String {
-    let guide = read("docs/pacemaker.md");
-    let (_, rest) = guide.split_once("```sh\n").unwrap();
-    let (commands, _) = rest.split_once("```").unwrap();
-    commands.to_owned()
 }
 
 /// Asserts that the next instance of each service runs on this node.

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::cluster::namespace::Namespace;
 use crate::common::runner::skip;
-use crate::common::tools::{copy_program, write_script};
+use crate::common::shell::source_dir;
+use crate::common::tools::{copy_program, output_of, write_script};
 use crate::common::{Built, build, prefix, unique_name};
 
 /// Lays the installation under test (`$1`) and what scripts/ci/unpack-pacemaker has unpacked
@@ -63,6 +64,18 @@ pub fn install_test_program(namespace: &Namespace, name: &str) {
 pub fn install_script(namespace: &Namespace, name: &str, script: &str) {
     let path = namespace.outside_path(&format!("/usr/bin/{name}"));
     write_script(Path::new(&path), &format!("#!/bin/sh\n{script}\n"));
+}
+
+/// Mounts a file system on which a process blocks so that it survives SIGKILL, or skips the calling
+/// test. The processes are released when the namespace is dropped.
+pub fn mount_dead_storage(namespace: &Namespace, directory: &Path) {
+    if let Err(error) = File::options().write(true).open("/dev/fuse") {
+        skip(format!("cannot mount file systems: /dev/fuse: {error}"));
+    }
+
+    let program = source_dir().join("tests/pacemaker/dead_storage.py");
+    let mut command = namespace.command(&["/usr/bin/python3"]);
+    output_of(command.arg(program).arg(directory));
 }
 
 /// Returns the root of the cgroup v2 hierarchy, or skips the calling test.

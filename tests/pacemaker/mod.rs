@@ -10,6 +10,7 @@ mod service;
 
 pub mod benchmark;
 mod failover;
+pub mod fencing;
 mod monitor;
 mod outage;
 mod parameters;
@@ -28,6 +29,8 @@ crate::common::runner::tests![
     monitor::agent_reads_json_in_any_order_and_spacing,
     monitor::monitor_gives_the_exit_status_after_the_restart_limit,
     outage::monitor_fails_once_an_outage_has_outlasted_the_start_timeout,
+    outage::monitor_and_stop_fail_if_the_program_cannot_be_killed,
+    outage::monitor_succeeds_while_a_debugger_holds_the_program,
     outage::monitor_succeeds_in_the_states_that_were_asked_for,
     outage::only_an_uninterrupted_outage_counts,
     outage::program_that_restarts_often_fails_only_if_it_never_works,

@@ -1,9 +1,11 @@
 //! The monitor fails when the program has not been working for longer than its start timeout.
 
+use std::path::Path;
 use std::time::Duration;
 
-use super::machine::install_script;
+use super::machine::{install_script, mount_dead_storage};
 use super::resource::*;
+use crate::common::host::{Ability, require};
 
 const OUTAGE: &str = "has not been working";
 
@@ -88,6 +90,39 @@ pub fn monitor_fails_once_an_outage_has_outlasted_the_start_timeout() {
     resource.expect("start", SUCCESS);
     machine.wait_for_status("\"running\"");
     resource.expect_complete_stop();
+}
+
+pub fn monitor_and_stop_fail_if_the_program_cannot_be_killed() {
+    let machine = Machine::new();
+    machine.shell("mkdir /run/storage");
+    mount_dead_storage(&machine.namespace, Path::new("/run/storage"));
+    let resource = machine.start(
+        "steps 'initialize 1000; register; on HUP set U; start; beat; await U; \
+         exec /run/storage/file'",
+    );
+
+    machine.shell("kill -HUP $(sam-status --pid web)");
+    machine.wait_for_status("\"being killed\"");
+
+    resource.expect("monitor", SUCCESS);
+    let_time_pass(&machine, TOO_LONG);
+    resource.expect_reason("monitor", ERR_GENERIC, OUTAGE);
+    let resource = resource.with_short_timeout();
+    resource.expect_reason("stop", ERR_GENERIC, "have survived SIGKILL");
+}
+
+pub fn monitor_succeeds_while_a_debugger_holds_the_program() {
+    require(&[Ability::Tracing]);
+    let machine = Machine::new();
+    let resource = machine.start(
+        "SAM_DEBUG_HOLD=1 steps 'initialize 1000; register; on HUP set U; start; beat; await U; \
+         fork { hold instance 600000 }; sleep'",
+    );
+
+    machine.shell("kill -HUP $(sam-status --pid web)");
+    machine.wait_for_status("\"held by a debugger\"");
+
+    expect_lasting_success(&machine, &resource);
 }
 
 pub fn monitor_succeeds_in_the_states_that_were_asked_for() {

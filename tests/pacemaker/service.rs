@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -50,6 +50,11 @@ impl<'a> Service<'a> {
             install_script(&node.namespace, program, &script);
         }
         service
+    }
+
+    /// Returns the directory of the file that each instance opens before it begins.
+    pub fn directory(&self) -> &Path {
+        Path::new(&self.scratch.0)
     }
 
     /// Returns the file that all nodes share.
