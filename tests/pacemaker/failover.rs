@@ -82,6 +82,8 @@ fn crash_and_hang_are_no_failure_for_pacemaker(pacemaker: &Pacemaker, services: 
     services.iter().for_each(Service::crash);
     expect_instances_on(0, services);
 
+    // Until the first check has passed, a hang would count as a slow start.
+    pacemaker.shell("sam-status --wait 60s web");
     services.iter().for_each(Service::hang);
     expect_instances_on(0, services);
 
