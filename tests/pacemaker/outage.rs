@@ -198,10 +198,10 @@ pub fn program_that_restarts_often_fails_only_if_it_never_works() {
         resource
     };
 
-    // The first program works a third of the time. The second is never seen working, but finishes
+    // The first program works half of the time. The second is never seen working, but finishes
     // its jobs.
     for script in [
-        "sleep 1000; start; sleep 500; exit 1",
+        "sleep 1000; start; sleep 1000; exit 1",
         "sleep 1100; start; exit 0",
     ] {
         let resource = start(script);

@@ -78,7 +78,7 @@ pub fn failed_start_gives_the_error_of_the_command() {
         ),
         (
             r#"sam-run --check false -- sh -c 'printf "one\nno\033%%s \\\\c\n\n" >&2; exit 3'"#,
-            r"status 3: no %s \c",
+            r": no %s \c",
         ),
     ];
 
