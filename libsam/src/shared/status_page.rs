@@ -32,7 +32,7 @@ macro_rules! status {
         impl<Text: Display> Display for Status<Text> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 $(if let Some(value) = &self.$key {
-                    write_line(f, stringify!($key), value)?;
+                    writeln!(f, "{} {value}", stringify!($key))?;
                 })*
                 Ok(())
             }
@@ -47,7 +47,7 @@ macro_rules! status {
 
                 for line in String::from_utf8_lossy(text).split('\n') {
                     match line.split_once(' ') {
-                        $(Some((stringify!($key), value)) => parse_into(&mut status.$key, value),)*
+                        $(Some((stringify!($key), value)) => status.$key = value.parse().ok(),)*
                         _ => {}
                     }
                 }
@@ -55,17 +55,6 @@ macro_rules! status {
             }
         }
     };
-}
-
-// Inlining these two functions once per key would add kilobytes to the library.
-#[inline(never)]
-fn write_line(f: &mut fmt::Formatter<'_>, key: &str, value: &dyn Display) -> fmt::Result {
-    writeln!(f, "{key} {value}")
-}
-
-#[inline(never)]
-fn parse_into<T: FromStr>(field: &mut Option<T>, text: &str) {
-    *field = text.parse().ok();
 }
 
 status! {
