@@ -6,6 +6,7 @@
 use std::fmt::Display;
 
 use libsam::engine::log::{LogId, Priority};
+use libsam::engine::text::is_printable;
 use libsam::engine::{self, session};
 use nix::unistd::Pid;
 
@@ -31,14 +32,13 @@ impl Log {
 /// Escapes control characters and invisible characters, such as those that change the direction of
 /// text, so that `text` can neither control a terminal nor pass for a different text.
 pub fn escape(text: &str) -> String {
-    // `escape_debug` knows the Unicode tables, but would also escape these three characters.
-    let is_kept = ['\\', '"', '\''];
-
     let mut escaped = String::new();
-    for part in text.split_inclusive(is_kept) {
-        let body = part.strip_suffix(is_kept).unwrap_or(part);
-        escaped.extend(body.escape_debug());
-        escaped += &part[body.len()..];
+    for character in text.chars() {
+        if is_printable(character) {
+            escaped.push(character);
+        } else {
+            escaped.extend(character.escape_default());
+        }
     }
     escaped
 }

@@ -12,6 +12,7 @@ use libsam::engine::environment::script;
 use libsam::engine::settings::values::{name, restart_delay, restart_limit, signal, time};
 use libsam::engine::settings::{Choices, Notify, RestartLimit, Settings};
 use libsam::engine::signal::Signal;
+use libsam::engine::text::printable;
 use libsam::engine::wrapper::Wrapper;
 
 use super::program_name::name_of;
@@ -336,7 +337,7 @@ impl Options {
         if command == name_of(&self.command) {
             return None;
         }
-        Some(command.replace(char::is_control, "?"))
+        Some(printable(command))
     }
 
     /// Returns the settings of supervision. An option overrides a variable, which overrides the
