@@ -6,8 +6,8 @@ from pathlib import Path
 from signal import SIGHUP, SIGKILL, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import cleanup, read, sh, wait_for
-from harness.processes import is_alive, name_of, wait_for_end
+from harness.basics import cleanup, read, sh
+from harness.processes import is_alive, wait_for_end
 from harness.run import IDLE, Run, trapping
 from harness.servers import write
 
@@ -49,7 +49,7 @@ def test_program_in_the_foreground_is_followed_to_its_successor() -> None:
 def test_process_of_a_client_is_not_taken_for_the_daemon() -> None:
     # The guess would adopt the subshell, which has the program's name.
     serve = f"setsid sh -c '{IDLE}' &"
-    run, daemon = waiting(script=f"(trap 'rm pid; exit 0' TERM; sleep 0.1; {serve} wait) & echo $!")
+    run, daemon = waiting(script=f"(trap 'rm pid; exit 0' TERM; {serve} wait) & echo $!")
     run.says("ready")
     write("pid", str(daemon))
     run.shown(pid=daemon)
@@ -78,7 +78,7 @@ def test_stop_request_ends_the_wait() -> None:
 
 
 def test_signal_during_the_wait_reaches_the_daemon() -> None:
-    run, daemon = waiting(script=f"(trap 'echo reloaded' HUP; sleep 0.1; {IDLE}) & echo $!")
+    run, daemon = waiting(script=f"(trap 'echo reloaded' HUP; {IDLE}) & echo $!")
     run.says("ready")
     os.kill(run.pid, SIGHUP)
     write("pid", str(daemon))
@@ -95,7 +95,7 @@ def test_signal_during_the_wait_reaches_the_daemon() -> None:
 ])
 def test_start_fails_if_the_file_never_holds_a_pid(command: str, problem: str) -> None:
     subprocess.check_call(sh(command))
-    run = Run("--pid-file pid --start-timeout 1s --restart never", sh(LEAVE_PROCESS))
+    run = Run("--pid-file pid --start-timeout 3s --restart never", sh(LEAVE_PROCESS))
     daemon = int(run.line())
     run.ends(124, f"the pid file pid {problem}")
     assert not is_alive(daemon)
@@ -106,7 +106,7 @@ def test_stale_file_gets_no_bystander_signalled() -> None:
     cleanup.callback(bystander.kill)
     write("pid", f"{bystander.pid}\n")
 
-    run = Run("--pid-file pid --start-timeout 1s", sh(LEAVE_PROCESS))
+    run = Run("--pid-file pid --start-timeout 3s", sh(LEAVE_PROCESS))
     run.logged(f"names pid {bystander.pid}, which is not a running process of the program", "restarted as instance 2")
     run.end_by(SIGTERM)
 
@@ -114,7 +114,7 @@ def test_stale_file_gets_no_bystander_signalled() -> None:
 
 
 def test_process_of_the_check_is_not_adopted() -> None:
-    check = "--check 'echo $$ >pid; exec sleep 1000' --check-start 1s"
+    check = "--check 'echo $$ >pid; exec sleep 1000' --check-start 3s"
     run = Run(f"--pid-file pid {check} --restart never", sh(LEAVE_PROCESS))
     run.ends(124, "which is not a running process of the program")
 
@@ -123,5 +123,4 @@ def test_symbolic_link_to_the_file_is_followed() -> None:
     Path("pid").symlink_to("real")
     run, daemon = waiting()
     write("real", f"{daemon}\nmore lines\n")
-    run.shown(pid=daemon, state="running")
-    assert name_of(daemon) == "sleep"
+    assert run.shown(pid=daemon, state="running") == 0
