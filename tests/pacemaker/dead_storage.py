@@ -2,7 +2,7 @@
 
 Usage: dead_storage.py DIRECTORY. Mounts the file system, and leaves its server behind. Killing the server releases all processes.
 
-Unlike harness/programs/hung_mount.py, the server reads each request. From then on, the kernel waits for the reply uninterruptibly."""
+Unlike harness/programs/hung_mount.py, the server reads each request. The wait for its reply is then uninterruptible."""
 
 import ctypes
 import os

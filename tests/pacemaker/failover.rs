@@ -25,7 +25,8 @@ const PREFERENCES: &str = r#"
 /// The test waits twice for the SIGKILL of a stop, which comes after two thirds of the timeout.
 const SHORTER_STOPS: &str = r#"
     for resource in web counter; do
-        cibadmin --modify --xml-text "<op id='$resource-stop-interval-0s' timeout='20s'/>"
+        cibadmin --modify --scope resources \
+            --xml-text "<op id='$resource-stop-interval-0s' timeout='20s'/>"
     done"#;
 
 pub fn documented_resources_recover_locally_and_then_move() {
