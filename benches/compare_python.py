@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures how soon a FastAPI service with pandas and scikit-learn replies after a crash, and the cost of a heartbeat.
+"""Measures how soon a FastAPI service with pandas and scikit-learn replies after a crash, and what the calls cost.
 
 Usage: compare_python.py PREFIX [CRASHES]
 
@@ -55,13 +55,14 @@ if __name__ == "__main__":
     main()
 """
 
-HEARTBEAT = """
+CALLS = """
 import statistics, timeit
 import libsam_rs as sam
 
 with sam.register(interval=10, recovery="quit") as instance:
-    times_s = timeit.repeat("instance.heartbeat()", globals=globals(), repeat=21, number=100_000)
-print(statistics.median(times_s) / 100_000 * 1e9)
+    for statement in ["instance.heartbeat()", "with sam.deadline(30): pass"]:
+        times_s = timeit.repeat(statement, globals=globals(), repeat=21, number=50_000)
+        print(statistics.median(times_s) / 50_000 * 1e9)
 """
 
 
@@ -75,25 +76,27 @@ class Server:
     is_cold: bool = False
 
 
-SERVERS = [
-    Server("libsam-rs", "service.py PORT"),
-    Server(
-        "`gunicorn --preload`",
-        "-m gunicorn --preload --worker-class uvicorn_worker.UvicornWorker --bind 127.0.0.1:PORT --log-level warning "
-        "service:app",
-    ),
-    # uvicorn supervises its workers only if there are at least two.
-    Server("`uvicorn --workers 2`", "-m uvicorn --workers 2 --port PORT --log-level warning service:app", workers=2),
-    Server("cold restart", "-m uvicorn --port PORT --log-level warning service:app", is_cold=True),
-]
+LIBSAM_RS = Server("libsam-rs", "service.py PORT")
+GUNICORN = Server(
+    "`gunicorn --preload`",
+    "-m gunicorn --preload --worker-class uvicorn_worker.UvicornWorker --bind 127.0.0.1:PORT --log-level warning "
+    "service:app",
+)
+# uvicorn supervises its workers only if there are at least two.
+UVICORN = Server("`uvicorn --workers 2`", "-m uvicorn --workers 2 --port PORT --log-level warning service:app", workers=2)
+COLD_RESTART = Server("cold restart", "-m uvicorn --port PORT --log-level warning service:app", is_cold=True)
+SERVERS = [LIBSAM_RS, GUNICORN, UVICORN, COLD_RESTART]
 
 
 class Service:
     """A running server, and the pids of the processes that reply."""
 
-    def __init__(self, server: Server, python: Path, directory: Path) -> None:
+    def __init__(self, server: Server, python: Path, directory: Path, path: str, variables: dict[str, str]) -> None:
         self.server = server
         self.directory = directory
+        self.path = path
+        self.variables = variables
+        self.reply_timeout_s = TIMEOUT_S
         with socket.create_server(("127.0.0.1", 0)) as probe:
             self.port: int = probe.getsockname()[1]
         self.command = [str(python), *server.arguments.replace("PORT", str(self.port)).split()]
@@ -101,7 +104,7 @@ class Service:
 
     def start(self) -> "subprocess.Popen[bytes]":
         with (self.directory / "log").open("a") as log:
-            env = {"HOME": str(self.directory)}
+            env = {"HOME": str(self.directory), **self.variables}
             return subprocess.Popen(
                 self.command, cwd=self.directory, env=env, stdout=log, stderr=log, start_new_session=True
             )
@@ -110,9 +113,9 @@ class Service:
         """Returns the pid of the first process that replies and is not among the given ones."""
         deadline = time.monotonic() + TIMEOUT_S
         while time.monotonic() < deadline and self.process.poll() is None:
-            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
+            connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=self.reply_timeout_s)
             with closing(connection), suppress(ConnectionError):
-                connection.request("GET", "/predict")
+                connection.request("GET", self.path)
                 pid = int(connection.getresponse().read())
                 if pid not in other_than:
                     return pid
@@ -141,34 +144,34 @@ class Service:
         self.process.wait()
 
 
-def install_packages(environment: Path) -> Path:
+def install_packages(environment: Path, requirements: list[str]) -> Path:
     """Creates the virtual environment unless it exists, and returns its interpreter."""
     python = environment / "bin/python"
     if not python.exists():
         subprocess.check_call([sys.executable, "-m", "venv", environment])
     pip = [str(python), "-m", "pip", "--disable-pip-version-check"]
-    subprocess.check_call([*pip, "install", "--quiet", *PACKAGES], stdout=sys.stderr)
+    subprocess.check_call([*pip, "install", "--quiet", *requirements], stdout=sys.stderr)
     return python
 
 
-def write_service(directory: Path, prefix: Path) -> None:
-    shutil.copytree(REPOSITORY / "python/libsam_rs", directory / "libsam_rs")
+def write_service(directory: Path, prefix: Path, source: str) -> None:
+    shutil.copytree(REPOSITORY / "python/libsam_rs", directory / "libsam_rs", ignore=shutil.ignore_patterns("*.so"))
     shutil.copy(prefix / "python/_libsam.so", directory / "libsam_rs")
     shutil.copy(REPOSITORY / "examples/fastapi_service.py", directory)
-    (directory / "service.py").write_text(SERVICE)
+    (directory / "service.py").write_text(source)
 
 
-def describe_versions(python: Path) -> str:
+def describe_versions(python: Path, packages: list[str]) -> str:
     program = (
         "import importlib.metadata as m, platform, sys;"
         "print('Python', platform.python_version(), end=', ');"
         "print(', '.join(f'{name} {m.version(name)}' for name in sys.argv[1:]))"
     )
-    return subprocess.check_output([python, "-c", program, *PACKAGES], text=True).strip()
+    return subprocess.check_output([python, "-c", program, *packages], text=True).strip()
 
 
 def print_table(times_ms: dict[Server, list[float]]) -> None:
-    ours_ms = statistics.median(times_ms[SERVERS[0]])
+    ours_ms = statistics.median(times_ms[LIBSAM_RS])
     print("| Server | From a crash to the next reply (median) | Range | Relative to libsam-rs |")
     print("|---|--:|--:|--:|")
     for server, samples in times_ms.items():
@@ -182,19 +185,21 @@ def main() -> None:
         sys.exit(__doc__)
     prefix = Path(sys.argv[1]).resolve()
     crashes = int(sys.argv[2]) if len(sys.argv) == 3 else CRASHES
-    python = install_packages(prefix.parent / "bench-python")
+    python = install_packages(prefix.parent / "bench-python", PACKAGES)
 
     times_ms: dict[Server, list[float]] = {}
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
-        write_service(directory, prefix)
+        write_service(directory, prefix, SERVICE)
         for server in SERVERS:
-            with closing(Service(server, python, directory)) as service:
+            with closing(Service(server, python, directory, "/predict", {})) as service:
                 times_ms[server] = [service.recovery_ms() for _ in range(crashes)]
-        heartbeat_ns = float(subprocess.check_output([python, "-c", HEARTBEAT], cwd=directory, env={}))
+        output = subprocess.check_output([python, "-c", CALLS], cwd=directory, env={})
+    heartbeat_ns, deadline_ns = map(float, output.split())
 
     print_table(times_ms)
-    print(f"\nA heartbeat takes {heartbeat_ns:.0f} ns. Measured with {describe_versions(python)}.")
+    print(f"\nA heartbeat takes {heartbeat_ns:.0f} ns, and a deadline {deadline_ns / 1000:.1f} µs.")
+    print(f"Measured with {describe_versions(python, PACKAGES)}.")
 
 
 if __name__ == "__main__":

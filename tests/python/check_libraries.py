@@ -8,6 +8,7 @@ import json
 import os
 import signal
 import threading
+import time
 import urllib.request
 
 import pytest
@@ -36,7 +37,7 @@ def test_model_server_recovers_from_a_crash_and_two_kinds_of_hang():
     # The first run downloads the model.
     while "supervising" not in run.log():
         assert run.process.poll() is None
-        threading.Event().wait(0.1)
+        time.sleep(0.1)
 
     embedding = json.loads(get(port, "/embed?text=hello"))
     assert len(embedding) == 384
@@ -127,6 +128,12 @@ from sklearn.ensemble import HistGradientBoostingClassifier
 X = numpy.random.rand(300, 5)
 model = HistGradientBoostingClassifier(max_iter=3).fit(X, X[:, 0] > 0.5)
 """
+PYTORCH = """
+import torch
+
+matrix = torch.rand(500, 500)
+torch.tanh(matrix @ matrix)
+"""
 TOKENIZERS = f"""
 import tokenizers
 
@@ -158,6 +165,7 @@ socket.getaddrinfo("localhost", 80)
 
 @pytest.mark.parametrize(("setup", "work", "env", "has_warning"), [
     pytest.param(SCIKIT_LEARN, "model.predict(X)", {"OMP_NUM_THREADS": "3"}, False, id="scikit-learn"),
+    pytest.param(PYTORCH, "torch.tanh(matrix @ matrix)", {"OMP_NUM_THREADS": "3"}, False, id="PyTorch"),
     pytest.param(TOKENIZERS, TOKENIZE, {}, True, id="tokenizers"),
     pytest.param(TOKENIZERS, TOKENIZE, {"TOKENIZERS_PARALLELISM": "false"}, False, id="tokenizers in one thread"),
     pytest.param(ONNXRUNTIME, "session.run(None, {'x': numpy.ones((3, 4, 5), 'float32')})", {}, False, id="onnxruntime"),
