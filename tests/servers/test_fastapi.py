@@ -64,8 +64,7 @@ main()
 """
 
 
-@pytest.fixture(scope="session")
-def fastapi():
+def install_fastapi():
     """Installs FastAPI and uvicorn from PyPI into the target directory, and returns their directory."""
     tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
     directory = Path(ROOT, f"fastapi-{tag}")
@@ -102,9 +101,9 @@ def is_listening(port):
 
 
 @pytest.fixture
-def service(fastapi):
+def service():
     port = free_port()
-    env = {"PYTHONPATH": f"{fastapi}:{REPOSITORY}/examples"}
+    env = {"PYTHONPATH": f"{install_fastapi()}:{REPOSITORY}/examples"}
     run = run_python(SERVICE, env, prelude=f"{PRELUDE}\nsys.argv.append('{port}')\n")
     wait_for("the service", lambda: is_listening(port) or run.process.poll() is not None)
     return run, port
