@@ -21,7 +21,11 @@ from typing import Any, Callable, TypeVar, Union, cast
 
 from . import _settings
 from ._failure import stderr_descriptor
-from ._library import libsam_with_gil, sam_python_close_deadline, sam_python_open_deadline
+from ._library import (
+    libsam_with_gil,
+    sam_python_close_deadline,
+    sam_python_open_deadline,
+)
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 # A task, or the identifier of a thread.

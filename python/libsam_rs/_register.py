@@ -9,7 +9,18 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Literal
 
-from . import _deadline, _exit_handlers, _failure, _fork, _inherited, _library, _log_files, _openmp, _settings, _threads
+from . import (
+    _deadline,
+    _exit_handlers,
+    _failure,
+    _fork,
+    _inherited,
+    _library,
+    _log_files,
+    _openmp,
+    _settings,
+    _threads,
+)
 from ._instance import Instance
 from ._library import Error, check, libsam
 from ._settings import MAX_INTERVAL_MS

@@ -36,7 +36,12 @@ def fail_by(statement, before="", env=None):
     ("os.abort()", "SIGABRT"),
 ])
 def test_hang_or_crash_prints_the_stack_of_every_thread(statement, logged):
-    fail_by(statement).logged('program.py", line 11 in culprit', "in bystander", logged)
+    run = fail_by(statement)
+
+    run.logged('program.py", line 11 in culprit', logged)
+    # After a crash, free-threaded Python prints only the crashed thread.
+    if logged == "SIGUSR1" or "while the GIL is disabled" not in run.program_log():
+        run.logged("in bystander")
 
 
 @pytest.mark.parametrize("env", [
