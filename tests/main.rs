@@ -15,9 +15,16 @@ mod selftest;
 mod settings;
 mod supervision;
 
-use std::{env, process::ExitCode};
+use std::env;
+use std::process::{ExitCode, Termination};
+
+use pacemaker::clients::server;
 
 fn main() -> ExitCode {
+    if env::args_os().nth(1) == Some(server::ARGUMENT.into()) {
+        return server::main().report();
+    }
+
     let mut modules = vec![
         supervision::tests(),
         cluster::tests(),
@@ -35,6 +42,7 @@ fn main() -> ExitCode {
     if env::var_os("SAM_TESTS").is_some() {
         modules.extend([
             pacemaker::tests(),
+            pacemaker::clients::tests(),
             pacemaker::benchmark::tests(),
             pacemaker::fencing::tests(),
         ]);

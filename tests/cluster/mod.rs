@@ -50,6 +50,7 @@ crate::common::runner::tests![
     quorum::quorum_loss_does_not_affect_instance_that_is_not_started,
     quorum::instance_waiting_for_quorum_handles_signals_and_can_be_terminated,
     quorum::stop_request_makes_sam_start_fail_during_and_before_a_wait_for_quorum,
+    quorum::rust_program_that_is_stopped_while_it_waits_for_quorum_exits_with_0,
     quorum::instance_that_dies_while_it_waits_for_quorum_is_restarted,
     quorum::death_of_corosync_counts_as_quorum_loss_until_it_is_restarted,
     quorum::quorum_example_works_once_quorum_is_regained,

@@ -1,5 +1,7 @@
 //! The QUORUM policies: instances run only while their partition is quorate.
 
+use std::env;
+
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM, SIGUSR1};
 
 use super::program::{Program, REPORT_WARNINGS};
@@ -7,7 +9,8 @@ use super::{corosync::Node, timing::observe_for};
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::constants::{CMAP, CS_ERR_LIBRARY, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::tools::{Scratch, build_example};
-use crate::common::{Process, daemon::Daemon};
+use crate::common::{Process, daemon::Daemon, prefix, signal, wait_until};
+use crate::pacemaker::clients::server;
 
 pub fn start_waits_for_quorum_and_quorum_loss_kills_instance_despite_heartbeats() {
     const INTERVAL_MS: u64 = 2000;
@@ -163,6 +166,26 @@ pub fn stop_request_makes_sam_start_fail_during_and_before_a_wait_for_quorum() {
     assert_eq!(program.execute("start").value, CS_ERR_LIBRARY);
     program.exit(5);
     node.wait_for_no_keys();
+}
+
+pub fn rust_program_that_is_stopped_while_it_waits_for_quorum_exits_with_0() {
+    let node = Node::without_quorum();
+    node.namespace.run("mkdir /run/server");
+    let test_program = env::current_exe().unwrap();
+    let command = [test_program.to_str().unwrap(), server::ARGUMENT];
+    let mut program = Program::start(&node.namespace, &command, "quorum");
+    let mut sam_status = node.namespace.command(&["env"]);
+    sam_status.arg(prefix().join("bin/sam-status"));
+    wait_until("the wait for quorum", || {
+        let table = sam_status.output().unwrap().stdout;
+        String::from_utf8_lossy(&table).contains("waiting for quorum")
+    });
+
+    let supervisor = Process::of(program.running.pid()).first_child();
+    signal(supervisor, SIGTERM);
+
+    program.wait_for_output("the program was asked to stop while it waited for quorum");
+    program.expect_exit(Exit(0));
 }
 
 pub fn instance_that_dies_while_it_waits_for_quorum_is_restarted() {

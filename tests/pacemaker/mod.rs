@@ -9,6 +9,7 @@ mod resource;
 mod service;
 
 pub mod benchmark;
+pub mod clients;
 mod failover;
 pub mod fencing;
 mod monitor;

@@ -144,6 +144,11 @@ impl<'a> Resource<'a> {
         command
     }
 
+    /// Runs an action, and returns whether it has succeeded.
+    pub fn succeeds(&self, action: &str) -> bool {
+        self.command(action).output().unwrap().status.success()
+    }
+
     /// Runs an action, asserts its exit code, and returns its standard error.
     #[track_caller]
     pub fn expect(&self, action: &str, code: i32) -> String {
