@@ -289,7 +289,7 @@ fn duration_of_ticks(ticks: u64) -> Duration {
 /// Returns the pids of all children that have not been reaped. If memory is short, some are
 /// missing.
 pub fn children() -> Vec<Pid> {
-    let listed = heap::gather(threads().into_iter().flat_map(children_of_thread));
+    let listed = children_of(Pid::this());
     let has_unlisted_children = listed.is_empty() && wait::has_children() && shows_our_pids();
     if !has_unlisted_children {
         return listed;
@@ -301,8 +301,15 @@ pub fn children() -> Vec<Pid> {
     heap::gather(all.filter(|&pid| !wait::is_reaped_by_another(pid)))
 }
 
-fn children_of_thread(thread: Pid) -> Vec<Pid> {
-    let list = read(Pid::this(), &format!("task/{thread}/children"));
+/// Returns the children that /proc lists for the threads of `parent`, including those that it hides
+/// otherwise. The list is empty without CONFIG_PROC_CHILDREN. If memory is short, some are missing.
+pub fn children_of(parent: Pid) -> Vec<Pid> {
+    let threads = threads_of(parent).into_iter();
+    heap::gather(threads.flat_map(|thread| children_of_thread(parent, thread)))
+}
+
+fn children_of_thread(parent: Pid, thread: Pid) -> Vec<Pid> {
+    let list = read(parent, &format!("task/{thread}/children"));
     let pids = list.split(' ').filter_map(|pid| pid.parse().ok());
     heap::gather(pids.map(Pid::from_raw))
 }

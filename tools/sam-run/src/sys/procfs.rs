@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fs, io, iter};
 
 use libsam::engine::process::is_alive;
-use libsam::engine::procfs::{has_execed, is_mid_exec, read, start_time, values_of};
+use libsam::engine::procfs::{children_of, has_execed, is_mid_exec, read, start_time, values_of};
 use libsam::engine::signal::Signal;
 use libsam::engine::time::since_boot;
 use nix::unistd::{Pid, getpid};
@@ -129,7 +129,7 @@ pub fn lineage(pid: Pid) -> impl Iterator<Item = Pid> {
 pub fn descendants(except: &[Pid]) -> Vec<Pid> {
     // Without CONFIG_PROC_CHILDREN, the only way to find a child is to ask it for its parent.
     let mut visible_children: HashMap<Pid, Vec<Pid>> = HashMap::new();
-    for pid in numbers_in("/proc") {
+    for pid in visible_processes() {
         if let Some(parent) = Status::of(pid).and_then(|status| status.parent()) {
             visible_children.entry(parent).or_default().push(pid);
         }
@@ -139,7 +139,7 @@ pub fn descendants(except: &[Pid]) -> Vec<Pid> {
     let mut seen = HashSet::new();
     let mut unvisited = vec![getpid()];
     while let Some(parent) = unvisited.pop() {
-        let mut children = listed_children(parent);
+        let mut children = children_of(parent);
         children.extend(visible_children.remove(&parent).unwrap_or_default());
 
         for child in children {
@@ -154,20 +154,9 @@ pub fn descendants(except: &[Pid]) -> Vec<Pid> {
     found
 }
 
-/// Returns the children that /proc lists for the threads of `parent`, including hidden ones.
-fn listed_children(parent: Pid) -> Vec<Pid> {
-    let mut children = Vec::new();
-    for thread in numbers_in(&format!("/proc/{parent}/task")) {
-        let list = read(parent, &format!("task/{thread}/children"));
-        let pids = list.split(' ').filter_map(|pid| pid.parse().ok());
-        children.extend(pids.map(Pid::from_raw));
-    }
-    children
-}
-
-/// Returns the ids of the processes or threads in a directory of /proc.
-fn numbers_in(directory: &str) -> Vec<Pid> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+/// Returns the processes that /proc shows.
+fn visible_processes() -> Vec<Pid> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .map(Pid::from_raw)
