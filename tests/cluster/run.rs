@@ -4,7 +4,8 @@ use nix::sys::signal::Signal::{SIGINT, SIGTERM, SIGUSR1};
 
 use super::corosync::{Cluster, Node};
 use super::{program::Program, timing::observe_for};
-use crate::common::{Status::KilledBy, eventually, prefix, wait_until};
+use crate::common::Status::{Exit, KilledBy};
+use crate::common::{eventually, prefix, wait_until};
 
 /// A program that ignores warnings, fails on SIGUSR1, and prints the report `began` at its start.
 const SCRIPT: &str = "trap '' TERM
@@ -64,13 +65,16 @@ pub fn sam_run_runs_program_on_the_quorate_side_only() {
 pub fn sam_run_that_waits_for_quorum_starts_no_program_and_can_be_terminated() {
     let node = Node::without_quorum();
 
-    let mut program = start_under_sam_run(&node, &["--quorum", "--cmap"]);
-    let supervisor = wait_for_supervisor_in_state(&node, "waiting for quorum");
-    assert!(!program.output().contains("began"));
+    for (signal, status) in [(SIGTERM, KilledBy(SIGTERM)), (SIGUSR1, Exit(0))] {
+        let options = ["--quorum", "--cmap", "--end-signal", "USR1"];
+        let mut program = start_under_sam_run(&node, &options);
+        let supervisor = wait_for_supervisor_in_state(&node, "waiting for quorum");
+        assert!(!program.output().contains("began"));
 
-    node.namespace.signal(supervisor, SIGTERM);
-    program.expect_exit(KilledBy(SIGTERM));
-    node.wait_for_no_keys();
+        node.namespace.signal(supervisor, signal);
+        program.expect_exit(status);
+        node.wait_for_no_keys();
+    }
 }
 
 pub fn sam_run_shows_its_state_in_cmap() {

@@ -11,6 +11,7 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use libsam::engine::control_page::InstanceSide;
+use libsam::engine::error::Error;
 use libsam::engine::process::{ExitStatus, exit_now};
 use libsam::engine::session::Session;
 use libsam::engine::signal::Signal;
@@ -102,12 +103,14 @@ fn begin_supervision(session: &Session, rules: &Rules) -> Result<(), StartError>
         .thread_set_mask()
         .map_err(|error| StartError::cannot("block signals", error))?;
 
-    if rules.is_supervised_from_start {
-        session
-            .start()
-            .map_err(|error| StartError::cannot("begin supervision", error))?;
+    if !rules.is_supervised_from_start {
+        return Ok(());
     }
-    Ok(())
+    match session.start() {
+        // The signal was one of `--end-signal`, and there is no program to stop yet.
+        Err(Error::StopRequested) => exit_now(0),
+        result => result.map_err(|error| StartError::cannot("begin supervision", error)),
+    }
 }
 
 /// Prepares the calling process for having children. Blocks all signals, and returns a signalfd
