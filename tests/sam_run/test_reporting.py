@@ -95,3 +95,7 @@ def test_journal_has_the_pid_of_the_program_in_every_event() -> None:
         events.append((fields["SAM_STEP"], fields.get("SAM_PID")))
     assert [event for event in events if event[0] != "program"] == [
         ("started", first), ("lost", first), ("restarted", second), ("lost", second), ("gave-up", None)]
+
+
+def test_first_line_gives_the_default_delay_as_the_manual_does():
+    Run("", ["sleep", "1000"]).logged("restart delay 2..10000 ms after the first restart,")

@@ -32,6 +32,8 @@ pub struct RestartPacer {
     quick_failures: u32,
     /// The total running time of the instances that have exited with 0 since the last failure.
     successful_time: Duration,
+    /// `true` once sam-run has restarted its program.
+    has_restarted: bool,
 }
 
 impl RestartPacer {
@@ -74,17 +76,20 @@ impl RestartPacer {
     /// With the default delay, the first restart is immediate, and a program that keeps exiting
     /// with 0 at once is still started every second.
     pub fn delay_under_wrapper(&mut self, run: Run, is_default_delay: bool) -> Duration {
-        if !run.has_failed && run.healthy_for >= SHORTEST_JOB {
+        let has_completed_job = !run.has_failed && run.healthy_for >= SHORTEST_JOB;
+        let is_first_of_series =
+            !self.has_restarted || has_completed_job || run.healthy_for >= self.delay.reset;
+        self.has_restarted = true;
+
+        if is_first_of_series {
             self.backoff = Backoff::default();
+            if is_default_delay {
+                return Duration::ZERO;
+            }
         }
 
-        let delay = self.delay_after(run);
-        if !is_default_delay {
-            delay
-        } else if delay == self.delay.first {
-            // This is the first restart of a series.
-            Duration::ZERO
-        } else if run.has_failed {
+        let delay = self.backoff.advance(self.delay.first..=self.delay.last);
+        if run.has_failed || !is_default_delay {
             delay
         } else {
             // The program has exited with 0, and is started again a second after its last start at
@@ -226,7 +231,7 @@ mod tests {
     /// Returns the delays in milliseconds after twenty identical runs under sam-run, with a restart
     /// delay from 1 ms to 10 s.
     fn wrapper_delays(run: Run, is_default_delay: bool) -> [u128; 20] {
-        let mut pacer = RestartPacer::new(delay(1, 10_000));
+        let mut pacer = RestartPacer::new(delay(2, 10_000));
         [run; 20].map(|run| pacer.delay_under_wrapper(run, is_default_delay).as_millis())
     }
 
@@ -240,6 +245,9 @@ mod tests {
         assert_eq!(with_default(failure(0))[..4], [0, 2, 4, 8]);
         assert_eq!(with_default(failure(0))[last], 10_000);
 
+        // A long run begins a new series.
+        assert_eq!(with_default(failure(10_000)), [0; 20]);
+
         // After a success, the default delay only fills up the rest of a second.
         assert_eq!(with_default(success(1000)), [0; 20]);
         assert_eq!(with_default(success(0))[last], 1000);
@@ -247,7 +255,7 @@ mod tests {
 
         // A chosen delay stays at its minimum after a job, and grows fully after instant exits.
         let with_chosen = |run| wrapper_delays(run, false);
-        assert_eq!(with_chosen(success(1000)), [1; 20]);
+        assert_eq!(with_chosen(success(1000)), [2; 20]);
         assert_eq!(with_chosen(success(0))[last], 10_000);
     }
 

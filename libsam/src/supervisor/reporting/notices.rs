@@ -61,7 +61,16 @@ fn describe_restarts(settings: &Settings) -> String {
         delay.first.as_millis(),
         Millis(delay.last)
     );
-    let limit = settings.restart_limit;
+    let mut limit = settings.restart_limit;
+    if settings
+        .wrapper
+        .is_some_and(|wrapper| wrapper.has_default_delay)
+    {
+        text += " after the first restart";
+        if let Some(limit) = &mut limit {
+            limit.restarts -= 1;
+        }
+    }
     if limit.is_some_and(|limit| !can_exceed(limit, delay)) {
         text += " (too long to ever reach the limit)";
     }

@@ -25,10 +25,10 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 /// The default of `--start-timeout`, as in systemd.
 pub const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The default of `--restart-delay`. A program that fails at once must not be started a thousand
-/// times per second.
+/// The default of `--restart-delay`, which applies from the second restart of a series on. A program
+/// that fails at once must not be started a thousand times per second.
 const DEFAULT_RESTART_DELAY: (Duration, Duration) =
-    (Duration::from_millis(1), Duration::from_secs(10));
+    (Duration::from_millis(2), Duration::from_secs(10));
 
 // The headings of `--help`, as in sam-run(1).
 const HANGS: &str = "Detecting hangs";
