@@ -481,7 +481,7 @@ mod tests {
 
     #[test]
     fn default_restart_delay_applies_unless_the_variable_is_set() {
-        let default_ms = [1, 10_000];
+        let default_ms = [2, 10_000];
 
         assert_eq!(delay_ms("x", &[]), default_ms);
         assert_eq!(delay_ms("--restart-limit 5/60 x", &[]), default_ms);
