@@ -23,18 +23,19 @@ def find_handlers() -> list[logging.FileHandler]:
 
     # Unlike isinstance, this does not evaluate lazy proxies.
     handlers = [candidate for candidate in objects if issubclass(type(candidate), logging.FileHandler)]
-    return [handler for handler in handlers if not has_lost_its_file(handler)]
+
+    # A handler whose constructor has failed lives as long as the exception, and lacks the attribute.
+    return [handler for handler in handlers if hasattr(handler, "stream") and not has_lost_its_file(handler)]
 
 
 def has_lost_its_file(handler: logging.FileHandler) -> bool:
     """Returns True if the handler has a file open that its path does not lead to."""
     # With delay=True, the handler has no stream before its first record.
-    stream = getattr(handler, "stream", None)
-    if stream is None:
+    if handler.stream is None:
         return False
 
     try:
-        return not os.path.samestat(os.fstat(stream.fileno()), os.stat(handler.baseFilename))
+        return not os.path.samestat(os.fstat(handler.stream.fileno()), os.stat(handler.baseFilename))
     except (AttributeError, OSError, ValueError):
         return True
 
@@ -46,7 +47,7 @@ def update(handlers: list[logging.FileHandler]) -> None:
                 reopen(handler.baseFilename, handler.stream.fileno())
             if isinstance(handler, TimedRotatingFileHandler):
                 skip_past_rollovers(handler)
-        except OSError as error:
+        except (OSError, ValueError) as error:
             warnings.warn(f"cannot reopen a log file that has been rotated: {error}", RuntimeWarning, stacklevel=3)
 
 

@@ -64,6 +64,23 @@ def test_log_file_that_cannot_be_reopened_gets_a_warning():
     run.ends(0, "RuntimeWarning: cannot reopen a log file", "logs/log")
 
 
+def test_handler_without_a_file_does_not_prevent_a_restart():
+    run = run_python("""
+        import logging.handlers
+
+        try:
+            logging.handlers.TimedRotatingFileHandler("missing/log")
+        except OSError as error:
+            failure = error
+        delayed = logging.handlers.TimedRotatingFileHandler("log", delay=True)
+        with sam.register(None) as instance:
+            assert instance.id == 2
+    """)
+
+    run.ends(0)
+    assert "RuntimeWarning" not in run.log()
+
+
 def test_idle_event_loop_gets_a_warning():
     run = run_python("loop = asyncio.new_event_loop(); sam.register(1)")
 
