@@ -210,6 +210,10 @@ pub fn pid_under_sam_run_is_that_of_the_program() {
         wait_for_entry(running.pid(), |entry| {
             Process::of(&entry["pid"]).status("Name") == "sleep"
         });
+
+        // If it were killed, sam-run would leave the directory of its socket behind.
+        signal(running.pid(), SIGTERM);
+        running.finish(TEST_TIMEOUT);
     }
 }
 

@@ -30,6 +30,13 @@ fn detached_process_is_reported_and_killed() {
     assert!(!Process::of(pid).is_alive(), "{outcome}");
 }
 
+/// The PATH of an ordinary user lacks /usr/sbin.
+fn programs_for_administrators_are_found() {
+    let outcome = start("command -v chroot").finish(TEST_TIMEOUT);
+
+    assert_eq!(outcome.status, Status::Exit(0), "{outcome}");
+}
+
 fn dropped_program_is_killed_with_its_descendants() {
     let mut program = start(&format!("{START_DETACHED}; sleep 600 & echo $!; wait"));
     let detached = program.next_line().unwrap();
@@ -96,6 +103,7 @@ fn signals_ignored_by_caller_are_reset_in_program() {
 
 crate::common::runner::tests![
     detached_process_is_reported_and_killed,
+    programs_for_administrators_are_found,
     dropped_program_is_killed_with_its_descendants,
     program_that_only_sleeps_is_stuck_and_one_that_runs_is_not,
     lines_to_and_from_program_keep_their_order,
