@@ -126,7 +126,7 @@ static-library:
 	CC='$(CC)' OBJCOPY='$(OBJCOPY)' scripts/build/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
 # Statically linked sam-run and sam-status, which run in any container. They need the static C library (libc6-dev on
-# Debian, glibc-static on Fedora). cargo locks its target directory, so they have their own, and can be built alongside the rest.
+# Debian, glibc-static on Fedora). cargo locks a target directory, so they have their own, and do not hold up another build.
 static: ## build statically linked tools, for containers
 	$(with_static) scripts/build/cargo-build $(static) $(CARGO) build --profile $(PROFILE) --target $(platform) \
 	    --target-dir $(target)/static/tools $(programs:%=--package %)
@@ -309,8 +309,9 @@ rpm: need-rpm dist ## build RPM packages
 check-release: ## run the slow checks before a release (needs root)
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SETTING=packages' \
-	    'make check-fresh SUITE=sid' 'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' 'make check-packages' \
-	    'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' 'make check-architectures'
+	    'make check-fresh SUITE=sid' 'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' \
+	    'make check-packages' 'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' \
+	    'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
