@@ -15,7 +15,7 @@ from harness.paths import COROSYNC_LIBSAM_PREFIX, HERE, REPOSITORY, ROOT, STATIC
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
             "prometheus", "busybox-static", "apache2-bin", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
-            "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync"]
+            "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync", "libfcgi-bin", "mariadb-client-core"]
 is_merged = False
 
 

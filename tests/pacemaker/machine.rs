@@ -10,7 +10,7 @@ use crate::common::shell::source_dir;
 use crate::common::tools::{copy_program, output_of, write_script};
 use crate::common::{Built, build, prefix, unique_name};
 
-/// Lays the installation under test (`$1`) and what scripts/ci/unpack-pacemaker has unpacked
+/// Lays the installation under test (`$1`) and what scripts/ci/unpack-packages has unpacked
 /// (`$2`) over /usr and /etc. Whatever is written there goes to the namespace's own /run.
 const INSTALL_SCRIPT: &str = r#"
     overlay() {
