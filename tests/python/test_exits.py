@@ -206,7 +206,8 @@ def test_inherited_exit_handlers_do_not_run_before_an_early_restart():
 
 @pytest.mark.parametrize("send", [os.kill, os.killpg])
 def test_inherited_exit_handlers_run_after_a_stop_request(send):
-    run = with_temporary_directory("with instance.suspended(): say('running'); time.sleep(1000)")
+    # A signal that arrives just before a sleep does not interrupt it.
+    run = with_temporary_directory("with instance.suspended(): say('running'); [time.sleep(0.01) for _ in range(10**5)]")
     run.says("1 True", "running")
 
     send(run.pid, signal.SIGINT)
