@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::HealthCheck;
-use libsam::engine::session;
+use libsam::engine::{session, signal};
 
 use crate::capi::corotypes::cs_error_t;
 use crate::capi::guard::guarded;
@@ -22,6 +22,12 @@ type PythonFunction = unsafe extern "C-unwind" fn();
 
 /// The function that prints the overdue deadlines.
 static REPORT_OVERDUE: OnceLock<PythonFunction> = OnceLock::new();
+
+/// Keeps the other threads of this process from taking the signals of the future supervisor.
+#[unsafe(no_mangle)]
+pub extern "C" fn sam_python_block_signals_in_other_threads() {
+    signal::block_signals_in_other_threads();
+}
 
 /// Calls `sam_register` between Python's fork hooks, as `os.fork` calls fork(2).
 ///

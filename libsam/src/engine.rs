@@ -146,6 +146,8 @@ pub mod settings {
 /// Signals.
 pub mod signal {
     pub use crate::signal::Signal;
+    #[cfg(feature = "python")]
+    pub use crate::sys::other_threads::block_signals_in_other_threads;
     pub use crate::sys::signals::is_ignored;
 }
 

@@ -18,6 +18,8 @@ pub mod heap;
 pub mod large_file;
 pub mod listeners;
 pub mod lock;
+#[cfg(feature = "python")]
+pub mod other_threads;
 pub mod priority;
 pub mod proc;
 pub mod process;

@@ -7,7 +7,7 @@ import ctypes
 import signal
 import sys
 
-from ._library import libc, libsam_with_gil
+from ._library import libc, libsam, libsam_with_gil
 
 
 def flush_streams() -> None:
@@ -24,6 +24,9 @@ def fork_instances() -> tuple[int, int]:
     python = ctypes.pythonapi
     hooks = [python.PyOS_BeforeFork, python.PyOS_AfterFork_Parent, python.PyOS_AfterFork_Child]
     instance_id = ctypes.c_uint()
+
+    # This interrupts the other threads. The call releases the GIL, so that they can go back to sleep before the fork.
+    libsam.sam_python_block_signals_in_other_threads()
 
     # Otherwise, every instance would write the buffered text again.
     flush_streams()

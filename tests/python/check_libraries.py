@@ -57,7 +57,9 @@ def test_model_server_recovers_from_a_crash_and_two_kinds_of_hang():
     run.logged("in hanging_request")
     assert "daemon threads" not in run.log()
 
-    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+    # The threads of tqdm and tokenizers are still in the supervisor, and must not take the signal.
+    assert run.end_by(signal.SIGINT) == -signal.SIGINT
+    run.logged("Finished server process", "the supervisor ends")
 
 
 def test_wsgi_server_recovers_from_a_hung_request():

@@ -2,6 +2,7 @@
 
 import ctypes
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -99,9 +100,29 @@ with sam.register(20, restart_limit=(1, 600)) as instance:
 
 NATIVE_THREAD = """
 libc = ctypes.CDLL(None)
-thread = ctypes.c_ulong()
-assert libc.pthread_create(ctypes.byref(thread), None, libc.sleep, ctypes.c_void_p(1000)) == 0
+thread, mutex = ctypes.c_ulong(), (ctypes.c_long * 16)()
+libc.pthread_mutex_lock(mutex)
+assert libc.pthread_create(ctypes.byref(thread), None, libc.pthread_mutex_lock, mutex) == 0
 """
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_threads_in_the_supervisor_do_not_take_its_signals(number):
+    run = run_python(NATIVE_THREAD + """
+threading.Thread(target=time.sleep, args=[1000], daemon=True).start()
+signal.signal(signal.SIGHUP, lambda *_: say("reload"))
+with sam.register(None):
+    say("running")
+    while True:
+        time.sleep(0.01)
+""")
+    run.says("running")
+
+    run.process.send_signal(signal.SIGHUP)
+    run.says("reload")
+
+    assert run.end_by(number) == -number
+    run.logged("the supervisor ends")
 
 
 def test_native_thread_gets_a_warning():
@@ -110,14 +131,11 @@ def test_native_thread_gets_a_warning():
 
 def test_thread_that_a_fork_handler_stops_gets_no_warning():
     # This is what OpenBLAS does.
-    run = run_python("""
-        libc = ctypes.CDLL(None)
-        thread = ctypes.c_ulong()
-        assert libc.pthread_create(ctypes.byref(thread), None, libc.usleep, ctypes.c_void_p(1_000_000)) == 0
-        stop = ctypes.CFUNCTYPE(None)(lambda: libc.pthread_join(thread, None))
-        getattr(libc, "__register_atfork")(stop, None, None, None)
-        sam.register(1)
-    """)
+    run = run_python(NATIVE_THREAD + """
+stop = ctypes.CFUNCTYPE(None)(lambda: libc.pthread_mutex_unlock(mutex) or libc.pthread_join(thread, None))
+getattr(libc, "__register_atfork")(stop, None, None, None)
+sam.register(1)
+""")
 
     run.ends(0)
     assert "RuntimeWarning" not in run.log()
