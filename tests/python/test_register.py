@@ -1,10 +1,10 @@
 """The arguments of `register`, the store, and calls at the wrong time."""
 
-import glob
 import re
 
 import pytest
 from harness.basics import read, require
+from harness.packages import corosync_libsam
 from harness.paths import REPOSITORY
 from harness.python_package import run_python
 from harness.servers import IS_ROOT
@@ -226,10 +226,7 @@ attempt("sam.register(2)", "sam.register(1, name='shop')")
 
 
 def test_own_library_is_used_even_if_that_of_corosync_is_loaded():
-    theirs = [path for path in glob.glob("/usr/lib/*/libsam.so.4") if "SAM_LOG" not in read(path)]
-    require(theirs, "corosync's libsam (package libsam4) is not installed")
-
-    run = run_python("with sam.register(60): time.sleep(1000)", {"LD_PRELOAD": theirs[0]})
+    run = run_python("with sam.register(60): time.sleep(1000)", {"LD_PRELOAD": str(corosync_libsam())})
 
     # sam-status does not list the programs of corosync's libsam.
     run.shown(state="running")
