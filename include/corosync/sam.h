@@ -113,7 +113,8 @@ cs_error_t sam_finalize(void);
  - CS_OK: health checking is active.
  - CS_ERR_BAD_HANDLE: the process is not registered, the session is closed, or health checking is
    already active. The call has no effect.
- - CS_ERR_LIBRARY: the supervisor has died. The program is no longer supervised and should exit.
+ - CS_ERR_LIBRARY: the supervisor has died, or was asked to stop the program while there was no
+   quorum. The program should exit.
 
  May be called from any thread and from any signal handler.
  */
