@@ -43,5 +43,6 @@ def run_python(source: str, env: dict[str, str] | None = None, prelude: str = PR
     """Runs `source` as program.py, with buffered output and without a core file."""
     install()
     Path("program.py").write_text(prelude + textwrap.dedent(source))
-    env = {"LD_LIBRARY_PATH": "", "PYTHONUNBUFFERED": "", **(env or {})}
+    # A program that is killed leaves its temporary files behind, such as the socket of multiprocessing's fork server.
+    env = {"LD_LIBRARY_PATH": "", "PYTHONUNBUFFERED": "", "TMPDIR": os.getcwd(), **(env or {})}
     return Run(None, ["prlimit", "--core=0", INTERPRETER, "program.py"], env)
