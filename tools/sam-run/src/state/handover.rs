@@ -76,9 +76,11 @@ impl State {
         }
         self.handover = None;
 
-        // The process that has sent STOPPING=1 has exited, and its successor keeps running.
+        // The process that has sent STOPPING=1 has exited, and its successor keeps running. Silence
+        // was excused meanwhile, so the last sign of health may be old.
         if self.stopping.is_some() && !self.is_stop_requested {
             self.cancel_announced_shutdown(now);
+            self.health.is_successor_unproven = true;
         }
         if !self.may_lack_handlers() {
             self.send_deferred_signals();

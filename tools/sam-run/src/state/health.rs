@@ -33,6 +33,8 @@ pub(super) struct Health {
     has_sent_watchdog: bool,
     pub has_sent_ready: bool,
     has_passed_check: bool,
+    /// `true` from a handover that follows STOPPING=1 until the next heartbeat.
+    pub is_successor_unproven: bool,
 }
 
 impl State {
@@ -83,6 +85,7 @@ impl State {
         self.health.last_heartbeat = now;
         self.health.healthy_since.get_or_insert(now);
         self.health.has_sent_heartbeat = true;
+        self.health.is_successor_unproven = false;
         self.health.has_watchdog_since_heartbeat = false;
         self.health.has_check_since_heartbeat = false;
         self.warning = Warning::None;
@@ -110,6 +113,9 @@ impl State {
 
     /// Returns `true` if sam-status may show the program as running rather than starting.
     pub(super) fn has_confirmed_startup(&self, now: Time) -> bool {
+        if self.health.is_successor_unproven && self.has_health_source() {
+            return false;
+        }
         if self.health.has_sent_heartbeat || !self.rules.needs_startup_confirmation() {
             return true;
         }

@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Returns `true` if the program has to give signs of health.
-    fn has_health_source(&self) -> bool {
+    pub(super) fn has_health_source(&self) -> bool {
         self.expects_watchdog || self.rules.check
     }
 

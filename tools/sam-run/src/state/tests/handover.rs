@@ -141,3 +141,18 @@ fn successor_is_not_killed_for_the_shutdown_of_its_predecessor() {
     assert_eq!(program.tick(ONE_DAY_MS), []);
     assert_eq!(program.shown(), Condition::Running);
 }
+
+#[test]
+fn successor_after_an_announced_shutdown_is_starting_until_it_passes_a_check() {
+    let mut program = Program::first("--pid-file x --check true");
+    program.handle(0, Event::CheckPassed { started: ms(0) });
+    program.notifies(0, Stopping);
+    program.handle(45_000, Event::Handover);
+
+    program.handle(45_000, Event::MainNamed);
+    assert_eq!(program.shown(), Condition::Starting);
+
+    let started = ms(45_100);
+    program.handle(45_200, Event::CheckPassed { started });
+    assert_eq!(program.shown(), Condition::Running);
+}
