@@ -194,8 +194,9 @@ impl Machine {
     }
 
     fn looks_for_debuggers(&self) -> bool {
-        let has_time_limit = self.rules.interval.is_some() || self.start_timeout().is_some();
-        self.rules.settings.debug_hold && has_time_limit
+        let settings = &self.rules.settings;
+        let has_time_limit = self.rules.interval.is_some() || settings.start_timeout.is_some();
+        settings.debug_hold && has_time_limit
     }
 
     /// Checks the running instance, if necessary after an inspection.

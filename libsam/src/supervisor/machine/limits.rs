@@ -34,23 +34,15 @@ fn next_check(last_activity: MonotonicTime, limit: Duration, now: MonotonicTime)
 }
 
 impl Machine {
-    /// Returns SAM_START_TIMEOUT, except under sam-run, which enforces its own `--start-timeout`.
-    pub(super) fn start_timeout(&self) -> Option<Duration> {
-        let settings = &self.rules.settings;
-        settings
-            .start_timeout
-            .filter(|_| settings.wrapper.is_none())
-    }
-
     /// Returns `true` if the instance has yet to call `sam_start`, and has a limited time for that.
     pub(super) fn awaits_start(&self, view: &View) -> bool {
-        view.phase == Phase::Registered && self.start_timeout().is_some()
+        view.phase == Phase::Registered && self.rules.settings.start_timeout.is_some()
     }
 
     /// Returns how long the instance may go without a sign of life in its present phase.
     pub(super) fn silence_limit(&self, view: &View) -> Option<Duration> {
         match view.phase {
-            Phase::Registered => self.start_timeout(),
+            Phase::Registered => self.rules.settings.start_timeout,
             Phase::Started => self.rules.interval,
             Phase::Waiting | Phase::Stopped | Phase::Finalized => None,
         }
@@ -68,12 +60,11 @@ impl Machine {
             .rules
             .interval
             .map(|interval| next_check(interval_start, interval, now));
-        let for_start = self
-            .start_timeout()
-            .filter(|_| view.phase == Phase::Registered)
-            .map(|timeout| next_check(self.watch.last_activity, timeout, now));
+        let for_silence = self
+            .silence_limit(view)
+            .map(|limit| next_check(self.watch.last_activity, limit, now));
 
-        for_interval.into_iter().chain(for_start).min()
+        for_interval.into_iter().chain(for_silence).min()
     }
 
     /// Returns the beginning of the interval at whose end the supervisor reads the control page.

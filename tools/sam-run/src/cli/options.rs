@@ -360,8 +360,15 @@ impl Options {
         }
 
         // A variable that has no effect is not read, so its value cannot be an error.
+        let effective_variable = |name: &str| {
+            if self.overrides(name) {
+                None
+            } else {
+                variable(name)
+            }
+        };
         let mut choices = defaults
-            .with_environment(|name| variable(name).filter(|_| !self.overrides(name)))
+            .with_environment(effective_variable)
             .map_err(|malformed| malformed.to_string())?;
 
         choices.restart_delay = self.restart_delay.or(choices.restart_delay);
@@ -520,6 +527,13 @@ mod tests {
         ];
 
         assert!(settings("--restart-limit 5/60 x", &variables).is_ok());
+    }
+
+    #[test]
+    fn start_timeout_of_the_library_has_no_effect() {
+        let settings = settings("x", &["SAM_START_TIMEOUT=1s"]).unwrap();
+
+        assert_eq!(settings.start_timeout, None);
     }
 
     #[test]
