@@ -147,7 +147,12 @@ fn with_restart_delay(standby: Option<bool>) -> Rules {
     }
 }
 
-fn themes() -> [Theme; 6] {
+fn with_start_timeout(mut rules: Rules) -> Rules {
+    rules.settings.start_timeout = Some(Duration::from_millis(700));
+    rules
+}
+
+fn themes() -> [Theme; 7] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -162,6 +167,14 @@ fn themes() -> [Theme; 6] {
             acts: &[STOPS, HEALTH],
             rules: vec![plain, quit, no_interval],
             depth: 7,
+        },
+        Theme {
+            name: "start timeout",
+            acts: &[STOPS, HEALTH, DEBUGGER],
+            rules: [plain, no_interval, debug_hold, clustered(quit)]
+                .map(with_start_timeout)
+                .to_vec(),
+            depth: 6,
         },
         Theme {
             name: "forged times",

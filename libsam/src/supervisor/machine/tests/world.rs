@@ -23,6 +23,7 @@ use crate::wrapper::{EXIT_AFTER_HANG, SHUTDOWN_TIME};
 // The promises of sam_overview(3) and docs/migrating.md. A panic message begins with the promise
 // that was broken.
 const SILENCE: &str = "a silent instance is warned after an interval, and killed after another one";
+const LATE_START: &str = "an instance that has not started is warned after the start timeout";
 const WARNING: &str = "no instance is killed without a warning that it had time to answer";
 const DYING: &str = "a crashed instance is not mistaken for a hung one, and has time to dump core";
 const QUORUM: &str =
@@ -126,6 +127,8 @@ pub struct World {
     /// `true` if the deadline has been extended after lateness or SIGCONT, which is allowed once
     /// per step.
     extension_used: bool,
+    /// `true` if the instance was warned because it had not started, and has not recovered.
+    is_late_to_start: bool,
     /// `true` if the last inspection found a debugger, so that silence does not count.
     is_held: bool,
     /// The time of the last inspection that found no crash.
@@ -340,6 +343,9 @@ impl World {
         self.stage = stage;
         self.stage_since = since;
         self.extension_used = false;
+        if stage == Stage::Healthy {
+            self.is_late_to_start = false;
+        }
     }
 
     /// Looks for new signs of life, of which a debugger is one.
@@ -358,24 +364,33 @@ impl World {
         let has_new_sign = self.last_activity > previous;
 
         let is_started = self.page.phase == Phase::Started;
-        if !is_started {
+        let silence_counts = is_started || self.start_timeout().is_some();
+        if !silence_counts {
             // The supervisor reads the control page again an interval later.
             self.extended_until = self.in_an_interval();
         }
 
-        let since = if is_started {
+        let since = if silence_counts {
             self.last_activity
         } else {
             self.now
         };
         let resets_deadline = match self.stage {
             Stage::Healthy => has_new_sign || since != self.stage_since,
-            Stage::Warned => has_new_sign || found_debugger || !is_started,
+            Stage::Warned => has_new_sign || found_debugger || !silence_counts,
             Stage::LostQuorum => !is_started,
             Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Killed => false,
         };
         if resets_deadline {
             self.enter(Stage::Healthy, since);
+        }
+    }
+
+    /// Returns the start timeout, as long as it applies to the instance.
+    fn start_timeout(&self) -> Option<Duration> {
+        match self.page.phase {
+            Phase::Registered => self.machine.rules.settings.start_timeout,
+            _ => None,
         }
     }
 
@@ -398,7 +413,9 @@ impl World {
     fn due(&self) -> Option<MonotonicTime> {
         let interval = self.machine.rules.interval;
         let wait = match self.stage {
-            Stage::Healthy | Stage::Warned => interval?,
+            Stage::Healthy => self.start_timeout().or(interval)?,
+            Stage::Warned if self.is_late_to_start => interval.unwrap_or(SECOND),
+            Stage::Warned => interval?,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
             Stage::Dying => CORE_GRACE,
             Stage::ShuttingDown => SHUTDOWN_TIME,
@@ -453,6 +470,7 @@ impl World {
         }
         let promise = match self.stage {
             Stage::LostQuorum => QUORUM,
+            Stage::Healthy if self.start_timeout().is_some() => LATE_START,
             _ => SILENCE,
         };
         assert!(
@@ -568,7 +586,8 @@ impl World {
             let has_obeyed = self.stop_requested && is_healthy;
             let has_crashed_waiting =
                 self.page.phase == Phase::Waiting && self.last_status.signal().is_some();
-            let has_failed = (self.counts_as_started() || has_crashed_waiting) && !has_obeyed;
+            let is_lost = self.counts_as_started() || has_crashed_waiting || self.is_late_to_start;
+            let has_failed = is_lost && !has_obeyed;
             assert!(has_failed || self.page.marked_failed, "{CMAP}: no failure");
         }
 
@@ -631,14 +650,11 @@ impl World {
                 assert!(self.is_dying, "{DYING}: it has not crashed");
                 self.enter(Stage::Dying, self.now);
             }
-            LogKind::Warned { .. } => {
-                // The instance may crash in the moment between the inspection and the warning.
-                let was_just_alive = self.now <= self.seen_alive_at + Duration::from_millis(2);
-                assert!(was_just_alive || !self.is_dying, "{DYING}: warned");
-                assert_eq!(self.stage, Stage::Healthy, "{SILENCE}: warned again");
-                assert!(self.is_due(), "{SILENCE}: warned early");
-                self.warned_at = self.now;
-                self.enter(Stage::Warned, self.now);
+            LogKind::Warned { .. } => self.warn(SILENCE),
+            LogKind::StartTimedOut { .. } => {
+                assert!(self.start_timeout().is_some(), "{LATE_START}: none applies");
+                self.warn(LATE_START);
+                self.is_late_to_start = true;
             }
             LogKind::Unhealthy { .. } => {
                 let failed_at = self.page.unhealthy.filter(|&at| at <= self.now);
@@ -674,9 +690,23 @@ impl World {
         }
     }
 
+    /// Checks that `promise` calls for a warning now, and records the warning.
+    fn warn(&mut self, promise: &str) {
+        // The instance may crash in the moment between the inspection and the warning.
+        let was_just_alive = self.now <= self.seen_alive_at + Duration::from_millis(2);
+        assert!(was_just_alive || !self.is_dying, "{DYING}: warned");
+        assert_eq!(self.stage, Stage::Healthy, "{promise}: warned again");
+        assert!(self.is_due(), "{promise}: warned early");
+
+        self.warned_at = self.now;
+        self.enter(Stage::Warned, self.now);
+    }
+
     fn expects_restart(&self) -> bool {
+        let needs_recovery =
+            self.counts_as_started() || self.page.phase == Phase::Waiting || self.is_late_to_start;
         self.machine.rules.policy.recovery == Recovery::Restart
-            && (self.counts_as_started() || self.page.phase == Phase::Waiting)
+            && needs_recovery
             && !self.stop_requested
             && !self.page.marked_failed
     }
