@@ -229,7 +229,7 @@ mod tests {
     }
 
     /// Returns the delays in milliseconds after twenty identical runs under sam-run, with a restart
-    /// delay from 1 ms to 10 s.
+    /// delay from 2 ms to 10 s.
     fn wrapper_delays(run: Run, is_default_delay: bool) -> [u128; 20] {
         let mut pacer = RestartPacer::new(delay(2, 10_000));
         [run; 20].map(|run| pacer.delay_under_wrapper(run, is_default_delay).as_millis())

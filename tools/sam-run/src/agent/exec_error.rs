@@ -71,7 +71,8 @@ fn is_missing(file: &Path) -> bool {
 
 /// Returns the target of a symbolic link that leads nowhere.
 fn dangling_target(file: &Path) -> Option<PathBuf> {
-    fs::read_link(file).ok().filter(|_| is_missing(file))
+    let target = fs::read_link(file).ok()?;
+    is_missing(file).then_some(target)
 }
 
 /// Returns the beginning of a file, or `None` if the file itself cannot be executed.

@@ -43,7 +43,11 @@ impl Agent {
     pub(super) fn read_pid_file_if_due(&mut self) {
         let now = self.clock.now();
         let is_due = self.next_pid_file_read(now).is_some_and(|due| now >= due);
-        if let Some(pid_file) = self.pid_file.as_mut().filter(|_| is_due) {
+        if !is_due {
+            return;
+        }
+
+        if let Some(pid_file) = &mut self.pid_file {
             pid_file.start_read(now);
         }
     }
@@ -90,16 +94,22 @@ impl Agent {
             return;
         }
 
-        let is_unexpected = has_candidates && !self.state.is_expected_to_exit();
-        if let Some(pid_file) = self.pid_file.as_ref().filter(|_| is_unexpected) {
-            self.log.warn(format_args!(
-                "no process takes over from pid {}: the pid file {} {}",
-                self.main.pid(),
-                pid_file.path.display(),
-                pid_file.problem
-            ));
+        if has_candidates && !self.state.is_expected_to_exit() {
+            self.log_missing_successor();
         }
         self.clean_up(status);
+    }
+
+    fn log_missing_successor(&mut self) {
+        let Some(pid_file) = &self.pid_file else {
+            return;
+        };
+        self.log.warn(format_args!(
+            "no process takes over from pid {}: the pid file {} {}",
+            self.main.pid(),
+            pid_file.path.display(),
+            pid_file.problem
+        ));
     }
 
     /// Returns `true` if the agent has children other than its own helpers. Without /proc, the

@@ -58,8 +58,12 @@ fn parse_status_line(line: &[u8]) -> Option<u16> {
 /// # Errors
 /// Reading has failed, or the input ends before the last header or chunk.
 pub fn skip_rest(response: &mut impl BufRead, status: u16) -> io::Result<()> {
-    match read_headers(response)? {
-        _ if WITHOUT_BODY.contains(&status) => Ok(()),
+    let body = read_headers(response)?;
+    if WITHOUT_BODY.contains(&status) {
+        return Ok(());
+    }
+
+    match body {
         Body::Length(length) => skip(response, length),
         Body::Chunked => skip_chunks(response),
         Body::UntilClosed => skip(response, u64::MAX),
@@ -89,11 +93,10 @@ fn read_headers(response: &mut impl BufRead) -> io::Result<Body> {
         }
     }
 
-    match length {
-        _ if is_chunked => Ok(Body::Chunked),
-        Some(length) => Ok(Body::Length(length)),
-        None => Ok(Body::UntilClosed),
+    if is_chunked {
+        return Ok(Body::Chunked);
     }
+    Ok(length.map_or(Body::UntilClosed, Body::Length))
 }
 
 /// Reads a chunked body and its trailers (RFC 9112, section 7.1).

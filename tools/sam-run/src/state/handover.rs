@@ -45,10 +45,12 @@ impl State {
 
     /// Returns the latest time at which a starting program may write its pid file.
     fn end_of_start(&self) -> Time {
-        match self.phase {
-            Phase::Starting { deadline } => deadline,
-            _ if self.rules.check && !self.rules.ready => self.rules.check_start,
-            _ => self.rules.time_until_ready(),
+        if let Phase::Starting { deadline } = self.phase {
+            deadline
+        } else if self.rules.check && !self.rules.ready {
+            self.rules.check_start
+        } else {
+            self.rules.time_until_ready()
         }
     }
 
