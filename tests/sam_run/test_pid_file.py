@@ -13,6 +13,8 @@ from harness.servers import write
 
 # Prints the pid of a process that is left behind. Neither its name nor its session suggests a daemon.
 LEAVE_PROCESS = "sleep 1000 & echo $!"
+# For a subshell that prints more lines, which could come before its parent's `echo $!`. In a subshell, $$ is the parent.
+PRINT_OWN_PID = "read pid _ </proc/self/stat; echo $pid"
 
 
 def waiting(options: str = "", script: str = LEAVE_PROCESS) -> tuple[Run, int]:
@@ -49,7 +51,7 @@ def test_program_in_the_foreground_is_followed_to_its_successor() -> None:
 def test_process_of_a_client_is_not_taken_for_the_daemon() -> None:
     # The guess would adopt the subshell, which has the program's name.
     serve = f"setsid sh -c '{IDLE}' &"
-    run, daemon = waiting(script=f"(trap 'rm pid; exit 0' TERM; {serve} wait) & echo $!")
+    run, daemon = waiting(script=f"(trap 'rm pid; exit 0' TERM; {PRINT_OWN_PID}; {serve} wait) &")
     run.says("ready")
     write("pid", str(daemon))
     run.shown(pid=daemon)
@@ -78,7 +80,7 @@ def test_stop_request_ends_the_wait() -> None:
 
 
 def test_signal_during_the_wait_reaches_the_daemon() -> None:
-    run, daemon = waiting(script=f"(trap 'echo reloaded' HUP; {IDLE}) & echo $!")
+    run, daemon = waiting(script=f"(trap 'echo reloaded' HUP; {PRINT_OWN_PID}; {IDLE}) &")
     run.says("ready")
     os.kill(run.pid, SIGHUP)
     write("pid", str(daemon))
