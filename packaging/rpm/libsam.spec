@@ -15,7 +15,7 @@
 %endif
 
 Name:           libsam-rs
-Version:        0.3.1
+Version:        0.3.2
 Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
 # scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
@@ -243,6 +243,9 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_datadir}/zsh/site-functions/_sam-*
 
 %changelog
+* Sat Dec 26 2026 libsam maintainers <maintainers@libsam.example.org> - 0.3.2-1
+- Version 0.3.2, see CHANGELOG.md.
+
 * Sat Dec 26 2026 libsam maintainers <maintainers@libsam.example.org> - 0.3.1-1
 - Version 0.3.1, see CHANGELOG.md.
 
