@@ -22,7 +22,7 @@ pub fn rows() -> Vec<Row> {
         daemons_that_crash(),
         unusual_daemons(),
         daemons_that_exit_or_hang(),
-        daemons_that_never_call(),
+        silent_processes(),
         signals_to_the_supervisor(),
         supervisor_is_killed(),
         workers_after_a_final_exit(),
@@ -126,29 +126,47 @@ fn daemons_that_exit_or_hang() -> Vec<Row> {
     ]
 }
 
-/// Heartbeats are due, but the daemon sends none, for example because the callback thread has not
-/// survived the fork. Corosync's libsam starts another copy alongside it after each interval.
-fn daemons_that_never_call() -> Vec<Row> {
-    let killed_before_restart = |name: &str, daemonize: &str| {
-        row(format!("{name}, and no further call"))
-            .script("note; initialize 1500; register")
-            .instance(1, format!("{daemonize}; hang"))
-            .instance(2, "exit 0")
-            .libsam_rs(Exit(0), "instance 1, warned, instance 2")
+/// Heartbeats are due, but the process that is left sends none. It may be a daemon whose callback
+/// thread has not survived the fork, or a background job, and nothing tells the two apart.
+fn silent_processes() -> Vec<Row> {
+    // R: the program was restarted. D: the job is done.
+    let job_survives_restart = |name: &str, detach: &str| {
+        row(format!("{name} is forked just before an exit with 0"))
+            .script("on TERM { say warned; finalize; exit 0 }; initialize 1500; register")
+            .instance(
+                1,
+                format!("start; fork {{ {detach}; await R; say done; set D }}; exit 0"),
+            )
+            .instance(2, "set R; await D")
+            .libsam_rs(Exit(0), "instance 1, instance 2, done")
+    };
+    // E: the supervisor has exited.
+    let job_survives_exit = |name: &str, policy: &str, before_exit: &str| {
+        row(format!("a job is forked just before the last exit {name}"))
+            .script(format!(
+                "subreaper; \
+                 fork {{ \
+                     on TERM set T; initialize 1500 {policy}; register; start; {before_exit}; \
+                     fork {{ setsid; await E; say done }} \
+                 }}; \
+                 wait; set E; wait"
+            ))
+            .libsam_rs(Exit(0), "instance 1, done")
     };
 
     vec![
-        killed_before_restart(
-            "a callback, sam_start, daemon(3)",
-            "callback; start; daemon",
-        ),
-        killed_before_restart("sam_start, a double fork", "start; go_on; setsid; go_on"),
-        // A job that has closed our descriptor is no daemon. Instance 2 finds it alive and kills it.
-        row("a detached job is forked just before an exit with 0")
+        job_survives_restart("a job in a session of its own", "setsid"),
+        job_survives_restart("a job after a double fork", "setsid; go_on"),
+        job_survives_restart("a detached job", "setsid; close 3 63"),
+        job_survives_exit("under QUIT", "quit", "heartbeat"),
+        job_survives_exit("after SIGTERM", "2", "send TERM; await T"),
+        // Instance 2 finds that the daemon is gone.
+        row("SAM_KILL_GROUP kills a daemon that has lost its callback thread")
             .script("initialize 1500; register")
-            .instance(1, "start; fork { setsid; close 3 63; sleep }; exit 0")
+            .instance(1, "callback; start; fork { setsid; sleep }; exit 0")
             .instance(2, "kill child KILL")
-            .libsam_rs(Exit(0), "instance 1, instance 2"),
+            .env("SAM_KILL_GROUP", "1")
+            .libsam_rs(Exit(0), "instance 1, instance 2, no process to signal"),
     ]
 }
 

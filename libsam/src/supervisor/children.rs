@@ -421,8 +421,8 @@ impl Children {
         // 1. A daemon has left the session by now.
         if is_stopped && is_grace_over {
             let may_be_daemon =
-                |orphan: ChildInfo| Some(orphan.pid) == exited.claimant || orphan.has_left_session;
-            orphans.retain(|orphan| orphan.is_none_or(may_be_daemon));
+                |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);
+            orphans.retain(|orphan| orphan.is_none_or(|orphan| may_be_daemon(orphan.pid)));
         }
         exited.choose(&orphans)
     }

@@ -56,9 +56,8 @@ fn inspect(
     info.has_not_execed =
         info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
 
-    info.has_left_session = !process::shares_session_with(pid);
     let may_be_detached =
-        info.has_not_execed && info.has_left_session && !has_last_caller_in_session(pid, page);
+        info.has_not_execed && info.leads_session && !has_last_caller_in_session(pid, page);
     if let (true, Some(waker)) = (may_be_detached, waker) {
         info.is_detached = waker.is_closed_in(pid);
     }

@@ -237,10 +237,7 @@ pub struct ChildInfo {
     pub has_not_execed: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,
-    /// `true` if the child is no longer in the supervisor's session, as after a double fork. Only
-    /// the supervisor sets this.
-    pub has_left_session: bool,
-    /// Whether the child has left the session, has closed the library's descriptor, and shows no
+    /// Whether the child leads a session, has closed the library's descriptor, and shows no
     /// sign of having called the library. `None` if that is unknown. Only the supervisor sets this.
     pub is_detached: Option<bool>,
     /// When the child was forked, as the time since boot, rounded down to a [`tick`].
@@ -266,7 +263,6 @@ impl ChildInfo {
         Some(ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
-            has_left_session: false,
             is_detached: Some(false),
             has_not_execed: !has_execed(stat)?,
             started: start_time(stat)?,

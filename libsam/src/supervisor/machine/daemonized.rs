@@ -33,9 +33,6 @@ pub enum DaemonizedChild {
     /// No process has called the library yet, but some still may. The pid is given if there is only
     /// one candidate.
     Silent(Option<Pid>),
-    /// Like `Silent`, but `pid` has done what daemon(3) does: it was forked just before the exit,
-    /// has left the session, and has kept the library's descriptor. No other process has.
-    SilentDaemon { pid: Pid, is_only_candidate: bool },
     /// The daemonized child has called the library, and failed before it could be adopted.
     Failed(ExitStatus),
     /// The search is impossible: the instance's orphans are not reparented to the supervisor, or
@@ -82,14 +79,6 @@ impl ExitedInstance {
             }
         }
 
-        if let Some(pid) = self.only_child_of_daemon_call(orphans) {
-            let is_only_candidate = daemon_count == 1;
-            return DaemonizedChild::SilentDaemon {
-                pid,
-                is_only_candidate,
-            };
-        }
-
         match daemon_count {
             0 if !may_find_more => DaemonizedChild::None,
             1 => DaemonizedChild::Silent(daemon),
@@ -110,26 +99,8 @@ impl ExitedInstance {
     /// A helper may call setsid(2) too, so an old orphan must also have kept our descriptor.
     /// Corosync's libsam likewise follows a child only while that keeps its pipe open.
     fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
-        self.is_young(orphan) || (orphan.leads_session && orphan.is_detached == Some(false))
-    }
-
-    fn is_young(&self, orphan: &ChildInfo) -> bool {
-        orphan.started + MAX_DAEMON_AGE >= self.exited_at
-    }
-
-    /// Returns the orphan that [`DaemonizedChild::SilentDaemon`] describes, if there is one.
-    fn only_child_of_daemon_call(&self, orphans: &[Option<ChildInfo>]) -> Option<Pid> {
-        let mut matching = orphans.iter().flatten().filter(|orphan| {
-            self.may_be_replaced_by(orphan)
-                && self.is_young(orphan)
-                && orphan.has_left_session
-                && orphan.is_detached == Some(false)
-        });
-
-        match (matching.next(), matching.next()) {
-            (Some(only), None) => Some(only.pid),
-            _ => None,
-        }
+        let is_young = orphan.started + MAX_DAEMON_AGE >= self.exited_at;
+        is_young || (orphan.leads_session && orphan.is_detached == Some(false))
     }
 }
 
@@ -177,11 +148,7 @@ impl Machine {
             && cx.now >= exited_at + SETTLE_TIME;
         match found {
             DaemonizedChild::Caller(pid) => self.adopt(pid, cx),
-            DaemonizedChild::Silent(Some(pid))
-            | DaemonizedChild::SilentDaemon {
-                pid,
-                is_only_candidate: true,
-            } if adopts_silent => self.adopt(pid, cx),
+            DaemonizedChild::Silent(Some(pid)) if adopts_silent => self.adopt(pid, cx),
             DaemonizedChild::Failed(status) => self.handle_exit(status, cx),
             _ => self.continue_search(exited_at, found, cx),
         }
@@ -217,10 +184,11 @@ impl Machine {
         self.wake = Some(deadline.map_or(retry_at, |deadline| deadline.min(retry_at)));
     }
 
-    /// Treats the exit like any other, unless a restart would run the program twice.
+    /// Treats the exit like any other, unless the program may still be running out of the
+    /// supervisor's reach. A restart would then run it twice, so the supervisor exits.
     ///
-    /// A daemon whose heartbeat is overdue is adopted, so that it is killed as hung. If the program
-    /// may still be running out of the supervisor's reach, the supervisor exits.
+    /// A process that has stayed silent is left running. It may be a daemon without heartbeats, but
+    /// a background job makes the same system calls.
     fn give_up_search(
         &mut self,
         exited_at: MonotonicTime,
@@ -228,10 +196,6 @@ impl Machine {
         cx: &mut EventContext,
     ) {
         let may_be_silent = self.interval_in_force(cx.view).is_none();
-        if let (DaemonizedChild::SilentDaemon { pid, .. }, false) = (found, may_be_silent) {
-            return self.adopt(pid, cx);
-        }
-
         let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
         let may_be_running = found == DaemonizedChild::OutOfReach
             && cx.view.phase != Phase::Stopped
@@ -294,7 +258,7 @@ impl Machine {
 
 #[cfg(test)]
 mod tests {
-    use super::DaemonizedChild::{Caller, Silent, SilentDaemon};
+    use super::DaemonizedChild::{Caller, Silent};
     use super::*;
 
     const ROOT: u32 = 0;
@@ -308,7 +272,6 @@ mod tests {
         pid: PID,
         has_not_execed: true,
         leads_session: false,
-        has_left_session: false,
         is_detached: Some(false),
         started: Duration::from_secs(199),
         users: [1, DAEMON_USER],
@@ -328,7 +291,6 @@ mod tests {
     };
     const SESSION_LEADER: ChildInfo = ChildInfo {
         leads_session: true,
-        has_left_session: true,
         ..WORKER
     };
     const DETACHED_HELPER: ChildInfo = ChildInfo {
@@ -366,6 +328,10 @@ mod tests {
             claimant: None,
             expects_start: false,
         };
+        let hidden_helper = ChildInfo {
+            is_detached: None,
+            ..DETACHED_HELPER
+        };
 
         for (orphans, expected) in [
             (
@@ -378,36 +344,6 @@ mod tests {
             (vec![Some(SESSION_LEADER), Some(OTHER_DAEMON)], Silent(None)),
             // An orphan that has just exited may have left a daemon.
             (vec![None], Silent(None)),
-        ] {
-            assert_eq!(instance.choose(&orphans), expected, "{orphans:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_young_orphan_in_another_session_with_the_descriptor_is_surely_a_daemon() {
-        let instance = ExitedInstance {
-            user: ROOT,
-            exited_at: EXITED_AT,
-            claimant: None,
-            expects_start: false,
-        };
-        let daemon = ChildInfo {
-            has_left_session: true,
-            ..DAEMON
-        };
-        let hidden_helper = ChildInfo {
-            is_detached: None,
-            ..DETACHED_HELPER
-        };
-        let found = |is_only_candidate| SilentDaemon {
-            pid: PID,
-            is_only_candidate,
-        };
-
-        for (orphans, expected) in [
-            (vec![Some(daemon), Some(WORKER)], found(true)),
-            (vec![Some(daemon), Some(OTHER_DAEMON)], found(false)),
-            (vec![Some(daemon), Some(daemon)], Silent(None)),
             // An old orphan whose descriptors are unknown is awaited, but not chosen.
             (vec![Some(hidden_helper), Some(WORKER)], Silent(None)),
         ] {
@@ -419,7 +355,6 @@ mod tests {
     fn detached_orphan_is_chosen_only_if_it_is_young() {
         let detached_daemon = ChildInfo {
             leads_session: true,
-            has_left_session: true,
             is_detached: Some(true),
             ..DAEMON
         };

@@ -6,7 +6,7 @@ use crate::settings::{Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
-use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent, SilentDaemon};
+use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
 
 const DAEMON: Pid = Pid::from_raw(72);
@@ -41,10 +41,6 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
     let heartbeat_after_exit = view(Phase::Started, 1040, 1060);
     let nothing = DaemonizedChild::None;
     let silent = Silent(Some(DAEMON));
-    let daemon = SilentDaemon {
-        pid: DAEMON,
-        is_only_candidate: true,
-    };
     let interval = Some(INTERVAL);
 
     for (interval, page, found, expected, earliest_ms) in [
@@ -59,7 +55,6 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
         // No heartbeat is due. The child gets 100 ms in which it may execute another program.
         (interval, registered, silent, ADOPT, 1150),
         (None, running, silent, ADOPT, 1150),
-        (None, running, daemon, ADOPT, 1150),
         // A child that is out of reach may be running. The supervisor gives up after a second.
         (None, running, OutOfReach, FINISH, 2050),
     ] {
@@ -78,18 +73,6 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
             "{found:?} at {decided_ms} ms"
         );
     }
-}
-
-#[test]
-fn daemon_that_stays_silent_is_adopted_and_warned_instead_of_being_duplicated() {
-    let daemon = SilentDaemon {
-        pid: DAEMON,
-        is_only_candidate: false,
-    };
-
-    let decided = search_until_decided(&mut machine(), daemon, &started(1040));
-
-    assert_eq!(decided, (1150, vec![ADOPT, Effect::Send(Signal::TERM)]));
 }
 
 #[test]

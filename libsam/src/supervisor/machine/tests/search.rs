@@ -90,10 +90,6 @@ const DAEMONS: &[Act] = &[
     EXIT,
     Act::Leave(DaemonizedChild::Caller(Pid::from_raw(72))),
     Act::Leave(DaemonizedChild::Silent(Some(Pid::from_raw(72)))),
-    Act::Leave(DaemonizedChild::SilentDaemon {
-        pid: Pid::from_raw(72),
-        is_only_candidate: true,
-    }),
     Act::Leave(DaemonizedChild::Failed(ExitStatus::Exited(1))),
     Act::Leave(DaemonizedChild::OutOfReach),
     Act::Leave(DaemonizedChild::None),
