@@ -20,6 +20,7 @@ from . import (
     _openmp,
     _settings,
     _threads,
+    _tqdm,
 )
 from ._instance import Instance
 from ._library import Error, check, libsam
@@ -145,6 +146,7 @@ def register(
         _threads.warn_of_lost_daemons(threads)
         _threads.warn_of_native_threads(supervisor_directory, python_threads=len(threads) + 1)
     else:
+        _tqdm.replace_lock()
         _log_files.update(log_handlers)
         _inherited.warn_of_removed_sockets(socket_files)
     return instance

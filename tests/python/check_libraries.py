@@ -189,3 +189,56 @@ def test_library_works_in_each_instance(setup, work, env, has_warning):
 ])
 def test_library_that_hangs_gets_a_warning(setup, work, env):
     use_twice(setup, work, env).logged("RuntimeWarning: native threads", "SIGUSR1")
+
+
+@pytest.mark.parametrize(("setup", "work"), [
+    pytest.param("", "tqdm.auto.tqdm()", id="same class"),
+    pytest.param("", "tqdm.tqdm()", id="class without a lock so far"),
+    pytest.param("class Bar(tqdm.auto.tqdm): pass\nBar.set_lock(tqdm.std.TqdmDefaultWriteLock())", "Bar()", id="subclass"),
+    pytest.param("bar = tqdm.tqdm()", "bar.refresh()", id="open bar"),
+    pytest.param("", "assert process_map(abs, [-1], max_workers=1) == [1]", id="process pool"),
+    pytest.param("", "assert thread_map(abs, [-1]) == [1]", id="thread pool"),
+])
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_tqdm_works_after_an_instance_has_died_with_its_lock(setup, work, method):
+    run = run_python(f"""
+import multiprocessing, tqdm.auto
+from tqdm.contrib.concurrent import process_map, thread_map
+
+def main():
+    with sam.register(20, restart_limit=(2, 600)) as instance:
+        {work}
+        say(instance.id)
+        if instance.id < 3:
+            tqdm.auto.tqdm.get_lock().acquire()
+            os._exit(1)
+
+multiprocessing.set_start_method("{method}", force=True)
+tqdm.auto.tqdm()
+{setup}
+if __name__ == "__main__":
+    main()
+""")
+
+    run.says("1", "2", "3")
+    run.ends(0)
+
+
+def test_tqdm_keeps_a_lock_that_the_program_has_chosen():
+    run = use_twice("import tqdm; tqdm.tqdm(); lock = threading.RLock(); tqdm.tqdm.set_lock(lock)",
+                    "say(tqdm.tqdm.get_lock() is lock)")
+
+    assert run.output() == "True\nTrue\n"
+
+
+def test_tqdm_works_after_a_restart_if_a_thread_of_the_supervisor_holds_its_lock():
+    run = use_twice("""
+import tqdm
+
+holder = threading.Thread(target=lambda: (tqdm.tqdm.get_lock().acquire(), held.set(), time.sleep(1000)), daemon=True)
+held = threading.Event()
+holder.start()
+held.wait()
+""", "instance.id == 1 or say(list(tqdm.trange(1)))")
+
+    assert run.output() == "[0]\n"

@@ -14,8 +14,11 @@ from harness.paths import REPOSITORY, ROOT
 from harness.python_package import INTERPRETER, PRELUDE, run_python
 
 SERVICE = """
-import anyio
+import anyio, io, tqdm.auto
 from fastapi_service import app, main
+
+# As the loading of a model does.
+tqdm.auto.tqdm(disable=True)
 
 @app.post("/crash")
 async def crash():
@@ -38,6 +41,20 @@ def hang_in_thread():
 @sam.deadline(1)
 async def hang_in_task():
     await asyncio.Event().wait()
+
+class FatalFile(io.StringIO):
+    def write(self, text):
+        os.kill(os.getpid(), signal.SIGKILL)
+
+@app.post("/die_in_progress_bar")
+def die_in_progress_bar():
+    tqdm.auto.tqdm(file=FatalFile())
+
+@app.post("/progress_bar")
+@sam.deadline(2)
+def progress_bar():
+    tqdm.auto.tqdm(disable=True)
+    return app.state.instance.id
 
 @app.post("/work")
 @sam.deadline(2)
@@ -65,14 +82,15 @@ main()
 
 
 def install_fastapi():
-    """Installs FastAPI and uvicorn from PyPI into the target directory, and returns their directory."""
+    """Installs FastAPI, uvicorn and tqdm from PyPI into the target directory, and returns their directory."""
     tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
     directory = Path(ROOT, f"fastapi-{tag}")
+    names = ["fastapi", "uvicorn", "tqdm"]
     with packages.exclusively():
-        if not (directory / "bin/uvicorn").exists():
+        if not all((directory / "bin" / name).exists() for name in names):
             pip = [INTERPRETER, "-m", "pip"]
             require(capture(*pip, "--version").returncode == 0, "pip (package python3-pip) is not installed")
-            subprocess.check_call([*pip, "install", "--quiet", "--upgrade", "--target", directory, "fastapi", "uvicorn"])
+            subprocess.check_call([*pip, "install", "--quiet", "--upgrade", "--target", directory, *names])
     return directory
 
 
@@ -127,6 +145,14 @@ def test_service_recovers_with_its_state_and_refuses_no_client(service, path, lo
 
     assert body_of(send_request(port, "/visits")) == "2"
     run.logged(logged)
+
+
+def test_death_inside_a_progress_bar_does_not_block_the_next_instance(service):
+    _, port = service
+
+    assert body_of(send_request(port, "/die_in_progress_bar")) == ""
+
+    assert body_of(send_request(port, "/progress_bar")) == "2"
 
 
 def test_requests_that_wait_for_a_busy_pool_cause_no_restart(service):
