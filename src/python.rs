@@ -85,6 +85,14 @@ pub extern "C-unwind" fn sam_python_heartbeat() -> cs_error_t {
     send_heartbeat()
 }
 
+/// Returns `true` if no restart follows however this instance exits, because the program was asked
+/// to stop or the supervisor has died.
+#[unsafe(no_mangle)]
+pub extern "C" fn sam_python_is_restart_ruled_out() -> bool {
+    let page = session::current().and_then(|session| session.page());
+    page.is_none_or(|page| page.is_restart_ruled_out() || page.supervisor_is_gone())
+}
+
 /// Lets the library's thread send the heartbeats. While a deadline is overdue, the thread calls
 /// `report_overdue` instead, so it needs the GIL only once the instance counts as hung.
 ///

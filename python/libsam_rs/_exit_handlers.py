@@ -6,17 +6,14 @@ They may remove what the next instance needs, such as a temporary directory.
 from __future__ import annotations
 
 import atexit
-import contextlib
-import glob
 import inspect
 import os
 import time
-from pathlib import Path
 from types import FrameType
 from typing import Callable
 
 from ._fork import flush_streams
-from ._library import LIBRARY, sam_python_heartbeat
+from ._library import sam_python_heartbeat, sam_python_is_restart_ruled_out
 
 # How long the supervisor may take to report a stop request. After Ctrl-C, both processes get the signal at once.
 STOP_REQUEST_TIMEOUT_S = 1
@@ -34,38 +31,26 @@ def keep_callers_alive() -> None:
         frame = frame.f_back
 
 
-def read_status_page(supervisor_directory: str) -> bytes | None:
-    """Returns the page that sam-status reads, or None if /proc does not give this process access to it."""
-    for link in glob.glob(f"{supervisor_directory}/fd/*"):
-        with contextlib.suppress(OSError):
-            if os.readlink(link) == "/memfd:sam-status (deleted)":
-                return Path(link).read_bytes()
-    return None
-
-
-def may_be_stopping(supervisor_directory: str) -> bool:
-    """Returns False if the supervisor is alive, and is known to have received no stop request."""
+def is_restart_coming() -> bool:
+    """Returns True if the supervisor is alive, and has received no stop request."""
     give_up_at = time.monotonic() + STOP_REQUEST_TIMEOUT_S
     while True:
         is_last_look = time.monotonic() > give_up_at
-        page = read_status_page(supervisor_directory)
-        if page is None or b"\nend_is_final true\n" in page:
-            return True
+        if sam_python_is_restart_ruled_out():
+            return False
 
         # The wait must not count as a hang.
-        code = sam_python_heartbeat()
-        if code == LIBRARY:
-            return True
+        sam_python_heartbeat()
         if is_last_look:
-            return False
+            return True
         time.sleep(POLL_S)
 
 
-def skip_inherited_before_restart(is_exit_a_failure: Callable[[], bool], supervisor_directory: str) -> None:
+def skip_inherited_before_restart(is_exit_a_failure: Callable[[], bool]) -> None:
     """Must be called right after the fork. Exit handlers run in reverse order, so the instance's own ones still run."""
 
     def exit_if_restarted() -> None:
-        if is_exit_a_failure() and not may_be_stopping(supervisor_directory):
+        if is_exit_a_failure() and is_restart_coming():
             flush_streams()
             # Python does not tell an exit handler the status.
             os._exit(1)

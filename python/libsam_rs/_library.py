@@ -50,6 +50,8 @@ sam_python_open_deadline.restype = c_uint64
 sam_python_close_deadline = ctypes.PyDLL(PATH).sam_python_close_deadline
 sam_python_close_deadline.argtypes = [c_uint64]
 sam_python_close_deadline.restype = c_bool
+sam_python_is_restart_ruled_out = ctypes.PyDLL(PATH).sam_python_is_restart_ruled_out
+sam_python_is_restart_ruled_out.restype = c_bool
 
 libc = ctypes.CDLL(None)
 libc.pthread_self.restype = c_ulong

@@ -138,7 +138,7 @@ def register(
     instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
     if recovery == "restart":
         is_exit_a_failure = functools.partial(instance._is_exit_a_failure, restart_early and instance_id != 1)
-        _exit_handlers.skip_inherited_before_restart(is_exit_a_failure, supervisor_directory)
+        _exit_handlers.skip_inherited_before_restart(is_exit_a_failure)
     _deadline.enable(instance.interval)
     _failure.print_stacks_on_failure([warn_signal, hang_signal])
 

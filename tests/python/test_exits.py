@@ -5,7 +5,9 @@ import os
 import signal
 
 import pytest
+from harness.basics import require
 from harness.python_package import run_python
+from harness.servers import IS_ROOT
 
 BLOCKS = {
     "with": """
@@ -215,6 +217,44 @@ def test_inherited_exit_handlers_run_after_a_stop_request(send):
     run.says("own handler", "inherited handler")
     run.ends(-signal.SIGINT)
     assert not glob.glob("work*")
+
+
+@pytest.mark.parametrize(("ending", "output"), [
+    ("raise KeyboardInterrupt", "instance 1\ninstance 2\ninherited handler\n"),
+    ("say('ready'); [time.sleep(0.01) for _ in range(10**5)]", "inherited handler\n"),
+], ids=["restart", "stop request"])
+def test_instance_that_has_changed_its_user_knows_whether_a_restart_follows(ending, output):
+    require(IS_ROOT, "only root can become another user")
+    run = run_python(f"""
+        import atexit
+
+        atexit.register(say, "inherited handler")
+        with sam.register(None) as instance:
+            os.setuid(65534)
+            say("instance", instance.id)
+            if instance.id == 1:
+                {ending}
+    """)
+
+    if "ready" in ending:
+        run.says("instance 1", "ready")
+        run.end_by(signal.SIGINT)
+
+    assert run.output() == output
+
+
+def test_inherited_exit_handlers_run_if_the_supervisor_has_died():
+    run = run_python(f"""
+import atexit
+
+atexit.register(say, "inherited handler")
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+{WAITING}""")
+    assert run.line()
+
+    run.end_by(signal.SIGKILL)
+
+    run.says("interrupted", "inherited handler")
 
 
 def test_signal_during_a_fork_reaches_its_handler():

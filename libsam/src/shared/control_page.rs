@@ -277,6 +277,11 @@ impl InstanceSide {
     pub fn is_adopted(&self, pid: i32) -> bool {
         load(&self.0, Word::Adopted) == pid as u64
     }
+
+    /// Returns `true` once the supervisor has called [`SupervisorSide::rule_out_restart`].
+    pub fn is_restart_ruled_out(&self) -> bool {
+        load(&self.0, Word::NoRestart) != 0
+    }
 }
 
 impl SupervisorSide {
@@ -410,6 +415,12 @@ impl SupervisorSide {
         store(&self.0, Word::Adopted, pid as u64);
     }
 
+    /// Tells the instance that no restart follows however it exits, because the program was asked
+    /// to stop or has called `sam_finalize`.
+    pub fn rule_out_restart(&self) {
+        store(&self.0, Word::NoRestart, 1);
+    }
+
     /// Marks the page of an instance that has exited, so that any processes it left behind can
     /// detect that they are no longer supervised.
     pub fn close(&self) {
@@ -498,6 +509,18 @@ mod tests {
         assert!(view.marked_failed);
         assert!(view.starting);
         assert_eq!(instance.warn_signal(), libc::SIGUSR1);
+    }
+
+    #[test]
+    fn instance_sees_that_a_restart_is_ruled_out() {
+        let (instance, supervisor) = both_sides();
+        let view = supervisor.view();
+        assert!(!instance.is_restart_ruled_out());
+
+        supervisor.rule_out_restart();
+
+        assert!(instance.is_restart_ruled_out());
+        assert_eq!(supervisor.view(), view);
     }
 
     #[test]

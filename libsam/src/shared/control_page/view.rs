@@ -67,6 +67,8 @@ pub enum Word {
     Heir = 21,
     EndIsConditional = 22,
     StartRefused = 23,
+    /// Set to 1 by the supervisor once no restart can follow.
+    NoRestart = 24,
     /// The first word of a wrapper's evidence, which takes up all remaining words.
     Evidence = 192,
 }

@@ -180,6 +180,9 @@ impl Supervisor {
     }
 
     fn release_listeners(&mut self) {
+        if let Some(page) = self.control_page() {
+            page.rule_out_restart();
+        }
         self.children.kill_spare();
 
         // Another thread of the application may still be accepting clients. A wrapper has none.
