@@ -11,6 +11,7 @@ mod job_control;
 mod leftovers;
 mod main_process;
 mod notifications;
+mod stage;
 pub mod start;
 
 use std::os::fd::AsFd;
@@ -25,8 +26,8 @@ use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
 
 use self::clock::Clock;
-use self::exit::Stage;
 use self::main_process::MainProcess;
+use self::stage::Stage;
 use self::start::StartError;
 use crate::channel::protocol::{Notice, Request};
 use crate::channel::{AgentEnd, Closed};

@@ -10,17 +10,14 @@ use libsam::engine::wrapper::DAEMON_GRACE;
 use nix::unistd::Pid;
 
 use super::Agent;
-use super::handover::HANDOVER_POLL;
 use super::leftovers::{self, Leftovers};
 use super::main_process::{MainProcess, possible_daemons};
+use super::stage::Stage;
 use crate::channel::protocol::Request;
 use crate::cli::exit_code;
 use crate::pid_file::PidFile;
 use crate::state::{Event, Time};
 use crate::sys::{process, procfs};
-
-/// How often the agent looks for a leftover process that has turned into a daemon.
-const DAEMONIZE_POLL: Duration = Duration::from_millis(5);
 
 /// The time in which a server finds out that its address is in use. Some retry for seconds.
 const BIND_FAILURE_TIME: Duration = Duration::from_secs(10);
@@ -34,33 +31,6 @@ const LISTEN_HINT: &str = "program failed at its start. If its address is in use
 
 const GUESS_HINT: &str =
     ", which is a guess. Use --pid-file, or keep the program in the foreground";
-
-/// The agent's progress towards its own exit.
-#[derive(Debug)]
-pub enum Stage {
-    Running,
-    /// The main process has exited with 0, and may continue in another process of this name.
-    Daemonizing {
-        name: String,
-        exited_at: Time,
-    },
-    /// The main process has exited with 0, and the pid file may name its successor.
-    Handover,
-    /// The program has exited, and the processes that it left behind are being terminated.
-    CleaningUp(Leftovers),
-}
-
-impl Stage {
-    /// Returns the time at which to call [`Agent::advance_exit`].
-    pub fn due(&self, now: Time) -> Option<Time> {
-        match self {
-            Stage::Running => None,
-            Stage::Daemonizing { .. } => Some(now + DAEMONIZE_POLL),
-            Stage::Handover => Some(now + HANDOVER_POLL),
-            Stage::CleaningUp(leftovers) => Some(leftovers.due(now)),
-        }
-    }
-}
 
 impl Agent {
     /// Reaps the children that have exited, and notices the exit of the main process.

@@ -7,15 +7,12 @@ use libsam::engine::procfs::{children, shows_our_pids};
 use nix::unistd::Pid;
 
 use super::Agent;
-use super::exit::Stage;
 use super::main_process::MainProcess;
+use super::stage::{HANDOVER_POLL, Stage};
 use crate::check::Check;
 use crate::pid_file::Problem;
 use crate::state::{Event, Time};
 use crate::sys::procfs;
-
-/// How often the pid file is read during a handover.
-pub const HANDOVER_POLL: Duration = Duration::from_millis(50);
 
 /// How often the pid file is read while the process that sam-run has started is still running.
 const START_POLL: Duration = Duration::from_millis(250);
