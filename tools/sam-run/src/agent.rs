@@ -294,9 +294,7 @@ impl Agent {
         while let Ok(Some(info)) = self.link.signals.read_signal() {
             match Signal::from_number(info.ssi_signo as i32) {
                 Some(Signal::CHLD) => has_child_changed = true,
-                Some(signal) if info.ssi_code == libc::SI_KERNEL => {
-                    self.handle(Event::Delivered(signal))
-                }
+                Some(signal) if info.ssi_code == libc::SI_KERNEL => self.terminal_signalled(signal),
                 _ => {}
             }
         }

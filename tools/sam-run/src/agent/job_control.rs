@@ -3,7 +3,7 @@
 
 use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
-use nix::unistd::{getpgid, getpgrp, getppid};
+use nix::unistd::{getpgrp, getppid};
 
 use crate::state::Event;
 
@@ -21,8 +21,21 @@ impl Agent {
         continue_group();
 
         // A main process that has left the group needs a SIGCONT of its own.
-        if getpgid(Some(self.main.pid())) != Ok(getpgrp()) {
+        if self.main.has_left_group() {
             self.handle(Event::Signal(Signal::CONT));
+        }
+    }
+
+    /// Handles a signal that the terminal has sent to the program's process group.
+    ///
+    /// A daemon has left that group, so the agent forwards Ctrl-C and Ctrl-\ to it. It forwards no
+    /// other signal, because daemons give those their own meaning: SIGWINCH stops Apache.
+    pub(super) fn terminal_signalled(&mut self, signal: Signal) {
+        let is_from_stop_key = signal == Signal::INT || signal == Signal::QUIT;
+        if is_from_stop_key && self.main.has_left_group() {
+            self.handle(Event::Signal(signal));
+        } else {
+            self.handle(Event::Delivered(signal));
         }
     }
 

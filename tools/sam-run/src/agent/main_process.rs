@@ -10,7 +10,7 @@ use libsam::engine::process::{ExitStatus, ProcessHandle, is_alive};
 use libsam::engine::procfs::{children, inspect};
 use libsam::engine::settings::Settings;
 use libsam::engine::signal::Signal;
-use nix::unistd::{Pid, getpid, getuid};
+use nix::unistd::{Pid, getpgid, getpgrp, getpid, getuid};
 
 use crate::cli::options::NotifyAccess;
 use crate::state::{self, Hold, Time};
@@ -58,6 +58,12 @@ impl MainProcess {
     /// Returns the pid, or `None` once the agent has handled the exit.
     pub fn living_pid(&self) -> Option<Pid> {
         self.status.is_none().then_some(self.pid())
+    }
+
+    /// Returns `true` if the process is running outside the process group that sam-run has created
+    /// for the program.
+    pub fn has_left_group(&self) -> bool {
+        self.status.is_none() && getpgid(Some(self.pid())).is_ok_and(|group| group != getpgrp())
     }
 
     /// Returns a descriptor that becomes readable when the process exits. Returns `None` once the
