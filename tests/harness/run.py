@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import select
 import shlex
 import shutil
 import subprocess
@@ -71,7 +72,18 @@ class Run:
         wait_for(f"{texts} in the log", lambda: all(text in self.log() or text in self.program_log() for text in texts))
 
     def line(self) -> str:
-        return self.process.stdout.readline().removesuffix("\n")
+        """Waits for the next line of output. At the end of the output, returns what is left of it."""
+        deadline, line = time.monotonic() + PATIENCE, b""
+        output = select.poll()
+        output.register(self.process.stdout, select.POLLIN)
+        # Bytes are read singly, because poll(2) would not see what a buffer holds.
+        while True:
+            remaining_ms = max(0, deadline - time.monotonic()) * 1000
+            assert output.poll(remaining_ms), f"waited {PATIENCE} s for a line that begins with {line!r}"
+            byte = os.read(self.process.stdout.fileno(), 1)
+            if byte in [b"", b"\n"]:
+                return line.decode()
+            line += byte
 
     def says(self, *lines: str) -> None:
         said = tuple(self.line() for _ in lines)

@@ -246,10 +246,10 @@ def test_service_manager_above_hears_what_concerns_it() -> None:
 
 def test_systemd_notify_of_a_shell_script_is_heard() -> None:
     require(shutil.which("systemd-notify"), "systemd-notify is not installed")
-    script = "systemd-notify --ready || exit 3; while :; do systemd-notify WATCHDOG=1 || exit 4; echo; sleep 0.2; done"
+    script = "systemd-notify --ready || exit 3; while :; do systemd-notify WATCHDOG=1 || exit 4; echo sent; sleep 0.2; done"
     run = Run("--ready --watchdog -i 4s", sh(script))
     # They take longer than the interval.
-    assert run.process.stdout.read(25) == "\n" * 25
+    run.says(*["sent"] * 25)
     assert not re.search("restarted|ignored", run.log())
 
 
