@@ -84,6 +84,18 @@ fn explicit_start_timeout_limits_stopping() {
 }
 
 #[test]
+fn extension_moves_the_limit_that_start_timeout_sets_for_stopping() {
+    let mut program = Program::first("--start-timeout 10s");
+    program.notifies(0, Stopping);
+    program.notifies(9000, Extend(ms(50_000)));
+    // A shorter extension does not take that time away again.
+    program.notifies(9000, Extend(ms(1)));
+
+    assert_eq!(program.tick(58_999), []);
+    assert!(program.tick(59_000).contains(&Send(Signal::KILL)));
+}
+
+#[test]
 fn stop_timeout_limits_every_stop_and_cannot_be_extended() {
     for beginning in [
         TERM,

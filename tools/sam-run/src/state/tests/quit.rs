@@ -180,3 +180,13 @@ fn exit_after_sigquit_and_a_later_heartbeat_is_not_final() {
         [ExplainHowToStop]
     );
 }
+
+#[test]
+fn sigquit_from_the_terminal_makes_the_exit_that_answers_it_final() {
+    let mut program = Program::first("");
+    assert_eq!(program.handle(QUIT_MS, Event::Delivered(Signal::QUIT)), []);
+
+    assert_eq!(program.clone().notifies(QUIT_MS, Stopping), [Stop]);
+    assert_eq!(program.exits(QUIT_MS, SUCCESS), [Stop]);
+    assert!(program.report.has_judged_quit);
+}
