@@ -74,6 +74,46 @@ def test_daemon_that_dies_before_it_writes_the_file_is_restarted_at_once() -> No
     run.logged("restarted as instance 2")
 
 
+# The parent of the first daemon exits at once. The second daemon is a zombie by then, and the third is gone.
+@pytest.mark.parametrize("script", [
+    "(sleep 0.2; exit 1) &",
+    "false & exec sleep 0.2",
+    "daemon=$(false & echo $!); while [ -e /proc/$daemon ]; do sleep 0.05; done",
+], ids=["living", "zombie", "reaped"])
+def test_daemon_that_exits_before_it_writes_the_file_is_a_failed_start(script: str) -> None:
+    Run("--pid-file pid --restart never", sh(script)).ends(124, "exited during its start: the pid file pid cannot be read")
+    Run("--pid-file pid --restart on-failure", sh(script)).logged("restarted as instance 2")
+
+
+@pytest.mark.parametrize(("options", "script"), [
+    ("", "true"),
+    ("", "sleep 0.1 & wait"),
+    # The agent reaps the aborted check, which is no process of the program.
+    ("--check 'echo >>checks; sleep 1000' --check-timeout 100ms", 'until [ "$(cat checks | wc -l)" -ge 2 ]; do sleep 0.05; done'),
+    ("", "echo $$ >pid; sleep 0.2 &"),
+], ids=["instant", "with a child", "aborted check", "named"])
+def test_short_job_is_a_success(options: str, script: str) -> None:
+    Run(f"--pid-file pid --restart on-failure {options}", sh(script)).ends(0)
+
+
+def test_launcher_is_starting_until_its_child_is_named_and_stays_the_main_process() -> None:
+    run = Run("--pid-file pid", sh(f"trap 'echo reloaded' HUP; {LEAVE_PROCESS}; {IDLE}"))
+    child, launcher = int(run.line()), run.program()
+    run.says("ready")
+    assert run.shown(pid=launcher, state="starting") == 1
+
+    os.kill(run.pid, SIGHUP)
+    run.says("reloaded")
+
+    write("pid", f"{child}\0")
+    assert run.shown(pid=launcher, state="running", instance=1) == 0
+
+
+def test_daemon_that_hangs_before_it_forks_is_killed_at_the_start_timeout() -> None:
+    Run("--pid-file pid --start-timeout 1s").logged(
+        "the pid file pid cannot be read", "did not write its pid file within --start-timeout", "restarted as instance 2")
+
+
 def test_stop_request_ends_the_wait() -> None:
     run, daemon = waiting("--start-timeout 1h")
     assert run.end_by(SIGTERM) == 0 and not is_alive(daemon)

@@ -141,7 +141,7 @@ def test_leftover_whose_input_is_on_a_hung_mount_does_not_delay_the_restart() ->
 
 def test_pid_file_on_a_hung_mount_does_not_prevent_the_restart() -> None:
     script = "echo up; until [ -e ../go ]; do sleep 0.05; done; rm ../go; sleep 1000 &"
-    run = run_in_mount_namespace(sh(script), "--pid-file ../hung/pid --start-timeout 1s")
+    run = run_in_mount_namespace(sh(script), "--pid-file ../hung/pid --check true --check-start 1s")
     run.says("up")
     hang_mount(run, "hung")
     Path("go").touch()

@@ -12,10 +12,11 @@ from harness import servers
 from harness.basics import PATIENCE, capture, cleanup, read, wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
-from harness.paths import LIBRARIES
+from harness.paths import LIBRARIES, SAM_RUN
 from harness.processes import children, wait_for_end
 from harness.run import Run
-from harness.servers import HTTP, IS_ROOT, write
+from harness.servers import HTTP, IS_ROOT, Server, write
+from harness.terminal import Terminal
 
 OK = b"HTTP/1.1 200"
 # Root uses the account "daemon", because nss-systemd(8) reports that of "nobody" as locked.
@@ -136,3 +137,58 @@ def test_gunicorn_is_followed_through_an_upgrade() -> None:
 
         assert follows(run, old) == new
         assert ask(port, HTTP, b"HTTP/1.0 200", PATIENCE)
+
+
+def redis_daemon(find: servers.Find, folder: str, port: int) -> list[str]:
+    program, *options = servers.redis(find, folder, port)
+    return [program, write(f"{folder}/redis.conf", f"daemonize yes\npidfile {folder}/pid\n"), *options]
+
+
+@pytest.fixture(params=[Server("nginx", servers.nginx), Server("redis", redis_daemon, b"PING\r\n", b"+PONG")],
+                ids=lambda server: server.name)
+def daemon(request: pytest.FixtureRequest) -> Server:
+    """A server that daemonizes. Its files are `pid` and NAME.conf."""
+    return request.param
+
+
+def test_ctrl_c_stops_the_daemon(daemon: Server) -> None:
+    port = free_port()
+    command = daemon.command(unpacked, os.getcwd(), port)
+    terminal = Terminal([SAM_RUN, "--pid-file", "pid", "--", *command])
+    follows(terminal.run)
+    wait_for("an answer", lambda: ask(port, daemon.question, daemon.answer))
+
+    terminal.type("\x03", "^C")
+
+    terminal.run.ends(0)
+    assert not ask(port, daemon.question)
+
+
+def test_start_fails_while_the_port_is_in_use(daemon: Server) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as occupant:
+        port = occupant.getsockname()[1]
+        command = daemon.command(unpacked, os.getcwd(), port)
+        # nginx binds its port before it forks, and Redis afterwards.
+        Run("--pid-file pid --restart never", command).ends({"nginx": 1, "redis": 124}[daemon.name])
+
+        run = Run("--pid-file pid --restart on-failure", command)
+        run.logged("restarted as instance 2")
+
+    wait_for("an answer", lambda: ask(port, daemon.question, daemon.answer))
+    run.shown(pid=int(wait_for("the pid file", lambda: read("pid"))), state="running")
+
+
+def test_start_that_blocks_on_the_configuration_file_is_repeated(daemon: Server) -> None:
+    port = free_port()
+    command = daemon.command(unpacked, os.getcwd(), port)
+    config = Path(f"{daemon.name}.conf")
+    config.rename("working.conf")
+    os.mkfifo(config)
+
+    run = Run("--pid-file pid --start-timeout 3s", command)
+    assert run.shown(state="starting") == 1
+    run.logged("did not write its pid file within --start-timeout", "restarted as instance 2")
+
+    os.rename("working.conf", config)
+    wait_for("an answer", lambda: ask(port, daemon.question, daemon.answer))
+    run.shown(pid=int(wait_for("the pid file", lambda: read("pid"))), state="running")

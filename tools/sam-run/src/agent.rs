@@ -173,9 +173,9 @@ impl Agent {
 
     /// Returns the children of the agent that are not part of the program.
     fn helpers(&self) -> Vec<Pid> {
-        let check = self.check.as_ref().and_then(Check::pid);
+        let checks = self.check.iter().flat_map(Check::pids);
         let reader = self.pid_file.as_ref().and_then(PidFile::reader);
-        check.into_iter().chain(reader).collect()
+        checks.chain(reader).collect()
     }
 
     /// Sleeps until there is input or a timer expires.
@@ -269,6 +269,7 @@ impl Agent {
                  or use --restart on-failure",
                 self.setup.supervisor
             )),
+            Effect::ExplainPidFile => self.log_missing_first_pid(),
         }
     }
 

@@ -183,6 +183,8 @@ pub struct Check {
     times: CheckTimes,
     next_start: Time,
     running: Option<Running>,
+    /// The processes of aborted checks, until they have been reaped.
+    aborted: Vec<Pid>,
     has_passed: bool,
     /// The summary of the last failure that was logged, until a check passes.
     logged_failure: Option<String>,
@@ -201,6 +203,7 @@ impl Check {
             times,
             next_start: Time::ZERO,
             running: None,
+            aborted: Vec::new(),
             has_passed: false,
             logged_failure: None,
         }
@@ -220,8 +223,13 @@ impl Check {
     }
 
     /// Returns the process that runs the check at the moment.
-    pub fn pid(&self) -> Option<Pid> {
+    fn pid(&self) -> Option<Pid> {
         self.running.as_ref().map(|running| running.pid)
+    }
+
+    /// Returns the processes of the running check and of aborted ones.
+    pub fn pids(&self) -> impl Iterator<Item = Pid> {
+        self.aborted.iter().copied().chain(self.pid())
     }
 
     /// Starts a check, or aborts one that takes too long. `main` is the program's main process, if
@@ -286,6 +294,7 @@ impl Check {
     pub fn abort(&mut self) {
         if let Some(running) = self.running.take() {
             let _ = kill(running.pid, SIGTERM);
+            self.aborted.push(running.pid);
         }
     }
 
@@ -336,6 +345,7 @@ impl Check {
     /// Handles the exit of the process `pid`. Returns `None` unless it was running the check, and
     /// there is an outcome to report.
     pub fn exited(&mut self, pid: Pid, status: ExitStatus) -> Option<Outcome> {
+        self.aborted.retain(|&aborted| aborted != pid);
         if self.pid() != Some(pid) {
             return None;
         }

@@ -184,9 +184,10 @@ fn open_file(path: &Path, flags: OFlag) -> io::Result<File> {
     Ok(open(path, flags, Mode::empty())?.into())
 }
 
-/// Returns the pid on the first line. PostgreSQL, for example, writes more lines after it.
+/// Returns the pid on the first line. PostgreSQL, for example, writes more lines after it. As in
+/// systemd, a NUL ends the line too, because some programs write the terminator of their string.
 fn parse(contents: &[u8]) -> Option<Pid> {
-    let line = contents.split(|&byte| byte == b'\n').next()?;
+    let line = contents.split(|&byte| byte == b'\n' || byte == 0).next()?;
     let pid = str::from_utf8(line.trim_ascii()).ok()?.parse().ok()?;
     (pid > 0).then_some(Pid::from_raw(pid))
 }
@@ -197,7 +198,13 @@ mod tests {
 
     #[test]
     fn pid_is_the_first_line_without_whitespace() {
-        for contents in ["4711", "4711\n", "      4711\r\n", "4711\n/var/lib/data\n"] {
+        for contents in [
+            "4711",
+            "4711\n",
+            "      4711\r\n",
+            "4711\n/var/lib/data\n",
+            "4711\0",
+        ] {
             let pid = parse(contents.as_bytes());
             assert_eq!(pid, Some(Pid::from_raw(4711)), "{contents:?}");
         }
@@ -206,7 +213,7 @@ mod tests {
     #[test]
     fn anything_but_one_positive_number_is_no_pid() {
         // To kill(2), 0 and negative numbers mean groups of processes.
-        for contents in ["", "\n", "0", "-1", "47 11", "47\0\0", "x", "4294967297"] {
+        for contents in ["", "\n", "0", "-1", "47 11", "\x0047", "x", "4294967297"] {
             assert_eq!(parse(contents.as_bytes()), None, "{contents:?}");
         }
     }

@@ -11,10 +11,12 @@
 //! - `exit`: whether an exit is final
 //! - `daemon`: whether the program continues in another process after an exit
 //! - `handover`: the same with `--pid-file`, which needs no guess
+//! - `first_pid`: whether the pid file names a process in time for the start to succeed
 
 mod daemon;
 mod deadlines;
 mod exit;
+mod first_pid;
 mod handover;
 mod health;
 mod notifications;
@@ -33,6 +35,7 @@ use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
 
 pub use self::daemon::may_be_daemon;
+use self::first_pid::FirstPid;
 use self::handover::Handover;
 use self::health::Health;
 use self::quit::{Probe, Quit};
@@ -68,6 +71,11 @@ pub enum Event {
     Handover,
     /// The pid file, MAINPID= or the guess has named the main process.
     MainNamed,
+    /// The pid file has named a process of the program that cannot take over: a child of a launcher
+    /// that is still running, or the main process after its exit.
+    OtherNamed,
+    /// A process of the program has exited that had outlived its parent, as a daemon does.
+    OrphanExited,
     /// The main process has exited, and has no successor.
     Exited(ExitStatus),
 }
@@ -107,6 +115,8 @@ pub enum Effect {
     Log(&'static str),
     /// Log how to stop the program for good, because it is being restarted after exit status 0.
     ExplainHowToStop,
+    /// Log why the pid file has not named a process in the time for the start.
+    ExplainPidFile,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -170,8 +180,7 @@ pub struct State {
     /// it again, so that a hung program cannot collect one excuse after another.
     can_excuse_shutdown: bool,
     hold: Option<Hold>,
-    /// `true` once there has been an [`Event::MainNamed`].
-    is_main_named: bool,
+    first_pid: FirstPid,
     handover: Option<Handover>,
     /// The time of the next heartbeat on the program's behalf, if its silence is excused then.
     next_substitute: Time,
@@ -211,7 +220,7 @@ impl State {
             extension: None,
             can_excuse_shutdown: true,
             hold: None,
-            is_main_named: false,
+            first_pid: FirstPid::new(&rules),
             handover: None,
             next_substitute: Time::ZERO,
             settled_at: (!rules.is_first && !rules.ready).then_some(NEW_INSTANCE_AGE),
@@ -224,7 +233,7 @@ impl State {
 
     /// Returns the condition that sam-status shows before the first event.
     pub fn initial_condition(rules: &Rules) -> Condition {
-        if rules.needs_startup_confirmation() {
+        if rules.needs_startup_confirmation() || rules.pid_file {
             Condition::Starting
         } else {
             Condition::Running
@@ -251,9 +260,12 @@ impl State {
     fn is_relevant(&self, event: Event) -> bool {
         match event {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
-            Event::Handover | Event::MainNamed | Event::Exited(_) | Event::Held(_) => {
-                !self.has_exited()
-            }
+            Event::Handover
+            | Event::MainNamed
+            | Event::OtherNamed
+            | Event::OrphanExited
+            | Event::Exited(_)
+            | Event::Held(_) => !self.has_exited(),
             // A program that shuts down may need more time, and so may what it has left behind.
             Event::Notified(Notification::Extend(_)) => !self.is_killed(),
             // The health of a program no longer matters once it has to exit, or has exited.
@@ -271,6 +283,8 @@ impl State {
             Event::Tick => self.on_tick(now),
             Event::Handover => self.on_handover(now),
             Event::MainNamed => self.on_main_named(now),
+            Event::OtherNamed => self.first_pid.note_other_named(),
+            Event::OrphanExited => self.first_pid.note_orphan_exited(),
             Event::Exited(status) => self.on_exit(now, status),
             Event::Held(hold) => self.on_hold(hold),
             Event::Notified(notification) => self.on_notification(now, notification),
@@ -324,7 +338,7 @@ impl State {
             Some(Hold::Debugger) => Condition::Held,
             Some(Hold::CoreDump | Hold::Exiting) => Condition::Stopping,
             None if is_stopping => Condition::Stopping,
-            None if self.handover.is_some() => Condition::Starting,
+            None if self.handover.is_some() || self.lacks_first_pid() => Condition::Starting,
             None if self.has_confirmed_startup(now) => Condition::Running,
             None => Condition::Starting,
         }

@@ -70,8 +70,12 @@ impl Agent {
         }
     }
 
-    /// Handles the exit of a child other than the main process. Only the agent's helpers matter.
+    /// Handles the exit of a child other than the main process.
     fn other_child_exited(&mut self, pid: Pid, status: ExitStatus) {
+        if !self.helpers().contains(&pid) {
+            self.handle(Event::OrphanExited);
+            return;
+        }
         if self.pid_file.as_ref().and_then(PidFile::reader) == Some(pid) {
             self.pid_file_read(status);
             return;
@@ -92,7 +96,7 @@ impl Agent {
         self.main.status = Some(status);
 
         let exited_at = self.clock.now();
-        if self.state.may_hand_over(exited_at, status) && self.has_program_processes() {
+        if self.state.may_hand_over(exited_at, status) && self.has_left_processes(exited_at) {
             self.begin_handover();
             return;
         }

@@ -1,5 +1,6 @@
 //! Following the program to the process that `--pid-file` names.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use libsam::engine::process::{ExitStatus, has_children};
@@ -9,13 +10,15 @@ use nix::unistd::Pid;
 use super::Agent;
 use super::main_process::MainProcess;
 use super::stage::{HANDOVER_POLL, Stage};
-use crate::check::Check;
 use crate::pid_file::Problem;
 use crate::state::{Event, Time};
 use crate::sys::procfs;
 
 /// How often the pid file is read while the process that sam-run has started is still running.
 const START_POLL: Duration = Duration::from_millis(250);
+
+/// Replaces [`START_POLL`] once the time for the start is over. The file may never be written.
+const LATE_POLL: Duration = Duration::from_secs(5);
 
 impl Agent {
     pub(super) fn begin_handover(&mut self) {
@@ -31,7 +34,8 @@ impl Agent {
     pub(super) fn next_pid_file_read(&self, now: Time) -> Option<Time> {
         let period = match self.stage {
             Stage::Handover => HANDOVER_POLL,
-            Stage::Running if self.state.awaits_first_pid(now) => START_POLL,
+            Stage::Running if self.state.awaits_main_pid(now) => START_POLL,
+            Stage::Running if self.state.lacks_first_pid() => LATE_POLL,
             _ => return None,
         };
         self.pid_file.as_ref()?.due(period)
@@ -63,10 +67,15 @@ impl Agent {
         };
         pid_file.problem = Problem::Stale(pid);
 
+        let is_main = pid == self.main.pid();
         match self.stage {
-            Stage::Running if pid == self.main.pid() => self.handle(Event::MainNamed),
+            Stage::Running if is_main => self.handle(Event::MainNamed),
+            Stage::Running if self.open_program_process(pid).is_some() => {
+                self.handle(Event::OtherNamed);
+            }
+            Stage::Handover if is_main => self.handle(Event::OtherNamed),
             Stage::Handover => {
-                if let Some(successor) = self.open_successor(pid) {
+                if let Some(successor) = self.open_program_process(pid) {
                     self.adopt(successor, ", as the pid file says");
                 }
             }
@@ -76,9 +85,9 @@ impl Agent {
 
     /// Watches `pid`, provided that it is a living process of the program. In a container, where
     /// pids repeat with every start, a stale file may well name a process of the check.
-    fn open_successor(&self, pid: Pid) -> Option<MainProcess> {
-        let check = self.check.as_ref().and_then(Check::pid);
-        if procfs::lineage(pid).any(|ancestor| Some(ancestor) == check) {
+    fn open_program_process(&self, pid: Pid) -> Option<MainProcess> {
+        let helpers = self.helpers();
+        if procfs::lineage(pid).any(|ancestor| helpers.contains(&ancestor)) {
             return None;
         }
         MainProcess::open_descendant(pid)
@@ -86,32 +95,55 @@ impl Agent {
 
     /// Ends a handover that can no longer succeed, and treats the exit like any other.
     pub(super) fn end_handover_if_failed(&mut self, status: ExitStatus) {
-        let has_candidates = self.has_program_processes();
-        if has_candidates && self.state.awaits_successor(self.clock.now()) {
+        let now = self.clock.now();
+        // The start counts as failed only once the file has been read, because a short job in the
+        // foreground may have written its own pid.
+        let problem = self.pid_file.as_ref().map(|pid_file| pid_file.problem);
+        let awaits_read = self.state.has_lost_daemon(now) && problem == Some(Problem::NoAnswer);
+
+        let is_undecided = self.has_program_processes() || awaits_read;
+        if is_undecided && self.state.awaits_successor(now) {
             return;
         }
 
-        if has_candidates && !self.state.is_expected_to_exit() {
-            self.log_missing_successor();
+        if self.has_left_processes(now) && !self.state.is_expected_to_exit() {
+            let main = self.main.pid();
+            if self.has_program_processes() {
+                self.log_problem(format_args!("no process takes over from pid {main}"));
+            } else {
+                self.log_problem(format_args!(
+                    "the daemon of pid {main} exited during its start"
+                ));
+            }
         }
         self.clean_up(status);
     }
 
-    fn log_missing_successor(&mut self) {
+    pub(super) fn log_missing_first_pid(&mut self) {
+        self.log_problem("program still counts as starting");
+    }
+
+    /// Logs `consequence`, and why the pid file names no process of the program.
+    fn log_problem(&mut self, consequence: impl Display) {
         let Some(pid_file) = &self.pid_file else {
             return;
         };
         self.log.warn(format_args!(
-            "no process takes over from pid {}: the pid file {} {}",
-            self.main.pid(),
+            "{consequence}: the pid file {} {}",
             pid_file.path.display(),
             pid_file.problem
         ));
     }
 
+    /// Returns `true` if the main process has left processes behind: living ones, or a daemon that
+    /// has exited during the start.
+    pub(super) fn has_left_processes(&self, now: Time) -> bool {
+        self.state.has_lost_daemon(now) || self.has_program_processes()
+    }
+
     /// Returns `true` if the agent has children other than its own helpers. Without /proc, the
     /// helpers count too while they run.
-    pub(super) fn has_program_processes(&self) -> bool {
+    fn has_program_processes(&self) -> bool {
         if !shows_our_pids() {
             return has_children();
         }

@@ -32,6 +32,7 @@ impl State {
             will_be_overdue.then_some(overdue_at),
             next_kill,
             self.start_deadline(),
+            self.first_pid_deadline(),
             self.watchdog_deadline(),
             self.quit.probe_deadline(),
             self.settled_at,
@@ -69,6 +70,8 @@ impl State {
             self.on_stop_timeout(now);
         } else if is_due(self.start_deadline(), now) {
             self.kill(now, Fault::Silent, "program did not send READY=1 in time");
+        } else if is_due(self.first_pid_deadline(), now) {
+            self.on_first_pid_overdue(now);
         } else if is_due(self.watchdog_deadline(), now) {
             let reason = "program was silent for longer than its WATCHDOG_USEC";
             self.kill(now, Fault::Silent, reason);

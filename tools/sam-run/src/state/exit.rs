@@ -66,7 +66,7 @@ impl State {
             self.request_stop(now);
             return None;
         }
-        if self.follows_warning(now, status) || self.has_missed_first_pid(now) {
+        if self.follows_warning(now, status) || self.has_failed_first_handover(now) {
             return Some(Fault::Silent);
         }
 

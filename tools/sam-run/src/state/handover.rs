@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 
+use super::first_pid::FirstPid;
 use super::silence::Warning;
 use super::{Phase, State, Time};
 
@@ -39,8 +40,8 @@ impl State {
     ///
     /// The pid file of a program in the foreground names the process that sam-run has started. That
     /// completes the start, so an exit soon afterwards does not cause the long wait for a daemon.
-    pub fn awaits_first_pid(&self, now: Time) -> bool {
-        self.rules.pid_file && !self.is_main_named && now < self.end_of_start()
+    pub fn awaits_main_pid(&self, now: Time) -> bool {
+        self.rules.pid_file && self.first_pid != FirstPid::Main && now < self.end_of_start()
     }
 
     /// Returns the latest time at which a starting program may write its pid file.
@@ -50,12 +51,13 @@ impl State {
         } else if self.rules.check && !self.rules.ready {
             self.rules.check_start
         } else {
-            self.rules.time_until_ready()
+            let extended_until = self.first_pid.deadline().unwrap_or_default();
+            self.rules.time_until_ready().max(extended_until)
         }
     }
 
     pub(super) fn on_handover(&mut self, now: Time) {
-        let is_start = self.awaits_first_pid(now);
+        let is_start = self.awaits_main_pid(now);
         let mut deadline = now + HANDOVER_TIME;
         if is_start {
             deadline = deadline.max(self.end_of_start());
@@ -72,7 +74,7 @@ impl State {
 
     /// Completes the handover, if one is under way.
     pub(super) fn on_main_named(&mut self, now: Time) {
-        self.is_main_named = true;
+        self.first_pid = FirstPid::Main;
         if self.handover.is_none() {
             return;
         }
@@ -89,9 +91,21 @@ impl State {
         }
     }
 
-    /// Returns `true` if the start has failed because the pid file has never named a process.
-    pub(super) fn has_missed_first_pid(&self, now: Time) -> bool {
-        self.handover
-            .is_some_and(|handover| handover.is_start && now >= handover.deadline)
+    /// Returns `true` if the program seems to have left a daemon during its start, which has exited
+    /// before the pid file named it.
+    pub fn has_lost_daemon(&self, now: Time) -> bool {
+        let is_start = match self.handover {
+            Some(handover) => handover.is_start,
+            None => self.awaits_main_pid(now),
+        };
+        is_start && self.first_pid.has_lost_orphan() && !self.health.has_sent_ready
+    }
+
+    /// Returns `true` if the start has failed because no daemon has taken over.
+    pub(super) fn has_failed_first_handover(&self, now: Time) -> bool {
+        let Some(handover) = self.handover else {
+            return false;
+        };
+        (handover.is_start && now >= handover.deadline) || self.has_lost_daemon(now)
     }
 }

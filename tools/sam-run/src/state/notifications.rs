@@ -116,6 +116,7 @@ impl State {
             Phase::Killed { .. } => {}
         }
         self.extend_shutdown(until);
+        self.first_pid.extend(until);
         self.extend_handover(until);
     }
 

@@ -113,7 +113,7 @@ impl Rules {
         signal == Signal::QUIT && self.quit_is_ambiguous
     }
 
-    /// Returns `true` if the program counts as starting until it has shown that it works.
+    /// Returns `true` if the program counts as starting until it gives a sign of health.
     pub fn needs_startup_confirmation(&self) -> bool {
         self.ready || self.watchdog || self.check
     }

@@ -6,6 +6,7 @@
 mod daemon;
 mod deadlines;
 mod exit;
+mod first_pid;
 mod fixtures;
 mod handover;
 mod health;

@@ -104,8 +104,53 @@ fn missing_pid_file_is_a_failure_only_at_the_start() {
 }
 
 #[test]
+fn daemon_that_exits_before_it_is_named_is_a_failed_start() {
+    for events in [
+        [Event::Handover, Event::OrphanExited],
+        [Event::OrphanExited, Event::Handover],
+    ] {
+        let mut program = Program::first("--pid-file x --restart on-failure --check true");
+        // The check may reach the other server that has taken the daemon's port.
+        program.passes_check(0);
+        for event in events {
+            program.handle(100, event);
+        }
+
+        assert_eq!(program.exits(200, SUCCESS), [], "{events:?}");
+        assert!(program.report.was_silent, "{events:?}");
+    }
+}
+
+#[test]
+fn exit_of_an_orphan_is_no_failure_once_the_start_is_over() {
+    for (time_ms, event) in [
+        (0, Event::MainNamed),
+        (0, Event::OtherNamed),
+        (0, Event::Notified(Ready)),
+        (90_000, Event::Tick),
+    ] {
+        let mut program = Program::first("--pid-file x --restart on-failure");
+        program.handle(0, Event::OrphanExited);
+        program.handle(time_ms, event);
+        program.handle(time_ms, Event::Handover);
+
+        let effects = program.exits(time_ms, SUCCESS);
+        assert_eq!(effects, [Effect::Stop], "{event:?}");
+    }
+}
+
+#[test]
+fn named_child_of_a_launcher_does_not_shorten_the_first_handover() {
+    let mut program = Program::first("--pid-file x");
+    program.handle(0, Event::OtherNamed);
+    program.handle(1000, Event::Handover);
+    assert_waits_until(&program, 90_000);
+}
+
+#[test]
 fn program_is_not_shown_as_running_without_a_main_process() {
     let mut program = Program::first("--pid-file x");
+    program.handle(0, Event::MainNamed);
 
     program.handle(0, Event::Handover);
     assert_eq!(program.shown(), Condition::Starting);
