@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal::{SIGHUP, SIGKILL, SIGTERM};
 
+use super::man_reader::section;
+use super::reader::blocks;
 use crate::common::host::{Ability, require};
 use crate::common::shell::{assert_contains, cmd, files, output, output_with_code, read};
 use crate::common::tools::{Scratch, build_example, command, example, run};
@@ -267,6 +269,35 @@ fn systemd_accepts_the_unit() {
     assert_eq!(output(verify_unit(&scratch, &unit)), "");
 }
 
+/// Returns the lines of a unit that are neither empty nor comments.
+fn settings(unit: &str) -> Vec<&str> {
+    unit.lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect()
+}
+
+fn excerpt_in_the_operations_guide_agrees_with_the_unit() {
+    let unit = read(example("supervised.service"));
+    let excerpt = &blocks(&read("docs/operations.md"), "ini")[0];
+
+    let mut differing = settings(excerpt);
+    assert!(differing.len() > 5, "{excerpt}");
+    differing.retain(|line| !settings(&unit).contains(line));
+
+    assert!(differing.is_empty(), "the unit lacks {differing:?}");
+}
+
+fn printed_units_keep_running_after_an_oom_kill() {
+    let mut units = blocks(&read("docs/operations.md"), "ini");
+    units.push(read(example("supervised.service")));
+    units.push(section("man7/sam_environment.7", "EXAMPLES"));
+
+    for unit in units {
+        let has_policy = unit.lines().any(|line| line.trim() == "OOMPolicy=continue");
+        assert!(has_policy, "OOMPolicy=continue is missing from:\n{unit}");
+    }
+}
+
 crate::common::runner::tests![
     every_example_compiles_with_clang,
     server_of_the_quick_start_compiles_without_a_warning,
@@ -279,4 +310,6 @@ crate::common::runner::tests![
     server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs,
     reloaded_configuration_survives_a_crash,
     systemd_accepts_the_unit,
+    excerpt_in_the_operations_guide_agrees_with_the_unit,
+    printed_units_keep_running_after_an_oom_kill,
 ];
