@@ -232,14 +232,33 @@ fn corosync_is_running() -> bool {
     read("/proc/net/unix").contains(" @cmap")
 }
 
+/// Returns `true` if a page has an example program of its own.
+fn has_program(page: &str) -> bool {
+    render(page).contains("int main(")
+}
+
+fn page_without_a_program_refers_to_one_that_calls_its_function() {
+    for Function { name, .. } in FUNCTIONS {
+        let page = library_page(name);
+        if has_program(&page) || !render(&page).contains("\nEXAMPLES\n") {
+            continue;
+        }
+
+        let references = library_references(&section(&page, "EXAMPLES"));
+        let other_page = references.first().expect("a reference to another page");
+        assert_contains(&section(other_page, "EXAMPLES"), &[&format!("{name}(")]);
+    }
+}
+
 fn example_copied_from_page_compiles_and_runs() {
     let scratch = Scratch::new("examples");
+    let mut pages = library_pages();
+    pages.retain(|page| has_program(page));
+    assert!(pages.len() > 5, "found programs only in {pages:?}");
 
-    for page in library_pages() {
+    for page in pages {
         let examples = section(&page, "EXAMPLES");
-        let Some(code_start) = examples.find("#include") else {
-            panic!("{page} has no program in EXAMPLES")
-        };
+        let code_start = examples.find("#include").expect("a program in EXAMPLES");
 
         let binary = compile(&scratch, &page, &examples[code_start..]);
         let (status, printed) = run(command(binary));
@@ -305,6 +324,7 @@ crate::common::runner::tests![
     referenced_pages_exist,
     variables_that_the_library_reads_are_explained,
     synopsis_agrees_with_the_header,
+    page_without_a_program_refers_to_one_that_calls_its_function,
     example_copied_from_page_compiles_and_runs,
     pages_list_exactly_the_codes_of_each_function,
 ];
