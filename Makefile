@@ -249,9 +249,11 @@ bench: stage $(patsubst benches/%.c,$(target)/bench/%,$(wildcard benches/*.c)) $
 bench-packages:
 	scripts/ci/install-packages runit s6
 
-# Compares sam-run with other supervisors, which `make bench-packages` installs.
-compare-run: stage ## benchmark sam-run against runit and s6
+# Compares sam-run with other supervisors, which `make bench-packages` installs. The comparison with systemd needs root, and is
+# skipped with a message on a host that cannot run it.
+compare-run: stage ## benchmark against runit, s6 and systemd
 	benches/compare_run.py '$(stage)'
+	benches/systemd/run $(abspath $(target)) '$(stage)'
 
 compare-python: stage ## benchmark the Python package against gunicorn and uvicorn
 	benches/compare_python.py '$(stage)'
