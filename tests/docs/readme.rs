@@ -35,40 +35,77 @@ fn assert_visitors_are_as_promised(commands: &str, printed: &str) {
     assert_eq!(lines_starting_with("visitor ", printed), promised);
 }
 
-fn first_example_is_restarted_after_a_stall_even_if_it_shuts_down_on_sigterm() {
-    // This `sleep` stalls in the first instance, until the warning. The second instance finds the
-    // stored byte, and finishes.
+/// Returns a reader who has saved the opening example of README.md as `first.c`.
+fn reader_of_the_first_example() -> Reader {
+    require_programs(&["pkg-config"]);
+    let reader = Reader::new();
+    let example = &blocks(&read("README.md"), "c")[0];
+    fs::write(reader.home.path("first.c"), example).unwrap();
+    reader
+}
+
+fn first_example_survives_a_crash_and_a_hang() {
+    const SCRIPT: &str = r#"
+        cd; cc -Wall -Wextra -Werror first.c $(pkg-config --cflags --libs libsam) -o first
+        SAM_LOG=stderr ./first &
+        sam-status --wait 10s first
+        for signal in SEGV STOP; do
+            victim=$(sam-status --pid first)
+            kill -$signal $victim
+            until pid=$(sam-status --pid first) && [ $pid != $victim ]; do
+                kill -0 $!
+                sleep 0.1
+            done
+            sam-status --wait 10s first
+        done
+        kill $!"#;
+
+    let printed = reader_of_the_first_example().paste_after_quick_start("first", SCRIPT);
+
+    assert_contains(
+        &printed,
+        &[
+            "died of SIGSEGV",
+            "restarted as instance 2",
+            "sent SIGKILL",
+            "restarted as instance 3",
+        ],
+    );
+}
+
+fn first_example_keeps_its_count_after_a_stall_even_if_it_shuts_down_on_sigterm() {
+    // This `sleep` prints the stored count. After one job it stalls, once, until the warning. After
+    // two jobs it shuts the program down.
     const WORK: &str = r#"
         #include <corosync/sam.h>
         #include <signal.h>
         #include <stdio.h>
+        #include <sys/stat.h>
         #include <unistd.h>
 
         static void shut_down(int signal) { sam_finalize(); _exit(0); }
 
         unsigned int sleep(unsigned int seconds)
         {
-            char has_stalled = 0;
+            long jobs = 0;
 
             signal(SIGTERM, shut_down);
-            sam_data_restore(&has_stalled, 1);
-            if (has_stalled) {
-                fputs("restarted\n", stderr);
+            sam_data_restore(&jobs, sizeof(jobs));
+            fprintf(stderr, "jobs: %ld\n", jobs);
+            if (jobs == 1 && mkdir("has-stalled", 0700) == 0)
+                pause();
+            if (jobs == 2)
                 raise(SIGTERM);
-            }
-            sam_data_store("x", 1);
-            return pause();
+            return 0;
         }"#;
-    require_programs(&["pkg-config"]);
-    let reader = Reader::new();
-    let example = &blocks(&read("README.md"), "c")[0];
-    fs::write(reader.home.path("first.c"), example).unwrap();
+    let reader = reader_of_the_first_example();
     fs::write(reader.home.path("work.c"), WORK).unwrap();
 
     let script = "cd; cc first.c work.c $(pkg-config --cflags --libs libsam) -o first; ./first";
     let printed = reader.paste_after_quick_start("first", script);
 
-    assert_contains(&printed, &["restarted\n"]);
+    let counts = lines_starting_with("jobs: ", &printed);
+    assert_eq!(counts, ["jobs: 0", "jobs: 1", "jobs: 1", "jobs: 2"]);
 }
 
 fn existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library() {
@@ -186,7 +223,8 @@ fn commands_of_the_troubleshooting_guide_work() {
 }
 
 crate::common::runner::tests![
-    first_example_is_restarted_after_a_stall_even_if_it_shuts_down_on_sigterm,
+    first_example_survives_a_crash_and_a_hang,
+    first_example_keeps_its_count_after_a_stall_even_if_it_shuts_down_on_sigterm,
     existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library,
     c_server_survives_a_crash_and_a_hang,
     rust_server_survives_a_crash_and_a_hang,
