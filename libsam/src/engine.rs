@@ -145,7 +145,7 @@ pub mod settings {
 
 /// Signals.
 pub mod signal {
-    pub use crate::signal::Signal;
+    pub use crate::signal::{Received, Signal};
     #[cfg(feature = "python")]
     pub use crate::sys::other_threads::block_signals_in_other_threads;
     pub use crate::sys::signals::is_ignored;
@@ -154,6 +154,11 @@ pub mod signal {
 /// The page on which a supervisor publishes its state for sam-status.
 pub mod status_page {
     pub use crate::shared::status_page::*;
+}
+
+/// The loss of the controlling terminal.
+pub mod terminal {
+    pub use crate::supervisor::terminal::ControllingTerminal;
 }
 
 /// Text from other processes.

@@ -18,4 +18,5 @@ pub mod priority;
 pub mod reporting;
 pub mod restart_limit;
 pub mod startup;
+pub mod terminal;
 pub mod upgrade;

@@ -31,6 +31,7 @@ pub mod signals;
 pub mod snapshot;
 pub mod stderr;
 pub mod stream_socket;
+pub mod terminal;
 pub mod thread;
 pub mod wait;
 pub mod wake;

@@ -140,6 +140,12 @@ pub struct ExitReport {
     pub has_judged_quit: bool,
     /// The wrapper has killed what the program left behind, so the supervisor need not.
     pub has_cleaned_up: bool,
+    /// The last SIGHUP that reached the program's process group directly has reported that the
+    /// terminal is gone, see `ControllingTerminal::is_hang_up`. The supervisor misses that signal,
+    /// because the kernel sends it only to the foreground process group.
+    pub saw_hang_up: bool,
+    /// The program had left the session, so the loss of the terminal does not concern it.
+    pub had_left_session: bool,
 }
 
 impl ExitReport {
@@ -152,6 +158,8 @@ impl ExitReport {
     const WAS_UNHEALTHY: u8 = 1 << 2;
     const HAS_JUDGED_QUIT: u8 = 1 << 3;
     const HAS_CLEANED_UP: u8 = 1 << 4;
+    const SAW_HANG_UP: u8 = 1 << 5;
+    const HAD_LEFT_SESSION: u8 = 1 << 6;
 
     pub const fn from_bits(bits: u8) -> ExitReport {
         ExitReport {
@@ -160,6 +168,8 @@ impl ExitReport {
             was_unhealthy: bits & Self::WAS_UNHEALTHY != 0,
             has_judged_quit: bits & Self::HAS_JUDGED_QUIT != 0,
             has_cleaned_up: bits & Self::HAS_CLEANED_UP != 0,
+            saw_hang_up: bits & Self::SAW_HANG_UP != 0,
+            had_left_session: bits & Self::HAD_LEFT_SESSION != 0,
         }
     }
 
@@ -170,5 +180,7 @@ impl ExitReport {
             | bit_if(self.was_unhealthy, Self::WAS_UNHEALTHY)
             | bit_if(self.has_judged_quit, Self::HAS_JUDGED_QUIT)
             | bit_if(self.has_cleaned_up, Self::HAS_CLEANED_UP)
+            | bit_if(self.saw_hang_up, Self::SAW_HANG_UP)
+            | bit_if(self.had_left_session, Self::HAD_LEFT_SESSION)
     }
 }

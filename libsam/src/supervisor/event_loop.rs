@@ -19,6 +19,7 @@ use super::log_event::{LogEvent, LogKind};
 use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::outcome::{InstanceStartupData, RegisterOutcome};
 use super::reporting::Reporter;
+use super::terminal::ControllingTerminal;
 use crate::error::{Error, Result};
 use crate::settings::Rules;
 use crate::shared::control_page::InstanceSide;
@@ -39,6 +40,7 @@ pub(super) struct Supervisor {
     pub(super) pid: Pid,
     pub(super) machine: Machine,
     signals: SignalQueue,
+    terminal: ControllingTerminal,
     pub(super) children: Children,
     pub(super) reporter: Reporter,
     pub(super) helper: Option<ClusterHelper>,
@@ -84,6 +86,7 @@ impl Supervisor {
             pid: process::own_pid(),
             machine,
             signals,
+            terminal: ControllingTerminal::current(),
             children,
             reporter,
             helper,

@@ -109,6 +109,7 @@ pub enum LogKind {
         sender: Option<Pid>,
         delivery: ForwardOutcome,
     },
+    TerminalGone,
     PassedOn {
         signal: Signal,
         sender: Option<Pid>,

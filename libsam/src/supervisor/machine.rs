@@ -88,6 +88,11 @@ pub enum Event {
         /// or the instance has sent it itself.
         shared: bool,
     },
+    /// Like `Signal`, for the SIGHUP which reports that the terminal of the instance has hung up.
+    HangUp {
+        received: Received,
+        shared: bool,
+    },
 }
 
 /// An action that the state machine requests, and that the event loop carries out.
@@ -332,6 +337,7 @@ impl Machine {
                 self.handle_signal(Received::by_supervisor(Signal::TERM), shared, cx)
             }
             (_, Event::Signal { received, shared }) => self.handle_signal(received, shared, cx),
+            (_, Event::HangUp { received, shared }) => self.handle_hang_up(received, shared, cx),
             // The event concerns an instance that has already exited, or is a tick before the
             // deadline.
             _ => {}

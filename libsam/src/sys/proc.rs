@@ -26,6 +26,7 @@ const FORKED_WITHOUT_EXEC: u64 = 0x40;
 // The numbers of some fields in /proc/PID/stat, see proc_pid_stat(5).
 const STAT_PARENT: usize = 4;
 const STAT_SESSION: usize = 6;
+const STAT_TERMINAL: usize = 7;
 const STAT_FLAGS: usize = 9;
 const STAT_START_TIME: usize = 22;
 const STAT_EXIT_CODE: usize = 52;
@@ -138,6 +139,12 @@ pub fn parent_of(process: Pid) -> Option<Pid> {
     let stat = read(process, "stat");
     let parent = stat_field(&stat, STAT_PARENT)?.try_into().ok()?;
     (parent != 0).then_some(Pid::from_raw(parent))
+}
+
+/// Returns whether this process has a controlling terminal, or `None` if /proc does not show that.
+pub fn has_terminal() -> Option<bool> {
+    let device = stat_field(&read_text("/proc/self/stat"), STAT_TERMINAL)?;
+    Some(device != 0)
 }
 
 /// Returns the value of every `name: value` line in the text of a `status` file.

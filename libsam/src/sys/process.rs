@@ -304,8 +304,15 @@ pub fn is_dumpable() -> bool {
     unsafe { libc::prctl(libc::PR_GET_DUMPABLE, 0, 0, 0, 0) == 1 }
 }
 
+/// Returns the process that has created our session, or `None` if it is in another PID namespace.
+pub fn session_leader() -> Option<Pid> {
+    // getsid(2) returns 0 in that case.
+    let leader = nix::unistd::getsid(None).ok()?;
+    (leader.as_raw() != 0).then_some(leader)
+}
+
 pub fn leads_session() -> bool {
-    nix::unistd::getsid(None) == Ok(own_pid())
+    session_leader() == Some(own_pid())
 }
 
 pub fn shares_session_with(process: Pid) -> bool {

@@ -141,6 +141,12 @@ impl SignalQueue {
             || (Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)))
     }
 
+    /// Takes a pending SIGHUP, and leaves the other deferred signals pending.
+    pub fn take_sighup(&self) -> Option<Received> {
+        let fd = open_signalfd(&SIGHUP.into()).ok()?;
+        self.read(&fd).next()
+    }
+
     /// Reads the pending signals from one of the two descriptors, and skips those that concern only
     /// the supervisor.
     pub fn read(&self, fd: &OwnedFd) -> impl Iterator<Item = Received> {

@@ -123,8 +123,9 @@ impl SocketWaker {
     }
 }
 
-/// Returns `true` if every process has closed the waker that belongs to `receiver`.
-pub fn has_hung_up(receiver: &OwnedFd) -> bool {
+/// Returns `true` if the other end of `receiver` is gone. For the socket of a [`SocketWaker`], that
+/// means that every process has closed the waker.
+pub fn has_hung_up(receiver: impl AsFd) -> bool {
     // poll(2) reports POLLHUP without being asked.
     let mut fds = [PollFd::new(receiver.as_fd(), PollFlags::empty())];
     let is_ready = poll(&mut fds, PollTimeout::ZERO) == Ok(1);

@@ -15,8 +15,8 @@ use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::Event;
 use crate::supervisor::{group_signals, upgrade};
-use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
+use crate::sys::{clock, process};
 use crate::time::MonotonicTime;
 
 /// The longest sleep if ppoll(2) fails, in which case nothing can wake the supervisor.
@@ -161,11 +161,25 @@ impl Supervisor {
         let mut count = 0;
         for (pid, user, change) in iter::from_fn(wait::next_change).take(BATCH) {
             count += 1;
-            events.extend(self.handle_child_change(pid, user, change));
+            let event = self.handle_child_change(pid, user, change);
+            if matches!(event, Some(Event::Died(status)) if status.signal() == Some(Signal::HUP)) {
+                events.extend(self.take_hang_up());
+            }
+            events.extend(event);
         }
         self.has_more_to_reap = count == BATCH;
 
         events.extend(self.children.reaped_by_others());
+    }
+
+    /// Returns an event for the supervisor's copy of the SIGHUP that has killed the instance, if the
+    /// terminal is gone. The signal would otherwise stay pending for the next instance.
+    fn take_hang_up(&self) -> Option<Event> {
+        if !self.terminal.is_gone() {
+            return None;
+        }
+        let received = self.signals.take_sighup()?;
+        Some(self.signal_event(received))
     }
 
     /// Handles one result of waitid(2). Returns an event if it concerns the instance.
@@ -203,10 +217,16 @@ impl Supervisor {
     }
 
     fn signal_event(&self, received: Received) -> Event {
-        let shared = self
-            .children
-            .living()
-            .is_some_and(|instance| group_signals::is_duplicate(received, instance));
-        Event::Signal { received, shared }
+        let instance = self.children.living();
+        let shared =
+            instance.is_some_and(|instance| group_signals::is_duplicate(received, instance));
+
+        // An instance that has already died of the signal got it as a member of our process group.
+        let is_in_session = |instance: &Child| process::shares_session_with(instance.process.pid);
+        if self.terminal.is_hang_up(received) && instance.is_none_or(is_in_session) {
+            Event::HangUp { received, shared }
+        } else {
+            Event::Signal { received, shared }
+        }
     }
 }

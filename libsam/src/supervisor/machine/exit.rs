@@ -21,6 +21,8 @@ enum Decision {
     Restart,
     /// The policy calls for a restart, but the limit forbids it.
     LimitReached(RestartLimit),
+    /// The policy calls for a restart, but the program ends with its terminal.
+    TerminalGone,
     /// The policy calls for no restart.
     Finish,
 }
@@ -35,6 +37,8 @@ struct Exit {
     marked_failed: bool,
     /// `true` if the instance exited in response to a termination signal.
     on_request: bool,
+    /// `true` if the instance died of the SIGHUP of a terminal that has hung up.
+    with_terminal: bool,
     /// `true` if the instance answered a warning with `Instance::end`.
     ended_after_warning: bool,
     /// The time for which the instance was healthy.
@@ -78,6 +82,9 @@ impl Machine {
         self.last_status = exit.status;
 
         let decision = self.decide_restart(&exit, cx.now);
+        if decision == Decision::TerminalGone {
+            self.log(LogKind::TerminalGone, cx);
+        }
         let lost = LogKind::Lost {
             status: exit.status,
             phase: exit.phase,
@@ -97,7 +104,7 @@ impl Machine {
                 self.log(LogKind::LimitReached { limit }, cx);
                 self.close(self.final_status(&exit), CmapState::Failed, cx);
             }
-            Decision::Finish => {
+            Decision::Finish | Decision::TerminalGone => {
                 self.close(self.final_status(&exit), self.final_cmap_state(&exit), cx)
             }
         }
@@ -107,6 +114,9 @@ impl Machine {
     fn decide_restart(&mut self, exit: &Exit, now: MonotonicTime) -> Decision {
         if !self.wants_restart(exit) {
             return Decision::Finish;
+        }
+        if exit.with_terminal {
+            return Decision::TerminalGone;
         }
         match self.restart_limiter.count(now) {
             Ok(()) => Decision::Restart,
@@ -154,6 +164,9 @@ impl Machine {
             reason.is_none() && self.answers_quit(status, cx.now)
         };
 
+        let has_lost_terminal =
+            (self.watch.has_lost_terminal || report.saw_hang_up) && !report.had_left_session;
+
         // Time spent in a hang or a core dump does not count as healthy.
         let healthy_until = match reason {
             None if self.watch.dying.is_none() => cx.now,
@@ -167,6 +180,7 @@ impl Machine {
             reason,
             marked_failed: cx.view.marked_failed,
             on_request: self.end_is_final() || answers_quit,
+            with_terminal: has_lost_terminal && status.signal() == Some(Signal::HUP),
             ended_after_warning: matches!(self.watch.health, Health::ShuttingDown { .. }),
             healthy_for: healthy_until.saturating_since(self.watch.born),
         }

@@ -114,6 +114,8 @@ pub(super) struct WatchedInstance {
     pub(super) last_warning: Option<Warning>,
     /// The time at which the supervisor last received a termination signal.
     pub(super) stop_requested_at: Option<MonotonicTime>,
+    /// `true` if the last SIGHUP for the instance has reported that its terminal is gone.
+    pub(super) has_lost_terminal: bool,
     /// The time at which the supervisor decided to kill the instance. Later signs of life do not
     /// count.
     pub(super) kill_decided_at: Option<MonotonicTime>,

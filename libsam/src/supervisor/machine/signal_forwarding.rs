@@ -55,6 +55,10 @@ impl Machine {
             self.release_listeners(cx);
         }
 
+        if received.signal == Signal::HUP {
+            self.watch.has_lost_terminal = false;
+        }
+
         // A shell waits for the supervisor, so the supervisor has to stop when the instance does.
         if Signal::JOB_CONTROL.contains(&received.signal) {
             self.stop_received = Some(cx.now);
@@ -73,6 +77,18 @@ impl Machine {
             // The search for a daemonized child deals with the signal when it is over.
             _ => {}
         }
+    }
+
+    /// Forwards the SIGHUP of a terminal that has hung up, like any other signal. It prevents a
+    /// restart only if the instance dies of it, because a program that handles it may keep running.
+    pub(super) fn handle_hang_up(
+        &mut self,
+        received: Received,
+        shared: bool,
+        cx: &mut EventContext,
+    ) {
+        self.handle_signal(received, shared, cx);
+        self.watch.has_lost_terminal = true;
     }
 
     /// Forwards a signal to the running instance, unless it receives the signal in another way.

@@ -81,7 +81,7 @@ fn classify(kind: LogKind) -> (Priority, LogId) {
         LogKind::Aborted => (Error, LogId::Aborted),
 
         LogKind::SignalRefused { .. } => (Error, LogId::Refused),
-        LogKind::StopRequested { .. } => (Info, LogId::Stopping),
+        LogKind::StopRequested { .. } | LogKind::TerminalGone => (Info, LogId::Stopping),
         LogKind::PassedOn { .. } => (Notice, LogId::PassedOn),
 
         LogKind::Lost { planned: true, .. } => (Info, LogId::Stopped),
@@ -130,9 +130,10 @@ fn reason_field(kind: LogKind) -> Option<&'static str> {
             ExitStatus::Killed { .. } => "signal",
             ExitStatus::Unknown => "unknown",
         },
-        LogKind::KilledWhileDying | LogKind::StopRequested { .. } | LogKind::PassedOn { .. } => {
-            "signal"
-        }
+        LogKind::KilledWhileDying
+        | LogKind::StopRequested { .. }
+        | LogKind::TerminalGone
+        | LogKind::PassedOn { .. } => "signal",
         LogKind::Traced { .. } => "debugger",
         LogKind::OutOfReach => "not-a-child",
         LogKind::LaunchFailed { .. } => "fork",
@@ -159,6 +160,7 @@ fn signal_field(kind: LogKind) -> Option<Signal> {
         | LogKind::KilledAfterAbort { .. }
         | LogKind::KilledForQuorum { .. } => Some(Signal::KILL),
         LogKind::Aborted => Some(Signal::TERM),
+        LogKind::TerminalGone => Some(Signal::HUP),
         LogKind::Dying { end: status, .. } | LogKind::Lost { status, .. } => status.signal(),
         _ => None,
     }

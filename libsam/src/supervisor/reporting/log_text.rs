@@ -217,6 +217,10 @@ impl LogEvent {
                 write_signal(f, signal, sender)?;
                 write_delivery(f, &instance, signal, delivery)
             }
+            LogKind::TerminalGone => write!(
+                f,
+                "stopping: the terminal has hung up, no restart follows for {instance}"
+            ),
             LogKind::PassedOn { signal, sender } => {
                 write_signal(f, signal, sender)?;
                 write!(f, " passed on to {instance}")

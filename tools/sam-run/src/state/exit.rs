@@ -30,7 +30,7 @@ impl State {
             was_silent: fault == Some(Fault::Silent),
             was_unhealthy: fault == Some(Fault::Unhealthy),
             has_judged_quit: self.quit.was_seen(),
-            has_cleaned_up: false,
+            ..ExitReport::NONE
         }));
 
         let cleanup_until = if self.is_stop_requested {

@@ -88,6 +88,19 @@ pub fn handled_signal(signal: Signal) -> Event {
     }
 }
 
+/// The event for the SIGHUP of a terminal that has hung up.
+pub const HANG_UP: Event = Event::HangUp {
+    received: Received {
+        signal: Signal::HUP,
+        value: None,
+        by_kernel: true,
+        sender: None,
+        ends_program: false,
+        is_default: true,
+    },
+    shared: false,
+};
+
 /// Returns a report of the cluster helper. `published` is the state that cmap shows.
 pub fn cluster_report(quorum: QuorumState, published: Option<CmapState>) -> Event {
     Event::Corosync(ClusterReport {

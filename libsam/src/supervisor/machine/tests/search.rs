@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use super::fixtures::HANG_UP;
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
@@ -94,6 +95,14 @@ const DAEMONS: &[Act] = &[
     Act::Leave(DaemonizedChild::OutOfReach),
     Act::Leave(DaemonizedChild::None),
 ];
+const TERMINAL: &[Act] = &[
+    Act::Event(HANG_UP),
+    signal(Signal::HUP, false),
+    exit(ExitStatus::Killed {
+        signal: Signal::HUP,
+        core: false,
+    }),
+];
 const FORKS: &[Act] = &[
     Act::Fork(false),
     Act::Fork(true),
@@ -148,7 +157,7 @@ fn with_start_timeout(mut rules: Rules) -> Rules {
     rules
 }
 
-fn themes() -> [Theme; 7] {
+fn themes() -> [Theme; 8] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -195,6 +204,12 @@ fn themes() -> [Theme; 7] {
             acts: &[STOPS, DAEMONS],
             rules: vec![plain, no_interval, clustered(plain)],
             depth: 7,
+        },
+        Theme {
+            name: "terminal",
+            acts: &[STOPS, TERMINAL],
+            rules: vec![with_restart_delay(None), clustered(plain), clustered(quit)],
+            depth: 6,
         },
         Theme {
             name: "restarts and spares",

@@ -205,3 +205,29 @@ fn listening_sockets_are_released_once_as_soon_as_no_restart_can_follow() {
         assert!(!effects.contains(&Effect::MakeSpare));
     }
 }
+
+#[test]
+fn hang_up_is_forwarded_and_prevents_a_restart_only_if_the_instance_dies_of_it() {
+    let hung_up = killed_by(Signal::HUP);
+    let reload = handled_signal(Signal::HUP);
+
+    for (events, status, expected) in [
+        (&[HANG_UP][..], hung_up, Effect::Finish(hung_up)),
+        (&[reload, HANG_UP], hung_up, Effect::Finish(hung_up)),
+        (&[reload], hung_up, launch(2)),
+        // The program has survived the hang-up.
+        (&[HANG_UP, reload], hung_up, launch(2)),
+        (&[HANG_UP], CRASHED, launch(2)),
+        (&[HANG_UP], FAILURE, launch(2)),
+    ] {
+        let mut machine = machine();
+        for &event in events {
+            let effects = machine.step(1010, event, &started(1001));
+            assert!(matches!(effects[..], [Effect::Forward(_)]), "{effects:?}");
+        }
+
+        let effects = machine.report_exit(1020, status, &started(1001));
+
+        assert_eq!(effects, [expected], "{events:?}, {status}");
+    }
+}

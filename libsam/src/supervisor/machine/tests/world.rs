@@ -136,6 +136,8 @@ pub struct World {
 
     // The world's own account of the last exit.
     stop_requested: bool,
+    /// `true` if the last SIGHUP for this instance came from a terminal that has hung up.
+    has_lost_terminal: bool,
     last_status: ExitStatus,
     /// `true` if the log has announced a restart.
     restart_announced: bool,
@@ -308,7 +310,11 @@ impl World {
                 self.restart_announced = false;
             }
             Event::Searched(DaemonizedChild::Failed(status)) => self.last_status = status,
-            Event::Signal { received, .. } => self.stop_requested |= received.ends_program,
+            Event::Signal { received, .. } => {
+                self.stop_requested |= received.ends_program;
+                self.has_lost_terminal &= received.signal != Signal::HUP;
+            }
+            Event::HangUp { .. } => self.has_lost_terminal = true,
             Event::Aborted => self.stop_requested = true,
             Event::SpareLost => self.has_spare = false,
             Event::Inspected { traced, .. } => {
@@ -335,6 +341,7 @@ impl World {
         self.has_instance = true;
         self.is_dying = false;
         self.is_held = false;
+        self.has_lost_terminal = false;
         self.last_activity = self.now;
         self.enter(Stage::Healthy, self.now);
     }
@@ -705,8 +712,11 @@ impl World {
     fn expects_restart(&self) -> bool {
         let needs_recovery =
             self.counts_as_started() || self.page.phase == Phase::Waiting || self.is_late_to_start;
+        let ends_with_terminal =
+            self.has_lost_terminal && self.last_status.signal() == Some(Signal::HUP);
         self.machine.rules.policy.recovery == Recovery::Restart
             && needs_recovery
+            && !ends_with_terminal
             && !self.stop_requested
             && !self.page.marked_failed
     }

@@ -152,3 +152,29 @@ fn wrapper_is_notified_of_a_termination_signal_that_is_not_forwarded() {
         assert_eq!(machine.end_is_final(), signal != Signal::QUIT);
     }
 }
+
+#[test]
+fn program_ends_with_its_terminal_unless_it_has_left_the_session() {
+    let hung_up = killed_by(Signal::HUP);
+
+    for (supervisor_saw_it, saw_hang_up, had_left_session, expected) in [
+        (true, false, false, Effect::Finish(hung_up)),
+        (false, true, false, Effect::Finish(hung_up)),
+        (false, false, false, launch(2)),
+        (true, true, true, launch(2)),
+    ] {
+        let mut machine = wrapped(Recovery::Restart);
+        if supervisor_saw_it {
+            machine.step(1010, HANG_UP, &started(1001));
+        }
+        let report = ExitReport {
+            saw_hang_up,
+            had_left_session,
+            ..ExitReport::NONE
+        };
+
+        let effects = machine.report_exit(1020, hung_up, &reporting(report));
+
+        assert_eq!(effects, [expected], "{report:?}");
+    }
+}
