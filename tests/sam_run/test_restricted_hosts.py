@@ -7,13 +7,15 @@ from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import capture, require, sh, wait_for
+from harness.basics import capture, cleanup, read, require, sh, wait_for
 from harness.paths import HERE, PYTHON, REPOSITORY, SAM_RUN
-from harness.processes import children, send, wait_for_end
+from harness.processes import children, is_alive, send, wait_for_end
 from harness.run import (
+    AGENT,
     GUARD,
     IDLE,
     NOTIFY,
+    PROGRAM,
     SUPERVISOR,
     Run,
     Served,
@@ -121,10 +123,10 @@ def run_in_mount_namespace(command: list[str], options: str = "") -> Run:
     return Run(options, command, sam_run=["unshare", "--mount", SAM_RUN], cwd="work")
 
 
-def hang_mount(run: Run, directory: str) -> None:
+def hang_mount(run: Run, directory: str, server: str | Path = f"{HERE}/hung_mount.py") -> None:
     # Entering a mount namespace also leaves a chroot, unless --root is given.
     enter = ["nsenter", "--mount", "--root", f"--target={run.pid}"]
-    subprocess.check_call([*enter, PYTHON, f"{HERE}/hung_mount.py", os.path.abspath(directory)])
+    subprocess.check_call([*enter, PYTHON, server, os.path.abspath(directory)])
 
 
 def test_leftover_whose_input_is_on_a_hung_mount_does_not_delay_the_restart() -> None:
@@ -161,3 +163,45 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
 
     assert run.end_by(SIGTERM) == -SIGKILL
     run.logged("giving up on the start of the program")
+
+
+def unkillable(options: str) -> tuple[Run, list[int], int]:
+    """Runs a program whose first instance is silent once it is blocked on storage, so that not even SIGKILL terminates it.
+
+    Returns the run, its chain of processes, and the server of the storage, whose death releases the program."""
+    script = "echo up; [ -e ../go ] && exec sleep 1000; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file"
+    run = run_in_mount_namespace(sh(script), options)
+    run.says("up")
+    chain, others = run.chain(), set(children(os.getpid()))
+
+    hang_mount(run, "hung", REPOSITORY / "tests/pacemaker/dead_storage.py")
+    [server] = set(children(os.getpid())) - others
+    cleanup.callback(lambda: send(SIGKILL, filter(is_alive, [server])))
+
+    # The server has read the program's request once its count of read(2) calls has grown.
+    before = read(f"/proc/{server}/io")
+    Path("go").touch()
+    wait_for("the request", lambda: read(f"/proc/{server}/io") != before)
+    return run, chain, server
+
+
+@pytest.mark.parametrize("killed", [None, GUARD, AGENT], ids=["hang", "guard", "agent"])
+def test_restart_waits_for_a_program_that_survives_sigkill(killed: int | None) -> None:
+    run, chain, server = unkillable("" if killed else "--check '[ ! -e ../go ]' -i 1s")
+    if killed:
+        os.kill(chain[killed], SIGKILL)
+
+    wait_for("the adoption", lambda: children(run.pid) == [chain[PROGRAM]])
+    assert run.shown(state="being killed", pid=chain[PROGRAM], instance=1) == 1
+    assert "died of" not in run.log()
+
+    os.kill(server, SIGKILL)
+    run.logged(f"(pid {chain[PROGRAM]}) died of", "restarted as instance 2")
+    run.says("up")
+
+
+def test_stop_request_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
+    run, chain, _ = unkillable("--check '[ ! -e ../go ]' -i 1s")
+    run.logged("could not be ended")
+    assert run.end_by(SIGTERM) == -SIGKILL
+    assert is_alive(chain[PROGRAM]) and "restarted" not in run.log()

@@ -17,6 +17,7 @@ mod quorum;
 mod signal_forwarding;
 mod spare;
 mod stalls;
+mod survivor;
 mod warned_end;
 
 use std::ops::RangeInclusive;
@@ -59,7 +60,8 @@ pub enum Event {
     Died(ExitStatus),
     /// The result of [`Effect::FindDaemonizedChild`].
     Searched(DaemonizedChild),
-    /// After `sam_finalize`, this process has replaced the instance. See `upgrade.rs`.
+    /// This process has replaced the instance: a new supervisor after `sam_finalize` (`upgrade.rs`),
+    /// or a wrapped program that has survived SIGKILL (`survivor.rs`).
     Replaced(Pid),
     SpareMade,
     /// The spare, a process forked in advance, has exited or could not be forked.
@@ -280,6 +282,7 @@ impl Machine {
         self.has_started |= cx.view.heartbeat.is_some();
 
         self.supervise(event, &mut cx);
+        self.abandon_survivor_if_last(&mut cx);
         if self.state == State::Watching {
             self.answer_instance(&mut cx);
         }
@@ -314,7 +317,7 @@ impl Machine {
             }
             (State::Watching, Event::Died(ExitStatus::Exited(0))) => self.begin_search(cx),
             (State::Watching, Event::Died(status)) => self.handle_exit(status, cx),
-            (State::Watching, Event::Replaced(pid)) => self.watch.pid = Some(pid),
+            (State::Watching, Event::Replaced(pid)) => self.handle_replacement(pid),
 
             (State::Searching(_), Event::Tick) => cx.effects.push(Effect::FindDaemonizedChild),
             (State::Searching(since), Event::Searched(daemon)) => {

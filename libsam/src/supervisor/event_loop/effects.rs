@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use super::{BATCH, Supervisor};
 use crate::cluster::record::CmapRecord;
 use crate::shared::control_page::{Phase, SupervisorSide};
-use crate::signal::{Received, Signal};
+use crate::signal::{Pid, Received, Signal};
 use crate::supervisor::children::ForkResult;
 use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
@@ -221,6 +221,22 @@ impl Supervisor {
             orphans.retain(|pid| *pid != wrapper && !known.contains(pid));
             self.children.leave_alone(&orphans);
         }
+    }
+
+    /// Kills what the dead `wrapper` has left behind. Returns the program's main process if that
+    /// survives.
+    pub(super) fn kill_wrapped_program(&mut self, wrapper: Pid) -> Option<Pid> {
+        let view = self.children.view();
+        let program = Pid::from_raw(view.program?);
+        // Either a survivor has died at last, or the pid means nothing in this namespace.
+        if program == wrapper || self.children.in_other_pid_namespace {
+            return None;
+        }
+
+        if !view.exit_report.has_cleaned_up {
+            self.kill_orphans(self.machine.id);
+        }
+        wait::is_alive(program).then_some(program)
     }
 
     fn kill_orphans(&mut self, id: u32) {

@@ -198,9 +198,10 @@ impl Supervisor {
         None
     }
 
-    /// Returns the supervisor that has killed the instance `pid` to take its place, see
-    /// [`upgrade`].
-    fn successor(&self, pid: Pid, change: ChildChange) -> Option<Pid> {
+    /// Returns the process that takes the place of the instance `pid`, if that has died of SIGKILL:
+    /// a wrapper's program that has survived, or the supervisor that has sent the signal (see
+    /// [`upgrade`]).
+    fn successor(&mut self, pid: Pid, change: ChildChange) -> Option<Pid> {
         let ChildChange::Exited(status) = change else {
             return None;
         };
@@ -209,6 +210,9 @@ impl Supervisor {
             instance.process.pid == pid && status.signal() == Some(Signal::KILL);
         if !instance_was_killed {
             return None;
+        }
+        if self.machine.rules.settings.wrapper.is_some() {
+            return self.kill_wrapped_program(pid);
         }
         if instance.control_page.view().phase != Phase::Finalized {
             return None;

@@ -110,6 +110,11 @@ impl Machine {
         }
     }
 
+    /// Returns `true` if the policy would call for a restart after an exit with `status` now.
+    pub(super) fn would_restart(&self, status: ExitStatus, cx: &EventContext) -> bool {
+        self.wants_restart(&self.describe_exit(status, cx))
+    }
+
     /// Decides whether a restart follows `exit`, and if so, counts it towards the restart limit.
     fn decide_restart(&mut self, exit: &Exit, now: MonotonicTime) -> Decision {
         if !self.wants_restart(exit) {

@@ -6,7 +6,8 @@ use super::fixtures::*;
 use crate::policy::Recovery;
 use crate::settings::{RestartDelay, Settings};
 use crate::shared::control_page::{Phase, View};
-use crate::signal::{ExitStatus, Signal};
+use crate::shared::status_page::Activity;
+use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::machine::{Effect, Event, Machine};
 use crate::wrapper::{ExitReport, Wrapper};
 
@@ -176,5 +177,49 @@ fn program_ends_with_its_terminal_unless_it_has_left_the_session() {
         let effects = machine.report_exit(1020, hung_up, &reporting(report));
 
         assert_eq!(effects, [expected], "{report:?}");
+    }
+}
+
+/// Returns the control page of a wrapper whose program has survived it, and the event for that.
+fn survivor() -> (View, Event) {
+    let program = Pid::from_raw(4800);
+    let page = View {
+        program: Some(program.as_raw()),
+        ..started(1001)
+    };
+    (page, Event::Replaced(program))
+}
+
+#[test]
+fn restart_waits_for_a_program_that_has_survived_sigkill() {
+    let (page, survived) = survivor();
+    let mut machine = wrapped(Recovery::Restart);
+
+    assert_eq!(machine.step(1050, survived, &page), []);
+    assert_eq!(machine.tick(900_000, &page), []);
+    assert_eq!(machine.activity(), (Activity::Ending, None));
+    assert_eq!(machine.wake_at_ms(), None);
+
+    let effects = machine.report_exit(900_001, killed_by(Signal::KILL), &page);
+    assert!(effects.contains(&launch(2)), "{effects:?}");
+}
+
+#[test]
+fn survivor_is_not_awaited_if_no_restart_can_follow() {
+    let (page, survived) = survivor();
+    let finish = Effect::Finish(killed_by(Signal::KILL));
+
+    for (recovery, events) in [
+        (Recovery::Quit, vec![survived]),
+        (Recovery::Restart, vec![TERM, survived]),
+        (Recovery::Restart, vec![survived, TERM]),
+        (Recovery::Restart, vec![survived, Event::Aborted]),
+    ] {
+        let mut machine = wrapped(recovery);
+        let mut effects = Vec::new();
+        for &event in &events {
+            effects = machine.step(1050, event, &page);
+        }
+        assert!(effects.contains(&finish), "{events:?}: {effects:?}");
     }
 }
