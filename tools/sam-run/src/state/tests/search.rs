@@ -2,8 +2,8 @@
 //! supervisor.
 //!
 //! From each state that the search reaches, the program falls silent, stays healthy, asks for time,
-//! or shuts down. The promises that must hold in every case are the messages at the top of this
-//! file.
+//! or shuts down. If it has exited, what it has left behind lingers instead. The promises that must
+//! hold in every case are the messages at the top of this file.
 
 use std::collections::HashSet;
 use std::env;
@@ -11,11 +11,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::SUCCESS;
+use super::fixtures::{CRASH, SUCCESS};
 use super::{ms, new_state};
+use crate::cli::options::Restart;
 use crate::notify::message::Notification;
 use crate::state::{Effect, Event, Hold, State, Time};
 
@@ -26,6 +28,10 @@ const WARNING_PERSISTS: &str = "after a warning, only a sign of health cancels t
 const SHUTDOWN_HAS_TIME: &str = "a healthy program that begins to shut down has 90 s";
 const EXTENSION_IS_HONOURED: &str = "a program that asks for more time is not killed within it";
 const HANDOVER_ENDS: &str = "a program without a main process is soon given up";
+const FAILURE_IS_RESTARTED: &str =
+    "a program that has crashed, hung or failed to start is restarted";
+const END_IS_FINAL: &str = "a program that was told to stop, or has finished, is not restarted";
+const CLEANUP_ENDS: &str = "leftover processes get their time, and no more";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
@@ -33,6 +39,11 @@ const INTERVAL: Duration = ms(40_000);
 const GRACE: Duration = ms(90_000);
 /// An EXTEND_TIMEOUT_USEC that outlasts GRACE, the warning and the kill.
 const LONG_EXTENSION: Duration = ms(200_000);
+
+/// The shortest time for a start, which is the default of `--check-start`.
+const START_TIME: Duration = ms(30_000);
+/// The longest time that leftover processes get unless somebody has asked for more.
+const CLEANUP_TIME: Duration = ms(5000);
 
 /// The time after SIGQUIT in which STOPPING=1 turns that signal into a stop request.
 const QUIT_ANSWER_TIME: Duration = ms(10_000);
@@ -49,9 +60,11 @@ enum Action {
     TerminalSignal(Signal),
     /// A debugger holds the program for a while.
     AttachDebugger,
-    /// The main process exits with 0 and leaves other processes, if there is a pid file.
-    ExitMain,
+    /// The main process exits, and leaves other processes behind.
+    Exit(ExitStatus),
     WritePidFile,
+    /// All processes that the main process has left behind exit, if there is a pid file.
+    LoseDaemon,
 }
 
 const ACTIONS: &[Action] = &[
@@ -75,8 +88,10 @@ const ACTIONS: &[Action] = &[
     Action::TerminalSignal(Signal::QUIT),
     Action::Signal(Signal::TERM),
     Action::AttachDebugger,
-    Action::ExitMain,
+    Action::Exit(SUCCESS),
+    Action::Exit(CRASH),
     Action::WritePidFile,
+    Action::LoseDaemon,
 ];
 
 /// The agent's state machine, the supervisor, and what an observer knows about the program.
@@ -84,7 +99,7 @@ const ACTIONS: &[Action] = &[
 struct World {
     state: State,
     now: Time,
-    /// `true` once the program has been killed, or has exited without a successor.
+    /// `true` once the program has been killed.
     is_killed: bool,
     condition: Condition,
 
@@ -92,6 +107,9 @@ struct World {
     last_heartbeat: Option<Time>,
     /// The time of the supervisor's warning, or of the last postponement.
     warned_at: Option<Time>,
+    has_been_warned: bool,
+    /// `true` once the agent has stopped supervision, so that no restart follows.
+    is_final: bool,
 
     /// The time of the program's last message or passing check, or of the end of a hold.
     last_activity: Time,
@@ -106,6 +124,9 @@ struct World {
     draining_since: Option<Time>,
     /// The time at which the main process has exited, until it has a successor.
     main_exited_at: Option<Time>,
+    is_named: bool,
+    /// The time at which the program has exited without a successor.
+    exited_at: Option<Time>,
 }
 
 impl World {
@@ -116,6 +137,8 @@ impl World {
             condition: State::initial_condition(&state.rules),
             last_heartbeat: state.rules.is_supervised_from_start.then_some(Time::ZERO),
             warned_at: None,
+            has_been_warned: false,
+            is_final: false,
             last_activity: Time::ZERO,
             allowed_silence: INTERVAL.max(state.rules.check_period),
             extended_until: Time::ZERO,
@@ -124,6 +147,8 @@ impl World {
             last_quit: None,
             draining_since: None,
             main_exited_at: None,
+            is_named: false,
+            exited_at: None,
             state,
         }
     }
@@ -140,7 +165,8 @@ impl World {
             Action::Signal(signal) => self.signal(signal, Event::Signal(signal)),
             Action::TerminalSignal(signal) => self.signal(signal, Event::Delivered(signal)),
             Action::AttachDebugger => self.attach_and_detach_debugger(),
-            Action::ExitMain => self.exit_main(),
+            Action::Exit(status) => self.exit_main(status),
+            Action::LoseDaemon => self.lose_daemon(),
             Action::WritePidFile => self.write_pid_file(),
         }
         self.handle(Event::Tick);
@@ -156,6 +182,7 @@ impl World {
         if was_warned && !is_sign_of_health && !self.is_stop_requested {
             assert!(self.warned_at.is_some(), "{WARNING_PERSISTS}");
         }
+        assert!(self.is_final || !self.is_stop_requested, "{END_IS_FINAL}");
     }
 
     fn notify(&mut self, notification: Notification) {
@@ -175,7 +202,8 @@ impl World {
         let follows_quit = self
             .last_quit
             .is_some_and(|at| self.now <= at + QUIT_ANSWER_TIME);
-        if notification == Notification::Stopping && follows_quit && self.warned_at.is_none() {
+        let may_answer = self.warned_at.is_none() && self.exited_at.is_none();
+        if notification == Notification::Stopping && follows_quit && may_answer {
             self.is_stop_requested = true;
         }
         self.handle(Event::Notified(notification));
@@ -216,18 +244,65 @@ impl World {
         self.last_activity = self.now;
     }
 
-    fn exit_main(&mut self) {
-        if self.main_exited_at.is_none() && self.state.may_hand_over(self.now, SUCCESS) {
+    fn exit_main(&mut self, status: ExitStatus) {
+        if self.main_exited_at.is_some() || self.exited_at.is_some() {
+            return;
+        }
+
+        if self.state.may_hand_over(self.now, status) {
             self.main_exited_at = Some(self.now);
             self.handle(Event::Handover);
+        } else {
+            self.exit(status);
         }
     }
 
     fn write_pid_file(&mut self) {
-        if self.state.rules.pid_file {
+        if self.state.rules.pid_file && self.exited_at.is_none() {
             self.main_exited_at = None;
+            self.is_named = true;
             self.handle(Event::MainNamed);
         }
+    }
+
+    fn lose_daemon(&mut self) {
+        if self.main_exited_at.is_none() {
+            return;
+        }
+        let is_starting =
+            self.now < START_TIME && !self.is_named && !self.state.health.has_sent_ready;
+
+        self.handle(Event::OrphanExited);
+        self.exit(SUCCESS);
+        assert!(!is_starting || !self.is_final, "{FAILURE_IS_RESTARTED}");
+    }
+
+    /// Lets the program exit without a successor, and asserts that the right thing follows.
+    fn exit(&mut self, status: ExitStatus) {
+        let may_have_failed_to_start = self.main_exited_at.is_some() && !self.is_named;
+        self.main_exited_at = None;
+        self.exited_at = Some(self.now);
+
+        let effects = self.state.handle(self.now, Event::Exited(status));
+        let stops = effects.contains(&Effect::Stop);
+        let is_finished = self.state.rules.restart == Restart::OnFailure;
+
+        let may_be_final = status == SUCCESS
+            && self.warned_at.is_none()
+            && (is_finished || self.last_quit.is_some());
+        assert!(may_be_final || !stops, "{FAILURE_IS_RESTARTED}");
+
+        // A later sign of health may show that the program has survived SIGQUIT.
+        let answers_quit = self
+            .last_quit
+            .is_some_and(|at| self.last_activity < at + SECOND);
+        let must_be_final = status == SUCCESS
+            && !self.has_been_warned
+            && (answers_quit || (is_finished && !may_have_failed_to_start));
+        assert!(stops || self.is_final || !must_be_final, "{END_IS_FINAL}");
+
+        self.is_stop_requested |= stops;
+        self.carry_out(&effects);
     }
 
     /// Gives up a handover as the agent would, and asserts that none lasts longer than a start.
@@ -241,13 +316,14 @@ impl World {
             let limit = self.extended_until.max(exited_at + GRACE);
             assert!(self.now < limit, "{HANDOVER_ENDS}");
         } else {
-            self.is_killed = true;
+            self.exit(SUCCESS);
         }
     }
 
-    /// Sends `signal` by means of `event`. In `ACTIONS`, any signal but SIGQUIT is a stop request.
+    /// Sends `signal` by means of `event`. Every signal in `ACTIONS` is a stop request, except
+    /// SIGQUIT while there is a program that could survive it.
     fn signal(&mut self, signal: Signal, event: Event) {
-        if signal == Signal::QUIT {
+        if signal == Signal::QUIT && self.exited_at.is_none() {
             self.last_quit = Some(self.now);
         } else {
             self.is_stop_requested = true;
@@ -255,10 +331,15 @@ impl World {
         self.handle(event);
     }
 
-    /// Carries out the effects of `event` as the guard and the supervisor would.
     fn handle(&mut self, event: Event) -> Vec<Effect> {
         let effects = self.state.handle(self.now, event);
-        for &effect in &effects {
+        self.carry_out(&effects);
+        effects
+    }
+
+    /// Carries out `effects` as the guard and the supervisor would.
+    fn carry_out(&mut self, effects: &[Effect]) {
+        for &effect in effects {
             match effect {
                 Effect::Start => self.last_heartbeat = Some(self.now),
                 Effect::Stop => {
@@ -266,6 +347,7 @@ impl World {
                         self.is_stop_requested,
                         "{SILENT_IS_KILLED}: supervision has stopped"
                     );
+                    self.is_final = true;
                     self.last_heartbeat = None;
                     self.warned_at = None;
                 }
@@ -280,21 +362,27 @@ impl World {
                 _ => {}
             }
         }
-        effects
+    }
+
+    /// Returns `true` once the program has been killed, or the agent has exited after it.
+    fn is_over(&self) -> bool {
+        let cleanup_deadline = self.state.cleanup_deadline();
+        self.is_killed || cleanup_deadline.is_some_and(|deadline| self.now >= deadline)
     }
 
     /// Lets time pass in which the program does nothing.
     fn wait_until(&mut self, end: Time) {
-        while !self.is_killed {
+        while !self.is_over() {
             let supervisor_timer = self.supervisor_deadline();
             let agent_timer = self.state.next_tick(self.now);
-            let next = [supervisor_timer, agent_timer].into_iter().flatten().min();
+            let timers = [supervisor_timer, agent_timer, self.state.cleanup_deadline()];
+            let next = timers.into_iter().flatten().min();
 
             // The status changes only with an event, so it is most outdated just before the next.
             self.now = next.unwrap_or(end).clamp(self.now, end);
             self.check_report();
             self.check_handover();
-            if next.is_none_or(|next| next > end) {
+            if self.is_over() || next.is_none_or(|next| next > end) {
                 return;
             }
 
@@ -324,6 +412,7 @@ impl World {
             self.is_killed = true;
         } else {
             self.warned_at = Some(self.now);
+            self.has_been_warned = true;
             self.handle(Event::Warned);
         }
     }
@@ -365,7 +454,7 @@ impl World {
 
         let is_newly_warned = self.warned_at.is_some() && !was_warned;
         assert!(
-            !self.is_killed && !is_newly_warned,
+            !self.is_over() && !is_newly_warned,
             "{EXTENSION_IS_HONOURED}"
         );
     }
@@ -382,9 +471,20 @@ impl World {
         let is_shutting_down = self.is_stop_requested || self.draining_since.is_some();
         let is_exempt = is_shutting_down && self.state.rules.stop_timeout.is_none();
         assert!(
-            self.is_killed || is_exempt || self.is_unwatched(),
+            self.is_killed || self.exited_at.is_some() || is_exempt || self.is_unwatched(),
             "{SILENT_IS_KILLED}"
         );
+    }
+
+    /// Asserts that the processes that an exited program has left behind are killed in time, and
+    /// that the supervisor leaves the agent alone until then.
+    fn linger(mut self) {
+        assert!(!self.is_reported_healthy(), "{STATUS_IS_TRUE}: exited");
+
+        let stop_timeout = self.state.rules.stop_timeout.unwrap_or_default();
+        let limit = self.now + CLEANUP_TIME.max(stop_timeout);
+        self.wait_until(limit.max(self.extended_until));
+        assert!(self.is_over() && !self.is_killed, "{CLEANUP_ENDS}");
     }
 
     fn show_health(&mut self) {
@@ -445,17 +545,21 @@ impl World {
 }
 
 /// Applies `action`, and checks the promises in the resulting state. Returns that state, or `None`
-/// if it has been seen before or the program was killed.
+/// if it has been seen before or is the last one.
 fn step(world: &World, action: Action, seen: &mut HashSet<u64>) -> Option<World> {
     let mut next = world.clone();
     next.apply(action);
-    if next.is_killed || !seen.insert(next.fingerprint()) {
+    if next.is_over() || !seen.insert(next.fingerprint()) {
         return None;
     }
 
-    next.clone().fall_silent();
-    next.clone().stay_healthy();
-    next.clone().ask_for_time();
+    if next.exited_at.is_some() {
+        next.clone().linger();
+    } else {
+        next.clone().fall_silent();
+        next.clone().stay_healthy();
+        next.clone().ask_for_time();
+    }
     Some(next)
 }
 
@@ -495,16 +599,16 @@ fn no_sequence_of_acts_breaks_a_promise() {
     // Instance 1 is the first start of the program, and instance 2 is a restart.
     for (id, arguments) in [
         (1, "--watchdog"),
-        (1, "--check true"),
+        (1, "--check true --restart on-failure"),
         (1, "--watchdog --check true"),
-        (1, "--watchdog --ready"),
+        (1, "--watchdog --ready --restart on-failure"),
         (2, "--check true --ready"),
         (2, "--check true --check-every 60s"),
         (1, "--check true --stop-timeout 100s"),
-        (1, "--check true --pid-file x"),
+        (1, "--check true --pid-file x --restart on-failure"),
         (2, "--watchdog --ready --pid-file x"),
     ] {
         let states = explore(id, arguments, depth);
-        println!("{arguments:34} depth {depth}, {states:9} states");
+        println!("{arguments:46} depth {depth}, {states:9} states");
     }
 }
