@@ -53,7 +53,7 @@ class Instance:
     """One run of the program under its supervisor. `register` returns one in each forked process.
 
     Inside `with instance:`, the program has to send heartbeats, and is restarted if it fails. `async with instance:`
-    also sends the heartbeats from the running event loop, and may be nested in a `with` block.
+    also sends the heartbeats from the running asyncio loop, and may be nested in a `with` block.
 
     Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt and CancelledError propagate,
     and leave the program one interval to exit. Any other exception is printed, and terminates the process at once.
@@ -189,6 +189,7 @@ class Instance:
         if self._owner_pid is None:
             self._start()
             self._owner_pid = os.getpid()
+            _deadline.set_obstacle(None)
         self._is_in_block = True
         return self
 
@@ -211,6 +212,7 @@ class Instance:
         if is_planned and not self._may_have_been_warned():
             with self._lock:
                 self._has_ended = True
+                _deadline.set_obstacle(_deadline.Obstacle.ENDED)
                 check(libsam.sam_finalize(), "end supervision")
         else:
             _exit_handlers.keep_callers_alive()

@@ -143,6 +143,7 @@ def register(
     _failure.print_stacks_on_failure([warn_signal, hang_signal])
 
     if instance_id == 1:
+        _deadline.warn_of_unsupervised()
         _threads.warn_of_lost_daemons(threads)
         _threads.warn_of_native_threads(supervisor_directory, python_threads=len(threads) + 1)
     else:

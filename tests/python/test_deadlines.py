@@ -17,6 +17,10 @@ async def hanging_query():
 async def hanging_request():
     await hanging_query()
 
+@sam.deadline(0.2)
+def returns_coroutine():
+    return hanging_query()
+
 def in_thread(job):
     threading.Thread(target=job, daemon=True).start()
 """
@@ -37,6 +41,7 @@ with sam.register(1) as instance:
     ("with instance.suspended(): hanging_job()", "in hanging_job"),
     ("with instance.suspended(), sam.deadline(0.2): sum(range(10**15))", "in <module>"),
     ("with instance.suspended(): asyncio.run(hanging_request())", "in hanging_query"),
+    ("with instance.suspended(): asyncio.run(returns_coroutine())", "in hanging_query"),
     ("""
         in_thread(hanging_job)
         while True:
@@ -55,7 +60,8 @@ with sam.register(1) as instance:
                 await asyncio.create_task(hanging_request(), name="checkout")
         asyncio.run(serve())
     """, "overdue in task 'checkout'"),
-], ids=["suspended", "GIL held", "task while suspended", "heartbeats", "other jobs finish", "event loop"])
+], ids=["suspended", "GIL held", "task while suspended", "returned coroutine", "heartbeats", "other jobs finish",
+        "event loop"])
 def test_overdue_deadline_is_a_hang(body, logged):
     run = first_instance(body)
 
@@ -156,7 +162,108 @@ def test_decorator_keeps_the_function_and_does_nothing_without_supervision():
     ("sam.deadline(0)", 1, "ValueError: a deadline must be from 0.001 to 2147483 seconds, not 0"),
     ("@sam.deadline\ndef job(): pass", 1, "TypeError: a deadline must be a number of seconds or a timedelta, not function"),
     ("@sam.deadline(1)\ndef jobs(): yield", 1, "TypeError: a deadline cannot decorate a generator"),
+    ("@sam.deadline(1)\nasync def jobs(): yield", 1, "around each step, but never around a `yield`"),
+    ("with sam.deadline(9), sam.register(9): pass", 0, "program.py:6: RuntimeWarning: a deadline that was opened before"),
+    ("sam.register(9)\nwith sam.deadline(9): pass", 0, "program.py:7: RuntimeWarning: deadlines have no effect until"),
+    ("with sam.register(9): pass\nwith sam.deadline(9): pass", 0, "deadlines have no effect after"),
+    ("with sam.register(9): os.wait() if os.fork() else sam.deadline(9)(int)()", 0, "that the instance has forked"),
     ("with sam.register(None), sam.deadline(1): pass", 0, "program.py:6: RuntimeWarning: deadlines have no effect"),
 ])
 def test_deadline_that_cannot_work_is_reported(program, status, logged):
     run_python(program).ends(status, logged)
+
+
+def test_deadlines_that_work_or_are_over_at_register_get_no_warning():
+    run = run_python("""
+        job = sam.deadline(60)(int)
+        job()
+        instance = sam.register(60)
+
+        early = threading.Thread(target=job)
+        early.start()
+        early.join()
+        with instance:
+            job()
+    """)
+
+    run.ends(0)
+    assert "Warning" not in run.log()
+
+
+def test_returned_coroutine_behaves_like_the_original():
+    run = first_instance("""
+        import inspect
+
+        async def divide(number):
+            await asyncio.sleep(0)
+            return 6 // number
+
+        async def main():
+            call = sam.deadline(0.2)(lambda number: divide(number))
+            waiting = call(2)
+            say(inspect.iscoroutine(waiting), waiting.__qualname__)
+
+            call(1).close()
+            cancelled = asyncio.create_task(call(1))
+            cancelled.cancel()
+            results = await asyncio.gather(call(0), cancelled, return_exceptions=True)
+            say(*(type(result).__name__ for result in results))
+
+            # No deadline is open before the coroutine starts, or after it has ended in any way.
+            await asyncio.sleep(2)
+            say(await waiting)
+
+        with instance.suspended():
+            asyncio.run(main())
+    """)
+
+    assert run.output() == "True divide\nZeroDivisionError CancelledError\n3\ninstance 1\n"
+    assert "Warning" not in run.log()
+
+
+def test_other_unfinished_result_is_returned_as_it_is_with_a_warning():
+    run = first_instance("""
+        import concurrent.futures, contextlib
+
+        class Request:
+            def __await__(self):
+                yield
+
+        def chunks():
+            yield
+
+        async def async_chunks():
+            yield
+
+        async def main():
+            results = [asyncio.create_task(hanging_query()), asyncio.Future(), concurrent.futures.Future(), Request(),
+                       chunks(), async_chunks(), contextlib.contextmanager(chunks)()]
+            for result in results:
+                assert sam.deadline(0.2)(lambda: result)() is result
+
+            # The task may be meant to run forever.
+            await asyncio.sleep(2)
+
+        with instance.suspended():
+            asyncio.run(main())
+    """)
+
+    assert run.output() == "instance 1\n"
+    for kind in ["Task", "Future", "Request", "generator", "async_generator", "_GeneratorContextManager"]:
+        assert f"RuntimeWarning: the deadline of main.<locals>.<lambda> does not cover the {kind} that" in run.log()
+
+
+def test_result_is_not_evaluated_and_gets_no_warning_without_supervision():
+    run = run_python("""
+        class Lazy:
+            def __getattribute__(self, name):
+                say("evaluated")
+
+        sam.deadline(9)(lambda: (number for number in [1]))()
+        with sam.register(9):
+            sam.deadline(9)(Lazy)()
+    """)
+
+    assert run.output() == ""
+    run.ends(0)
+    assert "Warning" not in run.log()

@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from harness import packages
 from harness.basics import PATIENCE, capture, cleanup, require, wait_for
 from harness.network import clients, free_port
 from harness.paths import REPOSITORY, ROOT
-from harness.python_package import INTERPRETER, PRELUDE, run_python
+from harness.python_package import INTERPRETER, PRELUDE, guide_program, run_python
 
 SERVICE = """
 import anyio, io, tqdm.auto
@@ -81,6 +82,39 @@ main()
 """
 
 
+STREAMS = """
+from fastapi.responses import StreamingResponse
+from fastapi_service import app, main
+
+{sync_advice}
+{async_advice}
+
+def chunks(hangs):
+    while True:
+        yield "chunk\\n" * 1000
+        time.sleep(1000 if hangs else 0)
+
+async def async_chunks(hangs):
+    while True:
+        yield "chunk\\n" * 1000
+        await asyncio.sleep(1000 if hangs else 0)
+
+@app.post("/sync")
+def sync_stream(hangs: bool = False):
+    return StreamingResponse(with_deadlines(chunks(hangs)))
+
+@app.post("/async")
+def async_stream(hangs: bool = False):
+    return StreamingResponse(async_with_deadlines(async_chunks(hangs)))
+
+@app.post("/instance")
+async def instance():
+    return app.state.instance.id
+
+main()
+"""
+
+
 def install_fastapi():
     """Installs FastAPI, uvicorn and tqdm from PyPI into the target directory, and returns their directory."""
     tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
@@ -118,13 +152,25 @@ def is_listening(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.fixture
-def service():
+def start(program):
     port = free_port()
     env = {"PYTHONPATH": f"{install_fastapi()}:{REPOSITORY}/examples"}
-    run = run_python(SERVICE, env, prelude=f"{PRELUDE}\nsys.argv.append('{port}')\n")
+    run = run_python(program, env, prelude=f"{PRELUDE}\nsys.argv.append('{port}')\n")
     wait_for("the service", lambda: is_listening(port) or run.process.poll() is not None)
     return run, port
+
+
+@pytest.fixture
+def service():
+    return start(SERVICE)
+
+
+@pytest.fixture
+def streams():
+    """Runs a service that follows the guide's advice for streams."""
+    advice = guide_program("def with_deadlines").replace("(30)", "(1)")
+    async_advice = advice.replace("def ", "async def async_").replace("next(", "await anext(")
+    return start(STREAMS.format(sync_advice=advice, async_advice=async_advice))
 
 
 @pytest.mark.parametrize(("path", "logged"), [
@@ -163,6 +209,31 @@ def test_requests_that_wait_for_a_busy_pool_cause_no_restart(service):
     requests = [send_request(port, "/work") for _ in range(50)]
 
     assert [body_of(request) for request in requests] == ["1"] * 50
+
+
+def test_clients_that_hang_up_or_stop_reading_a_stream_cause_no_restart(streams):
+    run, port = streams
+    leaving, idle = ([send_request(port, path) for path in ["/sync", "/async"]] for _ in range(2))
+    for connection in leaving + idle:
+        assert connection.recv(4096).startswith(b"HTTP/1.1 200")
+
+    for connection in leaving:
+        connection.close()
+    # This is longer than the deadline and the interval together.
+    time.sleep(5)
+
+    assert body_of(send_request(port, "/instance")) == "1"
+    assert "Warning" not in run.log()
+
+
+@pytest.mark.parametrize("path", ["/sync", "/async"])
+def test_stream_that_hangs_causes_a_restart(streams, path):
+    run, port = streams
+
+    send_request(port, f"{path}?hangs=true")
+
+    run.shown(instance=2)
+    run.logged("is overdue")
 
 
 def test_service_drains_and_exits_on_sigterm(service):
