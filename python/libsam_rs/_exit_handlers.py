@@ -8,16 +8,20 @@ from __future__ import annotations
 import atexit
 import inspect
 import os
+import signal
 import time
 from types import FrameType
-from typing import Callable
+from typing import Callable, NoReturn
 
+from . import _buffers
 from ._fork import flush_streams
 from ._library import sam_python_heartbeat, sam_python_is_restart_ruled_out
 
 # How long the supervisor may take to report a stop request. After Ctrl-C, both processes get the signal at once.
 STOP_REQUEST_TIMEOUT_S = 1
 POLL_S = 0.002
+# How long files and log handlers may delay a restart.
+FLUSH_TIMEOUT_S = 2
 
 kept_frames: list[FrameType] = []
 
@@ -46,14 +50,30 @@ def is_restart_coming() -> bool:
         time.sleep(POLL_S)
 
 
-def skip_inherited_before_restart(is_exit_a_failure: Callable[[], bool]) -> None:
+def flush_and_exit(inherited: _buffers.Inherited) -> NoReturn:
+    try:
+        flush_streams()
+        own_files = inherited.own_files()
+
+        # A flush may wait for a full pipe, or for a lock that a hung thread holds. There may be no interval to end that
+        # wait, and a signal handler cannot interrupt the wait for the lock of a file.
+        signal.alarm(FLUSH_TIMEOUT_S)
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGALRM])
+
+        _buffers.write_out(inherited, own_files)
+        flush_streams()
+    finally:
+        # Python does not tell an exit handler the status.
+        os._exit(1)
+
+
+def skip_inherited_before_restart(is_exit_a_failure: Callable[[], bool], inherited: _buffers.Inherited) -> None:
     """Must be called right after the fork. Exit handlers run in reverse order, so the instance's own ones still run."""
 
     def exit_if_restarted() -> None:
         if is_exit_a_failure() and is_restart_coming():
-            flush_streams()
-            # Python does not tell an exit handler the status.
-            os._exit(1)
+            flush_and_exit(inherited)
         kept_frames.clear()
 
     atexit.register(exit_if_restarted)

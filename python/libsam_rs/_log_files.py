@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 import os
 import stat
@@ -10,20 +9,8 @@ import warnings
 from logging.handlers import TimedRotatingFileHandler
 
 
-def find_handlers() -> list[logging.FileHandler]:
-    """Returns all file handlers, including those that belong to no logger, such as the handlers of a QueueListener."""
-    objects = gc.get_objects()
-
-    # gc.freeze hides the objects that existed at its call. If there is a handler among them, so is the root logger.
-    is_frozen = not any(candidate is logging.root for candidate in objects)
-    if is_frozen:
-        gc.unfreeze()
-        objects = gc.get_objects()
-        gc.freeze()
-
-    # Unlike isinstance, this does not evaluate lazy proxies.
-    handlers = [candidate for candidate in objects if issubclass(type(candidate), logging.FileHandler)]
-
+def intact(handlers: list[logging.FileHandler]) -> list[logging.FileHandler]:
+    """Returns the handlers that can be brought up to date."""
     # A handler whose constructor has failed lives as long as the exception, and lacks the attribute.
     return [handler for handler in handlers if hasattr(handler, "stream") and not has_lost_its_file(handler)]
 

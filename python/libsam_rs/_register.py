@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import logging
 import os
 import signal
 from dataclasses import dataclass
@@ -10,10 +11,12 @@ from datetime import timedelta
 from typing import Literal
 
 from . import (
+    _buffers,
     _deadline,
     _exit_handlers,
     _failure,
     _fork,
+    _heap,
     _inherited,
     _library,
     _log_files,
@@ -121,7 +124,7 @@ def register(
     _inherited.warn_of_multiprocessing()
 
     socket_files = _inherited.socket_files()
-    log_handlers = _log_files.find_handlers()
+    log_handlers, buffers = find_outputs()
     _openmp.pause_runtimes()
 
     # Unlike os.getpid, this is right even if /proc belongs to another PID namespace.
@@ -138,7 +141,7 @@ def register(
     instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
     if recovery == "restart":
         is_exit_a_failure = functools.partial(instance._is_exit_a_failure, restart_early and instance_id != 1)
-        _exit_handlers.skip_inherited_before_restart(is_exit_a_failure)
+        _exit_handlers.skip_inherited_before_restart(is_exit_a_failure, buffers)
     _deadline.enable(instance.interval)
     _failure.print_stacks_on_failure([warn_signal, hang_signal])
 
@@ -151,6 +154,14 @@ def register(
         _log_files.update(log_handlers)
         _inherited.warn_of_removed_sockets(socket_files)
     return instance
+
+
+def find_outputs() -> tuple[list[logging.FileHandler], _buffers.Inherited]:
+    """Returns all file handlers, including those of no logger, and all buffers. One search serves for both."""
+    found = _heap.find((logging.FileHandler, _buffers.File))
+    handlers = [handler for handler in found if issubclass(type(handler), logging.FileHandler)]
+    files = [file for file in found if issubclass(type(file), _buffers.File)]
+    return _log_files.intact(handlers), _buffers.Inherited(files)
 
 
 def initialize(session: Session) -> None:
