@@ -49,7 +49,7 @@ def warn_of_lost_daemons(threads: dict[int, threading.Thread | None]) -> None:
             lost.append(f"thread {identifier:#x}")
         elif without_numbers(thread.name) in restarted:
             restarted.remove(without_numbers(thread.name))
-        # tqdm leaves this thread behind after any progress bar, and starts another when it needs one.
+        # tqdm leaves this thread behind after any progress bar, and works without it.
         elif type(thread).__name__ != "TMonitor":
             lost.append(thread.name)
 

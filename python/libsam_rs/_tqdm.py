@@ -31,7 +31,7 @@ def replace_lock() -> None:
             bar.set_lock(lock)
 
 
-def with_subclasses(base: type) -> Iterator[Any]:
+def with_subclasses(base: Any) -> Iterator[Any]:
     yield base
-    for subclass in type.__subclasses__(base):
+    for subclass in base.__subclasses__():
         yield from with_subclasses(subclass)

@@ -12,7 +12,7 @@ import time
 import urllib.request
 
 import pytest
-from harness.basics import PATIENCE, cleanup, wait_for
+from harness.basics import PATIENCE, cleanup, read, wait_for
 from harness.network import free_port
 from harness.python_package import guide_program, run_python
 
@@ -55,9 +55,9 @@ def test_model_server_recovers_from_a_crash_and_two_kinds_of_hang():
     assert get(port, "/hang") is None
     assert_served_by(4)
     run.logged("in hanging_request")
-    assert "daemon threads" not in run.log()
+    assert "Warning" not in run.log()
+    assert "started before" not in run.log()
 
-    # The threads of tqdm and tokenizers are still in the supervisor, and must not take the signal.
     assert run.end_by(signal.SIGINT) == -signal.SIGINT
     run.logged("Finished server process", "the supervisor ends")
 
@@ -84,6 +84,7 @@ def hanging_view():
 
     assert get(port, "/") == b"2"
     run.logged("in hanging_view")
+    assert "RuntimeWarning" not in run.log()
 
 
 def test_sentry_gets_a_report_of_each_failure():
@@ -189,6 +190,24 @@ def test_library_works_in_each_instance(setup, work, env, has_warning):
 ])
 def test_library_that_hangs_gets_a_warning(setup, work, env):
     use_twice(setup, work, env).logged("RuntimeWarning: native threads", "SIGUSR1")
+
+
+def test_pytorch_repeats_its_random_numbers_unless_it_is_seeded_again():
+    run = use_twice("import torch", "say(torch.rand(1).item()); torch.seed(); say(torch.rand(1).item())")
+
+    inherited_1, seeded_1, inherited_2, seeded_2 = run.output().split()
+    assert inherited_1 == inherited_2
+    assert seeded_1 != seeded_2
+
+
+@pytest.mark.parametrize("watch", [False, True])
+def test_loguru_follows_a_rotation_only_with_watch(watch):
+    rotation = "lambda message, _: 'rotate' in message"
+    run = use_twice(f"from loguru import logger; logger.add('log', rotation={rotation}, watch={watch})",
+                    "logger.info('rotate' if instance.id == 1 else 'restarted')")
+
+    run.ends(0)
+    assert ("restarted" in read("log")) == watch
 
 
 @pytest.mark.parametrize(("setup", "work"), [
