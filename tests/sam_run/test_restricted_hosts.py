@@ -1,6 +1,7 @@
 """sam-run on a host without pidfds, with a /proc that denies facts, and with a mount that hangs."""
 
 import os
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -23,6 +24,7 @@ from harness.run import (
     python_server,
 )
 from harness.servers import IS_ROOT, NOBODY
+from harness.terminal import Terminal
 
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 # Like a server that holds keys, this one is not dumpable, so hidepid hides it even from its own user.
@@ -114,13 +116,17 @@ def test_server_and_filter_of_another_user_lose_nothing_without_cap_sys_ptrace()
     run.says("saved")
 
 
-def run_in_mount_namespace(command: list[str], options: str = "") -> Run:
-    """Runs sam-run in the directory `work`, with mounts of its own."""
+def sam_run_in_mount_namespace() -> list[str]:
+    """Returns the command of a sam-run that runs in the directory `work`, with mounts of its own."""
     os.mkdir("work")
     os.mkdir("hung")
     probe = capture("unshare", "--mount", PYTHON, f"{HERE}/hung_mount.py", "hung")
     require(probe.returncode == 0, "cannot mount file systems with FUSE")
-    return Run(options, command, sam_run=["unshare", "--mount", SAM_RUN], cwd="work")
+    return ["unshare", "--mount", "--wd=work", SAM_RUN]
+
+
+def run_in_mount_namespace(command: list[str], options: str = "") -> Run:
+    return Run(options, command, sam_run=sam_run_in_mount_namespace())
 
 
 def hang_mount(run: Run, directory: str, server: str | Path = f"{HERE}/hung_mount.py") -> None:
@@ -165,13 +171,15 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
     run.logged("giving up on the start of the program")
 
 
-def unkillable(options: str) -> tuple[Run, list[int], int]:
-    """Runs a program whose first instance is silent once it is blocked on storage, so that not even SIGKILL terminates it.
+# Its first instance reads from the mount `hung` once the file `go` exists, and fails STORAGE_CHECK from then on.
+STORAGE_USER = sh("echo up; [ -e ../go ] && exec sleep 1000; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file")
+STORAGE_CHECK = "--check '[ ! -e ../go ]' -i 2s"
 
-    Returns the run, its chain of processes, and the server of the storage, whose death releases the program."""
-    script = "echo up; [ -e ../go ] && exec sleep 1000; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file"
-    run = run_in_mount_namespace(sh(script), options)
-    run.says("up")
+
+def block_on_storage(run: Run) -> tuple[list[int], int]:
+    """Blocks STORAGE_USER so that not even SIGKILL terminates it.
+
+    Returns the chain of processes, and the server of the storage, whose death releases the program."""
     chain, others = run.chain(), set(children(os.getpid()))
 
     hang_mount(run, "hung", REPOSITORY / "tests/pacemaker/dead_storage.py")
@@ -182,12 +190,14 @@ def unkillable(options: str) -> tuple[Run, list[int], int]:
     before = read(f"/proc/{server}/io")
     Path("go").touch()
     wait_for("the request", lambda: read(f"/proc/{server}/io") != before)
-    return run, chain, server
+    return chain, server
 
 
 @pytest.mark.parametrize("killed", [None, GUARD, AGENT], ids=["hang", "guard", "agent"])
 def test_restart_waits_for_a_program_that_survives_sigkill(killed: int | None) -> None:
-    run, chain, server = unkillable("" if killed else "--check '[ ! -e ../go ]' -i 1s")
+    run = run_in_mount_namespace(STORAGE_USER, "" if killed else STORAGE_CHECK)
+    run.says("up")
+    chain, server = block_on_storage(run)
     if killed:
         os.kill(chain[killed], SIGKILL)
 
@@ -200,8 +210,13 @@ def test_restart_waits_for_a_program_that_survives_sigkill(killed: int | None) -
     run.says("up")
 
 
-def test_stop_request_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
-    run, chain, _ = unkillable("--check '[ ! -e ../go ]' -i 1s")
-    run.logged("could not be ended")
-    assert run.end_by(SIGTERM) == -SIGKILL
-    assert is_alive(chain[PROGRAM]) and "restarted" not in run.log()
+def test_ctrl_c_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
+    terminal = Terminal([*sam_run_in_mount_namespace(), *shlex.split(STORAGE_CHECK), "--", *STORAGE_USER])
+    terminal.see("up\r\n")
+    chain, _server = block_on_storage(terminal.run)
+    terminal.see("could not be ended")
+
+    terminal.type("\x03", "^C")
+
+    terminal.run.ends(-SIGKILL)
+    assert is_alive(chain[PROGRAM])

@@ -1,10 +1,15 @@
-//! Finding out that a terminal has hung up, without /proc and without opening it.
+//! The controlling terminal.
 
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+use nix::fcntl::{OFlag, open};
+use nix::sys::stat::Mode;
+use nix::unistd::{Pid, getpgid};
 
 use super::{large_file, wake};
 
-/// Returns `true` if standard input, output or error is a terminal that has hung up.
+/// Returns `true` if standard input, output or error is a terminal that has hung up. This needs no
+/// /proc, and does not open the terminal.
 pub fn standard_stream_has_hung_up() -> bool {
     (libc::STDIN_FILENO..=libc::STDERR_FILENO).any(|number| {
         // io::stdin() is not used, because it allocates a buffer.
@@ -18,4 +23,24 @@ fn is_hung_up_terminal(fd: BorrowedFd<'_>) -> bool {
     let is_device =
         large_file::stat(&fd).is_ok_and(|stat| stat.st_mode & libc::S_IFMT == libc::S_IFCHR);
     is_device && wake::has_hung_up(fd)
+}
+
+/// Makes the caller's process group the foreground group of the terminal, if that is the group of
+/// `process` now. The caller must have blocked SIGTTOU, see tcsetpgrp(3).
+pub fn take_foreground_from(process: Pid) {
+    let Ok(group) = getpgid(Some(process)) else {
+        return;
+    };
+    let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+    let Ok(terminal) = open("/dev/tty", flags, Mode::empty()) else {
+        return;
+    };
+
+    // SAFETY: the descriptor is open, and none of these calls takes a pointer.
+    unsafe {
+        if libc::tcgetpgrp(terminal.as_raw_fd()) == group.as_raw() {
+            // This fails only if the terminal has just hung up.
+            libc::tcsetpgrp(terminal.as_raw_fd(), libc::getpgrp());
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
 use crate::supervisor::orphans;
 use crate::supervisor::outcome::RegisterOutcome;
-use crate::sys::{clock, listeners, proc, signals, thread, wait};
+use crate::sys::{clock, listeners, proc, signals, terminal, thread, wait};
 
 impl Supervisor {
     /// Carries out an effect. Its result, such as the pid of a new instance, becomes the next
@@ -236,7 +236,13 @@ impl Supervisor {
         if !view.exit_report.has_cleaned_up {
             self.kill_orphans(self.machine.id);
         }
-        wait::is_alive(program).then_some(program)
+        if !wait::is_alive(program) {
+            return None;
+        }
+
+        // Ctrl-C would reach only the survivor, and could not end the wait for it.
+        terminal::take_foreground_from(program);
+        Some(program)
     }
 
     fn kill_orphans(&mut self, id: u32) {
