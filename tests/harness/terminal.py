@@ -1,5 +1,6 @@
 """Runs a command in a pseudoterminal."""
 
+import io
 import os
 import select
 import shutil
@@ -15,7 +16,8 @@ class Terminal:
     def __init__(self, command: Sequence[str] = ("bash", "--norc", "--noediting", "-i")) -> None:
         require(shutil.which(command[0]), f"{command[0]} is not installed")
         self.terminal, inside = os.openpty()
-        cleanup.callback(os.close, self.terminal)
+        # Closing this side makes the terminal hang up.
+        self.hang_up = cleanup.enter_context(io.FileIO(self.terminal, "r+")).close
         cleanup.callback(os.close, inside)
         # The leader of a session opens the terminal, which makes it the controlling one.
         self.run = Run(None, sh(f'exec "$@" <>{os.ttyname(inside)} >&0 2>&0', *command), {"PS1": "$ "})

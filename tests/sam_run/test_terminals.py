@@ -3,14 +3,15 @@
 import fcntl
 import os
 import re
+import shlex
 import struct
 import termios
-from signal import SIGINT, SIGKILL, SIGRTMIN
+from signal import SIGHUP, SIGINT, SIGKILL, SIGRTMIN
 
 import pytest
 from harness.basics import read, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
-from harness.processes import descendants, wait_for_end
+from harness.processes import descendants, is_alive, wait_for_end
 from harness.run import IDLE
 from harness.terminal import Terminal
 
@@ -54,6 +55,7 @@ def test_program_in_the_foreground_of_a_terminal_reads_it_and_is_interrupted(opt
     terminal = Terminal([SAM_RUN, *options, "--", PYTHON, "-c", program])
     terminal.see("begin")
     terminal.type("word\n", "got word")
+    terminal.run.shown(pid=terminal.run.program())
     terminal.type("\x03", "^C")
     terminal.run.ends(-SIGINT)
 
@@ -102,5 +104,70 @@ def test_daemon_gets_no_sigwinch_from_the_terminal_and_a_sent_sigint_once() -> N
 def test_program_that_exits_on_sigquit_from_the_terminal_is_not_restarted() -> None:
     terminal = Terminal([SAM_RUN, "--", *sh(f"ulimit -c 0; trap 'exit 7' QUIT; {IDLE}")])
     terminal.see("ready")
+    # The agent publishes the pid once it has joined the program's group, and so gets the terminal's signals.
+    terminal.run.shown(pid=terminal.run.program())
     terminal.type("\x1c", "^\\")
     terminal.run.ends(7)
+
+
+# bash passes a hang-up on to its jobs. Under dash, the kernel sends it to the program's group when the shell has exited.
+SHELLS = {"bash": ["bash", "--norc", "--noediting", "+o", "history", "-i"], "dash": ["dash", "-i"]}
+
+
+def instance(number: int) -> int:
+    """Waits until the instance with this number has started, and returns its pid."""
+    return int(wait_for(f"instance {number}", lambda: read("pids").split()[number - 1:])[0])
+
+
+def job(shell: str | None, launcher: str = "", arguments: str = "--", prelude: str = ":") -> tuple[Terminal, int]:
+    """Starts sam-run in the foreground, and returns the pid of the supervisor. Without a shell, it leads the session."""
+    program = shlex.join(sh(f"{prelude}; echo $$ >>pids; while :; do sleep 0.05; done"))
+    command = f"{launcher} {SAM_RUN} {arguments} {program} >log 2>&1"
+    terminal = Terminal(SHELLS[shell] if shell else sh(f"exec {command}"))
+    if shell:
+        terminal.type(f"{command}\n", "2>&1")
+    instance(1)
+    started = wait_for("the start", lambda: re.search(r"sam\[(\d+)\]: instance 1 has pid", read("log")))
+    return terminal, int(started[1])
+
+
+@pytest.mark.parametrize("shell", [*SHELLS, None])
+def test_program_that_dies_of_the_hang_up_is_not_restarted(shell: str | None) -> None:
+    terminal, supervisor = job(shell)
+    terminal.hang_up()
+    wait_for_end(supervisor)
+    wait_for("the reason", lambda: "the terminal has hung up" in read("log"))
+    assert "restarted" not in read("log")
+
+
+@pytest.mark.parametrize("target", ["supervisor", "group"])
+def test_sighup_from_a_user_leads_to_a_restart(target: str) -> None:
+    _terminal, supervisor = job("bash")
+    os.kill(supervisor if target == "supervisor" else -instance(1), SIGHUP)
+    assert is_alive(instance(2))
+
+
+def test_program_under_nohup_stays_supervised_after_the_hang_up() -> None:
+    terminal, _supervisor = job("bash", launcher="nohup")
+    terminal.hang_up()
+    wait_for_end(terminal.run.pid)
+    assert is_alive(instance(1))
+
+    os.kill(instance(1), SIGKILL)
+    assert is_alive(instance(2))
+
+
+def test_program_that_has_handled_the_hang_up_is_restarted_after_a_later_sighup() -> None:
+    terminal, supervisor = job("dash", prelude="trap 'trap - HUP; echo handled' HUP")
+    terminal.hang_up()
+    wait_for("the handler", lambda: "handled" in read("log"))
+
+    os.kill(supervisor, SIGHUP)
+    assert is_alive(instance(2))
+
+
+def test_daemon_is_restarted_if_it_dies_of_the_hang_up_that_the_shell_passes_on() -> None:
+    terminal, _supervisor = job("bash", arguments="--pid-file pid -- setsid -f", prelude="echo $$ >pid")
+    wait_for("the handover", lambda: "is the main process" in read("log"))
+    terminal.hang_up()
+    assert is_alive(instance(2))

@@ -19,10 +19,10 @@ use std::os::fd::AsFd;
 use libsam::engine::control_page::InstanceSide;
 use libsam::engine::process::{ProcessHandle, exit_now};
 use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
-use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::NOTIFY_RETRY_PAUSE;
+use libsam::engine::signal::{Received, Signal};
+use libsam::engine::wrapper::{ExitReport, NOTIFY_RETRY_PAUSE};
 use nix::sys::prctl;
-use nix::sys::signalfd::SignalFd;
+use nix::sys::signalfd::{SignalFd, siginfo};
 use nix::unistd::Pid;
 
 use self::clock::Clock;
@@ -67,6 +67,8 @@ struct Agent {
     check: Option<Check>,
     pid_file: Option<PidFile>,
     evidence: Evidence,
+    /// The last SIGHUP for the program, if it was sent to the program's process group.
+    group_sighup: Option<Received>,
     /// The reasons for which notifications were ignored so far. Each is logged only once.
     logged_rejections: Vec<&'static str>,
 }
@@ -109,6 +111,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
         check,
         pid_file: setup.options.pid_file.as_deref().map(PidFile::new),
         evidence: Evidence::default(),
+        group_sighup: None,
         logged_rejections: Vec::new(),
     };
     agent.watch()
@@ -126,6 +129,19 @@ fn start_program(setup: &'static Setup, notify: &'static NotifySocket) -> Result
     // Join the program's process group, in order to see the signals that the terminal sends to it.
     let _ = process::join_group(pid);
     Ok(pid)
+}
+
+/// Describes a SIGHUP that the agent has received.
+fn sighup_from(info: &siginfo) -> Received {
+    Received {
+        signal: Signal::HUP,
+        value: None,
+        by_kernel: info.ssi_code == libc::SI_KERNEL,
+        // The pid is 0 for the kernel, and for a sender in another PID namespace.
+        sender: (info.ssi_pid != 0).then_some(Pid::from_raw(info.ssi_pid as i32)),
+        ends_program: false,
+        is_default: false,
+    }
 }
 
 impl Agent {
@@ -251,7 +267,7 @@ impl Agent {
             Effect::Heartbeat => channel.try_send(Request::Heartbeat),
             Effect::Postpone => channel.try_send(Request::Postpone),
             Effect::Show(condition) => channel.send(Request::Show(condition)),
-            Effect::Report(report) => channel.send(Request::Report(report)),
+            Effect::Report(report) => channel.send(Request::Report(self.complete(report))),
             Effect::Send(signal) => self.main.send(signal),
             Effect::Continue => {
                 self.main.send(Signal::CONT);
@@ -273,11 +289,27 @@ impl Agent {
         }
     }
 
+    /// Adds the facts from which the supervisor tells whether the program has ended with its
+    /// terminal.
+    fn complete(&self, report: ExitReport) -> ExitReport {
+        let is_hang_up = |received| self.setup.terminal.is_hang_up(received);
+        ExitReport {
+            saw_hang_up: self.group_sighup.is_some_and(is_hang_up),
+            had_left_session: self.main.had_left_session,
+            ..report
+        }
+    }
+
     fn read_channel(&mut self) {
         loop {
             match self.link.channel.receive() {
                 Ok(Some(Notice::Warning)) => self.handle(Event::Warned),
                 Ok(Some(Notice::Signal(Signal::CONT))) => self.job_continued(),
+                Ok(Some(Notice::Signal(Signal::HUP))) => {
+                    // The supervisor knows who has sent this one.
+                    self.group_sighup = None;
+                    self.handle(Event::Signal(Signal::HUP));
+                }
                 Ok(Some(Notice::Signal(signal))) => self.handle(Event::Signal(signal)),
                 Ok(Some(Notice::Delivered(signal))) => self.handle(Event::Delivered(signal)),
                 Ok(None) => return,
@@ -293,7 +325,12 @@ impl Agent {
     fn read_signals(&mut self) -> bool {
         let mut has_child_changed = false;
         while let Ok(Some(info)) = self.link.signals.read_signal() {
-            match Signal::from_number(info.ssi_signo as i32) {
+            let signal = Signal::from_number(info.ssi_signo as i32);
+            if signal == Some(Signal::HUP) {
+                self.group_sighup = Some(sighup_from(&info));
+            }
+
+            match signal {
                 Some(Signal::CHLD) => has_child_changed = true,
                 Some(signal) if info.ssi_code == libc::SI_KERNEL => self.terminal_signalled(signal),
                 _ => {}

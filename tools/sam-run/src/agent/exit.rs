@@ -41,8 +41,9 @@ impl Agent {
         }
 
         let has_exited = self.main.has_unhandled_exit();
-        // The kernel forgets the name of a process when it is reaped.
+        // The kernel forgets the name and the session of a process when it is reaped.
         let name = procfs::name_of(self.main.pid());
+        let has_left_session = process::has_left_session(self.main.pid());
 
         let mut main_status = None;
         while let Some((pid, uid, change)) = next_change() {
@@ -51,6 +52,7 @@ impl Agent {
                 ChildChange::Exited(status) if is_main => {
                     main_status = Some(status);
                     self.main.last_uid = Some(uid);
+                    self.main.had_left_session = has_left_session;
                 }
                 ChildChange::Exited(status) => self.other_child_exited(pid, status),
                 ChildChange::Stopped(signal) if is_main => self.main_stopped(signal),
@@ -59,7 +61,12 @@ impl Agent {
         }
 
         if let Some(status) = main_status {
+            // The terminal's signal that has killed the process may have arrived just now.
+            let has_child_changed = self.read_signals();
             self.main_exited(status, name);
+            if has_child_changed {
+                self.reap();
+            }
         } else if has_exited {
             self.log.warn(format_args!(
                 "pid {} exited, but it is not a child of sam-run and its status is unknown; \

@@ -27,6 +27,8 @@ pub struct MainProcess {
     pub status: Option<ExitStatus>,
     /// The real user id of the process, once the agent has reaped it.
     pub last_uid: Option<u32>,
+    /// `true` if the agent has reaped the process, and it was in another session.
+    pub had_left_session: bool,
     /// The time at which the process was first seen to be dying.
     dying_since: Option<Instant>,
 }
@@ -37,6 +39,7 @@ impl MainProcess {
             handle,
             status: None,
             last_uid: None,
+            had_left_session: false,
             dying_since: None,
         }
     }

@@ -107,8 +107,8 @@ mod tests {
             Request::SetProgram(i32::MAX),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
-        // Every combination of the five flags of a report.
-        requests.extend((0..32).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+        // Every combination of the seven flags of a report.
+        requests.extend((0..128).map(|bits| Request::Report(ExitReport::from_bits(bits))));
 
         for request in requests {
             assert_eq!(Request::decode(request.encode()), Some(request));

@@ -6,6 +6,8 @@
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 
+use libsam::engine::signal::Received;
+use libsam::engine::terminal::ControllingTerminal;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::termios::{SetArg, tcgetattr, tcsetattr};
 use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
@@ -17,6 +19,7 @@ use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
 #[derive(Debug)]
 pub struct Terminal {
     file: Option<File>,
+    controlling: ControllingTerminal,
     /// The process group of the supervisor, which the shell knows as the job.
     job: Pid,
     /// The terminal attributes at the first start, such as line editing. `None` if the job was in
@@ -42,6 +45,7 @@ impl Terminal {
 
         Terminal {
             file,
+            controlling: ControllingTerminal::current(),
             job,
             attributes: attributes.map(libc::termios::from),
         }
@@ -94,6 +98,11 @@ impl Terminal {
         }
 
         killpg(self.job, signal).is_ok()
+    }
+
+    /// Returns `true` if `received` reports that the terminal has hung up.
+    pub fn is_hang_up(&self, received: Received) -> bool {
+        self.controlling.is_hang_up(received)
     }
 
     /// Returns the terminal and its foreground process group.
