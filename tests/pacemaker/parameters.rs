@@ -121,6 +121,93 @@ pub fn variables_appear_on_no_command_line() {
     assert!(!trace.contains("secret"), "{trace}");
 }
 
+/// The shells that distributions install as sh. They differ in what they reject, and in what their
+/// error messages quote.
+const SHELLS: [&str; 2] = ["dash", "bash"];
+
+/// Returns a machine whose sh is this shell.
+fn machine_with_shell(shell: &str) -> Machine {
+    let machine = Machine::new();
+    machine.shell(&format!("ln -sf $(command -v {shell}) /usr/bin/sh"));
+    machine
+}
+
+pub fn environment_may_be_any_list_of_words() {
+    let cases = [
+        (r#"A='1&2;3' B="<4>|"\("#, "1&2;3,<4>|("),
+        ("A='one\ntwo' \\\n B=2\n", "one\ntwo,2"),
+        ("A=1#2 # it's no B=3 & more\n\n# nor this", "1#2,"),
+        ("A=1 B=2;", "1,2"),
+        ("A=$(cat /run/value) B=`echo x | tr x y`", "a & b,y"),
+        ("$(cat /run/variables)", "1&2,3;4"),
+        ("# nothing", ","),
+        ("", ","),
+    ];
+    // The command must get its standard error back, and not the agent's copy of it.
+    let command = format!(r#"sh -c 'echo "[$A,$B]"' >&2; test -e /dev/fd/3 || {WITH_SAM_RUN}"#);
+
+    for shell in SHELLS {
+        let machine = machine_with_shell(shell);
+        machine.shell(r"echo 'a & b' >/run/value; printf 'A=1&2\nB=3;4\n' >/run/variables");
+
+        for (environment, values) in cases {
+            let resource = machine.resource("web", &command);
+            let resource = resource.with("environment", environment);
+
+            resource.expect("validate-all", SUCCESS);
+            resource.expect("start", SUCCESS);
+
+            assert_contains(&machine.log(), &[&format!("[{values}]\n")]);
+            resource.expect("stop", SUCCESS);
+            assert!(!machine.log().contains("environment"), "{}", machine.log());
+            machine.shell(&format!("rm {LOG_FILE}"));
+        }
+    }
+}
+
+pub fn environment_with_an_operator_is_refused_without_being_quoted() {
+    for shell in SHELLS {
+        let machine = machine_with_shell(shell);
+        let valid = machine.resource("web", WITH_SAM_RUN);
+
+        for operator in [
+            "&", "&&", ";", "|", ">", "<", "(", ")", "\n", "'", "\"", "`",
+        ] {
+            let resource = valid.with("environment", &format!("A=secret{operator}/run/secret"));
+
+            for action in ["validate-all", "start"] {
+                let errors = resource.expect(action, ERR_CONFIGURED);
+                assert_contains(&errors, &["\"environment\" is not a line of words"]);
+                assert!(!errors.contains("secret"), "{shell}: {errors}");
+            }
+        }
+        machine.shell(&format!("test ! -e /run/secret; test ! -e {LOG_FILE}"));
+    }
+}
+
+pub fn error_in_an_expansion_of_the_environment_is_not_quoted() {
+    for shell in SHELLS {
+        let machine = machine_with_shell(shell);
+        let failing = machine.resource("web", "exit 3");
+
+        for (environment, reason) in [
+            ("A=$HOME a-secret", "\"environment\""),
+            ("$(echo A=1 a-secret)", "\"environment\""),
+            ("A=${secret?}", "\"environment\""),
+            ("A=${secret!}", "\"environment\""),
+            ("A=$(secret)", "status 3"),
+        ] {
+            let resource = failing.with("environment", environment);
+
+            let errors = resource.expect("start", ERR_GENERIC);
+
+            assert_contains(&errors, &[reason]);
+            let messages = errors + &machine.log();
+            assert!(!messages.contains("secret"), "{shell}: {messages}");
+        }
+    }
+}
+
 pub fn invalid_parameters_fail_the_start_but_not_the_probe_or_the_stop() {
     let machine = Machine::new();
     let valid = machine.resource("web", WITH_SAM_RUN);
