@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::machine::{install_script, mount_dead_storage};
 use super::resource::*;
 use crate::common::host::{Ability, require};
+use crate::common::shell::assert_contains;
 
 const OUTAGE: &str = "has not been working";
 
@@ -22,8 +23,8 @@ const CRASH: &str = "kill -KILL $(sam-status --pid web)";
 fn let_time_pass(machine: &Machine, time: Duration) {
     machine.shell(&format!(
         "[ -e {FILES}.outage ] || exit 0
-        read -r since_ms rest <{FILES}.outage
-        echo $((since_ms - {})) $rest >{FILES}.outage",
+        read -r since_ms <{FILES}.outage
+        sed -i \"1 c $((since_ms - {}))\" {FILES}.outage",
         time.as_millis()
     ));
 }
@@ -72,12 +73,13 @@ pub fn monitor_fails_once_an_outage_has_outlasted_the_start_timeout() {
         resource.expect("monitor", SUCCESS);
         // Neither the monitor's timeout nor the suggested start timeout of 60 s applies.
         let_time_pass(&machine, Duration::from_secs(61));
-        resource.with_short_timeout().expect("monitor", SUCCESS);
+        let resource = resource.with_short_timeout();
+        resource.expect("monitor", SUCCESS);
+        resource.expect("monitor", SUCCESS);
         let_time_pass(&machine, Duration::from_secs(30));
-        resource.expect_reason("monitor", ERR_GENERIC, OUTAGE);
-        resource.expect_reason("monitor", ERR_GENERIC, state);
+        assert_contains(&resource.expect("monitor", ERR_GENERIC), &[OUTAGE, state]);
 
-        resource.with_short_timeout().expect_complete_stop();
+        resource.expect_complete_stop();
     }
 
     // In real time, and with a timeout that is shorter than that of the monitor.
@@ -106,8 +108,9 @@ pub fn monitor_and_stop_fail_if_the_program_cannot_be_killed() {
 
     resource.expect("monitor", SUCCESS);
     let_time_pass(&machine, TOO_LONG);
-    resource.expect_reason("monitor", ERR_GENERIC, OUTAGE);
+    resource.expect("monitor", SUCCESS);
     let resource = resource.with_short_timeout();
+    resource.expect_reason("monitor", ERR_GENERIC, OUTAGE);
     resource.expect_reason("stop", ERR_GENERIC, "have survived SIGKILL");
 }
 
@@ -185,6 +188,33 @@ pub fn only_an_uninterrupted_outage_counts() {
     assert_eq!(machine.shell("ls /run/resource-agents"), "");
 }
 
+pub fn instance_that_works_when_the_third_monitor_watches_it_does_not_fail() {
+    let machine = Machine::new();
+    let mut resource = machine.start(
+        "steps 'initialize 0; register; on HUP set U' 'start; sleep' 'await U; start; sleep'",
+    );
+    machine.shell(CRASH);
+    machine.wait_for_log("instance 2\n");
+
+    // For all that these monitors can tell, the instance has been late twice.
+    for _ in 0..2 {
+        resource.expect("monitor", SUCCESS);
+        let_time_pass(&machine, TOO_LONG);
+    }
+
+    let recover_during_the_monitor = format!(
+        r#""$0" "$1" &
+        until [ $(wc -l <{FILES}.outage) = 3 ]; do sleep 0.1; done
+        kill -HUP $(sam-status --pid web)
+        wait $!"#
+    );
+    let wrapper = ["sh", "-c", &recover_during_the_monitor];
+    resource.wrapper = &wrapper;
+    resource.expect("monitor", SUCCESS);
+
+    machine.shell(&format!("test ! -e {FILES}.outage"));
+}
+
 pub fn program_that_restarts_often_fails_only_if_it_never_works() {
     let machine = Machine::new();
     let start = |later_instances: &str| {
@@ -225,20 +255,12 @@ pub fn program_that_restarts_often_fails_only_if_it_never_works() {
     }
 }
 
-pub fn start_timeout_is_estimated_if_an_earlier_agent_has_started_the_service() {
+pub fn outage_has_no_limit_if_the_start_timeout_is_not_recorded() {
     let machine = Machine::new();
     let resource = machine.start(HANGS_WHEN_RESTARTED);
     machine.shell(&format!("rm {FILES}.start-timeout; {CRASH}"));
     machine.wait_for_status("\"registered\"");
 
-    resource.expect("monitor", SUCCESS);
-    let_time_pass(&machine, Duration::from_secs(61));
-    resource.expect_reason("monitor", ERR_GENERIC, "(start timeout: 60000 ms)");
-
-    // The agent writes this file when the start is complete.
-    machine.shell(&format!("touch --date '5 minutes' {FILES}.supervisor"));
-    resource.expect("monitor", SUCCESS);
-    let_time_pass(&machine, Duration::from_secs(900));
-    resource.expect_reason("monitor", ERR_GENERIC, OUTAGE);
+    expect_lasting_success(&machine, &resource.with_short_timeout());
     resource.expect_complete_stop();
 }
