@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use nix::sys::signal::Signal::SIGKILL;
 
+use super::machine::install_script;
 use super::resource::*;
 use crate::common::host::{Ability, require};
 use crate::common::shell::assert_contains;
@@ -97,6 +98,59 @@ pub fn failed_start_gives_the_error_of_the_command() {
     assert_contains(&errors, &["exited with status 3\n"]);
 }
 
+pub fn failed_start_gives_the_error_of_the_first_attempt() {
+    let machine = Machine::new();
+    // Only the first attempt gets as far as the error. With an argument, the others say more.
+    let script = r#"
+        echo "$(date +%T.%N) [$$] starting, id $(cat /proc/sys/kernel/random/uuid)" >&2
+        [ ! -e /run/tried ] || { sleep 0.05; echo "$1" >&2; exec sleep 1000; }
+        touch /run/tried
+        printf 'worker %s is up\n' 1 2 >&2
+        echo 'address already in use' >&2
+        exit 1"#;
+    install_script(&machine.namespace, "server", script);
+    let sam_run = "sam-run --interval 1h --check false --restart-delay 0";
+
+    for logfile in ["/dev/null", LOG_FILE] {
+        for command in [
+            // As with a syslog daemon, nothing separates the attempts.
+            format!("SAM_LOG=off {sam_run} server"),
+            format!("SAM_LOG=stderr {sam_run} server recovering"),
+        ] {
+            let resource = machine.resource("web", &command).with("logfile", logfile);
+
+            let reason = "exited with status 1: address already in use";
+            resource.expect_reason("start", ERR_GENERIC, reason);
+            machine.shell("rm /run/tried");
+        }
+    }
+}
+
+pub fn error_is_within_the_part_of_the_reason_that_pacemaker_shows() {
+    const SHOWN_CHARACTERS: usize = 128;
+    let machine = Machine::new();
+    let error = "cannot connect to the database".repeat(3);
+    install_script(&machine.namespace, "server", &format!("echo {error}; $1"));
+
+    for command in [
+        "sam-run --check false server false",
+        "sam-run --ready --start-timeout 1s server 'sleep 1000'",
+        "sam-run --ready --start-timeout 1s --restart never server 'sleep 1000'",
+        "sam-run --ready server 'sleep 1000'",
+        // The shell adds a line of its own when a signal kills a command.
+        "bash -c 'server; sh -c \"kill -KILL \\$\\$\"; exit 1'",
+        "server 'sleep 1000'",
+    ] {
+        let resource = machine.resource("web", command).with_short_timeout();
+
+        let errors = resource.expect("start", ERR_GENERIC);
+
+        let (_, reason) = errors.split_once("ocf-exit-reason:").unwrap();
+        let shown: String = reason.chars().take(SHOWN_CHARACTERS).collect();
+        assert_contains(&shown, &[&error]);
+    }
+}
+
 pub fn start_that_the_supervisor_cuts_short_names_the_limit() {
     let machine = Machine::new();
 
@@ -119,7 +173,7 @@ pub fn start_fails_and_cleans_up_if_the_program_is_not_supervised() {
     let machine = Machine::new();
     let with_corosyncs_libsam = format!("/usr/libexec/{WITH_LIBRARY}");
     let cases = [
-        ("trap '' TERM; sleep 1000", "is not supervised"),
+        ("trap '' TERM; sleep 1000", "not supervised"),
         (&with_corosyncs_libsam, "corosync's libsam"),
         ("steps 'initialize 0; register; sleep'", "\"registered\""),
     ];
