@@ -6,7 +6,7 @@ import re
 import resource
 import shutil
 
-from harness.basics import capture, require
+from harness.basics import capture, require, sh
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
 from harness.run import Run
 
@@ -84,6 +84,14 @@ def test_number_that_is_not_a_supervisor_is_still_a_name():
     supervisors = start_programs(name, 1)
 
     assert supervisors_in(capture(SAM_STATUS, "--json", name)) == supervisors
+
+
+def test_main_process_is_found_behind_250_older_processes():
+    # Like the sessions of a server that has moved to a new process, the orphans become its siblings.
+    script = "(for _ in $(seq 250); do sleep 1000 & done); sh -c 'echo $$ >pid; echo $$; exec sleep 1000' &"
+    run = Run("--pid-file pid", sh(script))
+
+    run.shown(pid=int(run.line()))
 
 
 def test_thread_of_a_supervisor_is_not_a_supervisor():

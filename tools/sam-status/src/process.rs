@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read};
+use std::iter;
 use std::os::fd::{AsFd, OwnedFd};
 
 use libsam::engine::procfs::values_of;
@@ -18,7 +19,7 @@ use crate::clocks::ClockOffsets;
 /// hostile one can have 65,530 mappings, which take the kernel 0.1 s to list.
 const MAX_MAPS_BYTES: u64 = 256 * 1024;
 
-/// How many of sam-run's descendants are searched for the program's main process.
+/// How many processes are examined in a search for the main process of sam-run's program.
 const MAX_DESCENDANTS: usize = 200;
 
 /// The initial buffer size for a file in /proc. Most files then take a single read.
@@ -145,6 +146,48 @@ impl Process {
         Some(Child { process, status })
     }
 
+    /// Returns the pid of the descendant that has the pid `inner_pid` in its own PID namespace.
+    fn descendant(&self, inner_pid: i32) -> Option<u32> {
+        // Without PID namespaces the two pids are equal, however many descendants there are.
+        let pid = inner_pid.try_into().ok()?;
+        if let Some(process) = Process::open(pid) {
+            // The pid comes from the program, which could name anybody's process.
+            if process.has_inner_pid(inner_pid)
+                && !process.is_thread()
+                && process.descends_from(self)
+            {
+                return Some(pid);
+            }
+        }
+
+        // Search breadth first.
+        let mut queue = VecDeque::from(self.children());
+        for _ in 0..MAX_DESCENDANTS {
+            let Some(process) = Process::open(queue.pop_front()?) else {
+                continue;
+            };
+            if process.has_inner_pid(inner_pid) {
+                return Some(process.pid);
+            }
+            queue.extend(process.children());
+        }
+        None
+    }
+
+    fn has_inner_pid(&self, inner_pid: i32) -> bool {
+        self.read("status").as_deref().and_then(innermost_pid) == Some(inner_pid)
+    }
+
+    fn descends_from(&self, ancestor: &Process) -> bool {
+        iter::successors(self.parent(), Process::parent)
+            .take(MAX_DESCENDANTS)
+            .any(|process| process.pid == ancestor.pid)
+    }
+
+    fn parent(&self) -> Option<Process> {
+        Process::open(parent_pid(&self.read("status")?)?)
+    }
+
     /// Returns the pids of the children, or none if the kernel lacks CONFIG_PROC_CHILDREN.
     fn children(&self) -> Vec<u32> {
         let Ok(threads) = open(&self.dir, "task", OFlags::DIRECTORY).and_then(Dir::new) else {
@@ -203,23 +246,13 @@ impl Child {
             return Some(self.pid());
         }
 
-        // The guard's child is the agent. Search the agent's descendants breadth first.
+        // The guard's child is the agent.
         let agent = Process::open(*self.process.children().first()?)?;
-        let mut queue = VecDeque::from(agent.children());
-        for _ in 0..MAX_DESCENDANTS {
-            let Some(process) = Process::open(queue.pop_front()?) else {
-                continue;
-            };
+        match main_pid {
+            Some(main_pid) => agent.descendant(main_pid),
             // Older versions of sam-run publish no pid. Their agent's first child is the program.
-            if main_pid.is_none() {
-                return Some(process.pid);
-            }
-            if process.read("status").as_deref().and_then(innermost_pid) == main_pid {
-                return Some(process.pid);
-            }
-            queue.extend(process.children());
+            None => agent.children().first().copied(),
         }
-        None
     }
 }
 
@@ -315,6 +348,8 @@ fn deleted_file_name(path: &[u8]) -> Option<&[u8]> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -411,6 +446,27 @@ mod tests {
         assert!(was_replaced("libsam.so.4 (deleted)"));
         assert!(!was_replaced("libsam.so.4.4.0"));
         assert!(!was_replaced("libsample.so.4 (deleted)"));
+    }
+
+    #[test]
+    fn only_a_descendant_is_accepted_as_the_main_process() {
+        let start = || Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let children = [start(), start()];
+        let [child, sibling] = children
+            .each_ref()
+            .map(|child| Process::open(child.id()).unwrap());
+        let current = Process::current().unwrap();
+        let find = |ancestor: &Process, pid: u32| ancestor.descendant(pid.try_into().unwrap());
+
+        assert_eq!(find(&current, child.pid), Some(child.pid));
+        for other in [child.pid, sibling.pid, current.pid, 1, 0] {
+            assert_eq!(find(&child, other), None, "{other}");
+        }
+
+        for mut child in children {
+            // This closes the standard input of cat.
+            child.wait().unwrap();
+        }
     }
 
     #[test]
