@@ -92,6 +92,12 @@ const COLUMNS: [Column; 16] = [
     },
 ];
 
+/// From this rank on, a column gets space only after the programs' names, which the user needs for
+/// other commands, have grown to [`NAME_WIDTH`].
+const FIRST_RANK_AFTER_NAMES: u8 = 6;
+
+const NAME_WIDTH: u16 = 24;
+
 /// The number of spaces between two columns.
 const GAP: u16 = 2;
 
@@ -221,6 +227,14 @@ fn fit_columns(content_widths: &[u16], terminal_width: u16) -> [Option<u16>; COL
     let mut space_left = terminal_width;
     for index in by_rank {
         let column = &COLUMNS[index];
+        if column.rank == FIRST_RANK_AFTER_NAMES {
+            space_left -= widen(
+                &mut widths[0],
+                content_widths[0].min(NAME_WIDTH),
+                space_left,
+            );
+        }
+
         let room = space_left.saturating_sub(gap_after(index));
         if content_widths[index].min(column.min_width) > room {
             // Do not let a less important column take its place.
@@ -233,14 +247,19 @@ fn fit_columns(content_widths: &[u16], terminal_width: u16) -> [Option<u16>; COL
     }
 
     // Give the remaining space to truncated columns, from left to right.
-    for (width, content_width) in widths.iter_mut().zip(content_widths) {
-        if let Some(width) = width {
-            let extra = space_left.min(content_width - *width);
-            *width += extra;
-            space_left -= extra;
-        }
+    for (width, &content_width) in widths.iter_mut().zip(content_widths) {
+        space_left -= widen(width, content_width, space_left);
     }
     widths
+}
+
+/// Widens a column towards `wanted`, unless it is hidden. Returns how much of `space` that takes.
+fn widen(width: &mut Option<u16>, wanted: u16, space: u16) -> u16 {
+    let Some(width) = width else { return 0 };
+
+    let extra = space.min(wanted.saturating_sub(*width));
+    *width += extra;
+    extra
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {

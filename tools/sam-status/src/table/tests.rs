@@ -75,6 +75,38 @@ daemon        running         123  456  web   61 s ago: died of SIGABRT (core…
 }
 
 #[test]
+fn minor_columns_are_dropped_before_a_name_is_truncated() {
+    let crashed = Report {
+        program: "fastapi_service.py".to_owned(),
+        ..Report::example()
+    };
+    let new = Report {
+        last: None,
+        ..crashed.clone()
+    };
+
+    for report in [new, crashed] {
+        for width in 100..200 {
+            let text = plain(&[report.clone()], Some(width));
+            assert!(text.contains("fastapi_service.py"), "{width}:\n{text}");
+        }
+    }
+}
+
+#[test]
+fn very_long_name_does_not_displace_all_minor_columns() {
+    let report = Report {
+        program: "x".repeat(200),
+        last: None,
+        ..Report::example()
+    };
+
+    let text = plain(&[report], Some(120));
+
+    assert!(text.contains("HEARTBEAT"), "{text}");
+}
+
+#[test]
 fn failing_program_is_shown_with_its_state_unless_it_runs() {
     for (state, failing, uptime_ms, shown) in [
         (State::Registered, true, 1000, "failing, registered"),
