@@ -243,17 +243,17 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_datadir}/zsh/site-functions/_sam-*
 
 %changelog
-* Sat Dec 26 2026 libsam maintainers <maintainers@libsam.example.org> - 0.3.2-1
+* Sat Dec 26 2026 Unknown builder <builder@libsam-rs.invalid> - 0.3.2-1
 - Version 0.3.2, see CHANGELOG.md.
 
-* Sat Dec 26 2026 libsam maintainers <maintainers@libsam.example.org> - 0.3.1-1
+* Sat Dec 26 2026 Unknown builder <builder@libsam-rs.invalid> - 0.3.1-1
 - Version 0.3.1, see CHANGELOG.md.
 
-* Tue Dec 22 2026 libsam maintainers <maintainers@libsam.example.org> - 0.3.0-1
+* Tue Dec 22 2026 Unknown builder <builder@libsam-rs.invalid> - 0.3.0-1
 - Version 0.3.0, see CHANGELOG.md.
 
-* Wed Nov 25 2026 libsam maintainers <maintainers@libsam.example.org> - 0.2.0-1
+* Wed Nov 25 2026 Unknown builder <builder@libsam-rs.invalid> - 0.2.0-1
 - Version 0.2.0, see CHANGELOG.md.
 
-* Sun Nov 22 2026 libsam maintainers <maintainers@libsam.example.org> - 0.1.0-1
+* Sun Nov 22 2026 Unknown builder <builder@libsam-rs.invalid> - 0.1.0-1
 - First release.
