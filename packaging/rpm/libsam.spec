@@ -167,6 +167,7 @@ machine of the same architecture. They need neither a C library nor a shell ther
 %cargo_environment
 %make_build all %{?with_static_tools:static} LDFLAGS="%{?build_ldflags}"
 scripts/release/licences > LICENSE.dependencies
+scripts/release/guides guides
 
 %install
 %cargo_environment
@@ -201,7 +202,7 @@ grep -x 'instance 2 is done' target/daemon.log
 
 %files
 %license LICENSE LICENSE.dependencies
-%doc README.md CHANGELOG.md docs
+%doc CHANGELOG.md guides/*
 %config(noreplace) %{_sysconfdir}/ld.so.conf.d/%{name}-%{_arch}.conf
 %dir %{private_libdir}
 %{private_libdir}/libsam.so.4*
