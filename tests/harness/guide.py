@@ -19,12 +19,17 @@ def block(word: str) -> str:
 
 
 def row(server: Server) -> re.Match[str]:
-    return re.search(rf"^\| {re.escape(server.name)} \| `(?P<options>--.*)` \| (?P<reload>\w+) \|$", TEXT, re.MULTILINE)
+    return re.search(rf"^\| {re.escape(server.name)} \| (`(?P<options>--[^|]*)`|see below) \| (?P<reload>\w+) \|$", TEXT, re.MULTILINE)
+
+
+def printed_options(server: Server) -> str:
+    """Returns the server's options from the table or, because a table cannot hold a pipe, from a block below it."""
+    return row(server)["options"] or re.search(rf"^For {re.escape(server.name)}, .*\n\n```text\n(.*)", TEXT, re.MULTILINE)[1]
 
 
 def options(server: Server, port: int) -> str:
     """Returns the options of sam-run for a server at this port."""
-    return re.sub(r"\b\d{4}\b", str(port), row(server)["options"].replace(r"\|", "|"))
+    return re.sub(r"\b\d{4}\b", str(port), printed_options(server))
 
 
 def reload_signal(server: Server) -> signal.Signals | None:
@@ -37,6 +42,6 @@ def environment(server: Server) -> dict[str, str]:
     postgres = os.path.dirname(unpacked("usr/lib/postgresql/*/bin/psql"))
     path = f"{postgres}:{ROOT}/usr/bin:{os.environ['PATH']}"
 
-    if client := re.search(r"--check '(?:\w+=\S+ )*(\S+)", row(server)["options"]):
+    if client := re.search(r"--check '(?:\w+=\S+ )*(\S+)", printed_options(server)):
         require(shutil.which(client[1], path=path), f"{client[1]} is not installed")
     return {"PATH": path}
