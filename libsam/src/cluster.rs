@@ -12,6 +12,7 @@
 pub mod helper;
 mod keys;
 pub mod mailbox;
+mod outage;
 pub mod record;
 
 use crate::sys::shared_page::SharedPage;

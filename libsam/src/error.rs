@@ -2,6 +2,7 @@
 //! to its own type.
 
 mod code;
+mod obstacle;
 
 use std::{fmt, io};
 
@@ -9,6 +10,8 @@ use nix::errno::Errno;
 
 pub use self::code::ErrorCode;
 use self::code::ErrorCode::*;
+pub use self::obstacle::Obstacle;
+use self::obstacle::connection_error;
 
 /// The reason why a call failed. A call that fails has changed nothing, unless its documentation
 /// says otherwise.
@@ -23,8 +26,8 @@ pub enum Error {
     NotInstalled(&'static str),
     /// corosync's client library returned this `cs_error_t`.
     Corosync(i32),
-    /// `sam_register` cannot reach corosync, which its recovery policy needs.
-    Unreachable,
+    /// The call cannot reach corosync, which the recovery policy needs, and returns this code.
+    Unreachable(ErrorCode, Obstacle),
     /// The program has called unshare(2) for a namespace of this kind, "time" or "PID". Its child
     /// processes would be in that namespace, where they cannot be supervised.
     NewNamespace(&'static str),
@@ -67,16 +70,16 @@ impl fmt::Display for Error {
             Error::Corosync(number) => match connection_error(*number) {
                 Some((code, hint)) => write!(
                     f,
-                    "corosync cannot be reached ({code:?}), the recovery policy needs it{hint}"
+                    "corosync cannot be reached ({code:?}), the recovery policy needs it: {hint}"
                 ),
                 None => f.write_str(
                     "corosync cannot be reached (an error that has no name in \
                      <corosync/corotypes.h>), the recovery policy needs it",
                 ),
             },
-            Error::Unreachable => f.write_str(
-                "corosync cannot be reached (CS_ERR_BAD_HANDLE), the recovery policy needs it: \
-                 it is not running, or refuses this user",
+            Error::Unreachable(code, obstacle) => write!(
+                f,
+                "corosync cannot be reached ({code:?}), the recovery policy needs it: {obstacle}"
             ),
             Error::NewNamespace(kind) => write!(
                 f,
@@ -96,35 +99,11 @@ impl fmt::Display for Error {
     }
 }
 
-/// Returns the code and a hint for the administrator, if the `number` that a client library has
-/// returned is one of those that say why corosync cannot be used.
-fn connection_error(number: i32) -> Option<(ErrorCode, &'static str)> {
-    const NOT_RUNNING: &str = ": it is not running, or refuses this user";
-    const NO_SERVICE: &str = ": it is not running, or runs without this service";
-    const LOW_LIMIT: &str = ": a limit of this process or of corosync is too low";
-    const ALLOW_USER: &str = ": allow this user in uidgid of corosync.conf(5)";
-    const HINTS: [(ErrorCode, &str); 12] = [
-        (CS_ERR_LIBRARY, NOT_RUNNING),
-        (CS_ERR_VERSION, ": its client library has another version"),
-        (CS_ERR_INIT, ""),
-        (CS_ERR_TIMEOUT, ": it is running, but does not answer"),
-        (CS_ERR_TRY_AGAIN, ": it is starting, or not running"),
-        (CS_ERR_NO_MEMORY, ": this machine has too little memory"),
-        (CS_ERR_BUSY, ""),
-        (CS_ERR_ACCESS, ALLOW_USER),
-        (CS_ERR_NOT_EXIST, NO_SERVICE),
-        (CS_ERR_NO_RESOURCES, LOW_LIMIT),
-        (CS_ERR_NOT_SUPPORTED, ": it runs without this service"),
-        (CS_ERR_SECURITY, ALLOW_USER),
-    ];
-
-    HINTS.into_iter().find(|&(code, _)| code as i32 == number)
-}
-
 impl From<Error> for ErrorCode {
     fn from(error: Error) -> Self {
         match error {
-            Error::WrongState | Error::Unreachable => CS_ERR_BAD_HANDLE,
+            Error::WrongState => CS_ERR_BAD_HANDLE,
+            Error::Unreachable(code, _) => code,
             Error::InvalidArgument => CS_ERR_INVALID_PARAM,
             Error::TooBig => CS_ERR_TOO_BIG,
             Error::NoMemory => CS_ERR_NO_MEMORY,
@@ -170,7 +149,7 @@ mod tests {
         assert_eq!(
             Error::Corosync(CS_ERR_LIBRARY as i32).to_string(),
             "corosync cannot be reached (CS_ERR_LIBRARY), the recovery policy needs it: \
-             it is not running, or refuses this user"
+             it is not running, is in another network namespace, or refuses this user"
         );
     }
 

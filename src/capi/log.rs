@@ -22,7 +22,7 @@ pub(super) fn read_settings() -> Result<Settings> {
 /// or a namespace prevents supervision.
 pub(super) fn explain(mut log: Log, function: &str, error: Error) {
     let id = match error {
-        Error::NotInstalled(_) | Error::Unreachable | Error::Corosync(_) => LogId::Corosync,
+        Error::NotInstalled(_) | Error::Unreachable(..) | Error::Corosync(_) => LogId::Corosync,
         Error::NewNamespace(_) => LogId::Namespace,
         _ => return,
     };

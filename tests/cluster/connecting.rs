@@ -1,6 +1,7 @@
 //! How `sam_initialize` and `sam_register` connect to corosync, and how they fail if they cannot.
 
 use super::cmap::assert_state_after;
+use super::timing::observe_for;
 use super::{corosync::Node, namespace::Namespace, program::Program};
 use crate::common::constants::{
     CMAP, CS_ERR_BAD_HANDLE, CS_ERR_LIBRARY, CS_ERR_NOT_SUPPORTED, CS_ERR_TIMEOUT, CS_OK, QUIT,
@@ -93,6 +94,74 @@ pub fn policies_that_need_client_libraries_are_not_supported_without_them() {
     // A policy that needs neither library works.
     let mut standalone = node.register(10_000, RESTART);
     standalone.execute_ok(&["start", "stop"]);
+}
+
+/// Runs `harden` between `sam_initialize` and `sam_register`, which keeps the cluster helper from
+/// working. Checks that the log gives `cause` once, and that `sam_start` keeps waiting.
+fn assert_cause_is_logged_once(harden: impl Fn(&Node, &mut Program), cause: &str) {
+    let node = Node::alone();
+    let mut program = Program::steps(&node.namespace, &[]);
+    assert_eq!(program.initialize(10_000, RESTART | QUORUM), CS_OK);
+
+    harden(&node, &mut program);
+    program.execute_ok(&["register"]);
+    program.send("start");
+
+    program.wait_for_output(cause);
+    observe_for(3000);
+    assert_eq!(program.output().matches(cause).count(), 1);
+    assert!(!program.has_unread_report("start"));
+}
+
+/// Sets a resource limit of a program that has not registered yet.
+fn set_limit(node: &Node, program: &Program, option: &str) {
+    let command = format!("prlimit --pid {} {option}", program.supervisor);
+    node.namespace.run(&command);
+}
+
+pub fn log_names_uidgid_if_corosync_refuses_the_new_user() {
+    assert_cause_is_logged_once(|_, program| program.execute_ok(&["user 65534"]), "uidgid");
+}
+
+pub fn log_names_chroot_if_the_client_library_is_out_of_reach() {
+    assert_cause_is_logged_once(
+        |node, _| hide_library(&node.namespace, "libquorum.so.5"),
+        "preload them if the program calls chroot(2)",
+    );
+}
+
+pub fn log_names_the_limit_that_crashes_the_cluster_helper() {
+    assert_cause_is_logged_once(
+        |node, program| set_limit(node, program, "--stack=262144 --core=0"),
+        "died of SIGSEGV; it needs an RLIMIT_STACK",
+    );
+}
+
+pub fn log_names_the_limit_that_denies_the_cluster_helper_its_memory() {
+    assert_cause_is_logged_once(
+        |node, program| set_limit(node, program, "--data=2000000 --core=0"),
+        "RLIMIT_DATA",
+    );
+}
+
+pub fn cluster_helper_works_with_the_stack_that_the_log_asks_for() {
+    let node = Node::alone();
+    let program = Program::steps(&node.namespace, &["prlimit", "--stack=2097152"]);
+
+    let mut program = program.register(10_000, RESTART | QUORUM | CMAP);
+
+    program.execute_ok(&["start"]);
+    node.wait_for_state(&program, "running");
+}
+
+pub fn failed_register_names_uidgid_if_corosync_refuses_the_user() {
+    let node = Node::alone();
+    let mut program = Program::steps(&node.namespace, &[]);
+    program.execute_ok(&["user 65534"]);
+
+    program.expect_register_to_fail(CS_ERR_BAD_HANDLE);
+
+    program.wait_for_output("uidgid");
 }
 
 pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {

@@ -178,6 +178,40 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     assert_ne!(cluster_helper(&node, &program), killed_helper);
 }
 
+pub fn long_freeze_is_logged_once_and_so_is_its_end() {
+    let node = Node::alone();
+    let mut program = node.register(INTERVAL_MS, RESTART | CMAP);
+    program.execute_ok(&["start", "beat"]);
+
+    node.freeze();
+    for _ in 0..2 {
+        let blocked_helper = cluster_helper(&node, &program);
+        wait_until("another cluster helper", || {
+            cluster_helper(&node, &program) != blocked_helper
+        });
+    }
+    assert!(!program.output().contains("regained"));
+    node.thaw();
+
+    program.wait_for_output("connection to corosync regained");
+    assert_eq!(program.output().matches("no answer from").count(), 1);
+}
+
+/// The client libraries leak memory whenever they are unloaded. `make soak` measures that.
+pub fn cluster_helper_keeps_the_client_libraries_loaded_during_an_outage() {
+    let mut node = Node::alone();
+    let program = node.register(INTERVAL_MS, RESTART | QUORUM | CMAP);
+    let helper = node.namespace.process(cluster_helper(&node, &program));
+
+    node.kill();
+    program.wait_for_output("it is not running");
+
+    for _ in 0..10 {
+        let maps = helper.read("maps");
+        assert!(maps.contains("libquorum") && maps.contains("libcmap"));
+    }
+}
+
 pub fn exit_while_corosync_is_frozen_is_published_after_thaw() {
     measures_time();
     let node = Node::alone();

@@ -5,7 +5,7 @@
 //! tests and `tests/systemd` match log text directly. Search for a phrase before you change it.
 
 /// A phrase, and the event of the lines that contain it. The first match wins.
-const PHRASES: [(&str, &str); 37] = [
+const PHRASES: [(&str, &str); 38] = [
     (" was stuck: ", "diagnosis"),
     ("supervising instance", "started"),
     (": SIGABRT from process", "passed-on"),
@@ -37,6 +37,7 @@ const PHRASES: [(&str, &str); 37] = [
     ("is supervised in its place", "adopted"),
     ("quorum lost", "quorum-lost"),
     ("quorum regained", "quorum-back"),
+    ("cannot be reached, trying again", "corosync-lost"),
     ("connecting again", "corosync-lost"),
     ("connection to corosync regained", "corosync-back"),
     ("lost before this line", "lines-lost"),

@@ -83,7 +83,7 @@ impl Error {
             Engine::SupervisorLost => Error::SupervisorLost,
             Engine::StopRequested => Error::StopRequested,
             Engine::NewNamespace(kind) => Error::Namespace(kind),
-            Engine::NotInstalled(_) | Engine::Corosync(_) | Engine::Unreachable => {
+            Engine::NotInstalled(_) | Engine::Corosync(_) | Engine::Unreachable(..) => {
                 Error::Corosync(error.to_string())
             }
             Engine::System(errno) => Error::System {

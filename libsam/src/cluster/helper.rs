@@ -12,18 +12,20 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::keys::CmapKeys;
-use crate::cluster::mailbox::{Mailbox, QuorumState};
+use super::outage::Outage;
+use super::record::CmapState;
+use crate::cluster::mailbox::{Link, Mailbox, QuorumState};
 use crate::settings::Rules;
 use crate::signal::{Pid, Signal};
 use crate::sys::corosync::{Cmap, CorosyncError, Quorum, TRY_AGAIN};
-use crate::sys::{priority, process};
+use crate::sys::{clock, priority, process};
 
 /// The longest time that the helper sleeps before it records that it is still responsive. The
 /// supervisor kills a helper that has not done so for five seconds.
-const SIGN_OF_LIFE_PERIOD_MS: u16 = 1000;
+const SIGN_OF_LIFE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The delay before the next attempt to reach a corosync that was busy or not running.
-const RETRY_PAUSE_MS: u16 = 100;
+/// The exit code of a helper that cannot start its second thread.
+pub const EXIT_WITHOUT_THREAD: i32 = 2;
 
 /// Connects to corosync's quorum service once, and stores the result in the mailbox. Runs in a
 /// process of its own, because corosync may block the call.
@@ -33,10 +35,13 @@ pub fn probe(mailbox: &Mailbox) {
 }
 
 /// Runs the cluster helper until the supervisor has exited, and then exits the process. The exit
-/// code is 1 if the helper panics or cannot start its second thread.
+/// code is 1 if the helper panics, or [`EXIT_WITHOUT_THREAD`].
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
         let relay = thread::Builder::new().spawn_scoped(scope, || relay_doorbell(mailbox));
+        if relay.is_err() {
+            process::exit_now(EXIT_WITHOUT_THREAD);
+        }
 
         // If the supervisor has raised our priority meanwhile, it may have missed the new thread.
         if let Some(raised) = priority::raised() {
@@ -44,7 +49,7 @@ pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
         }
 
         let run = AssertUnwindSafe(|| main_loop(mailbox, supervisor, rules));
-        let succeeded = relay.is_ok() && catch_unwind(run).is_ok();
+        let succeeded = catch_unwind(run).is_ok();
 
         // Leaving the scope would wait for the relay thread, which never returns.
         process::exit_now(if succeeded { 0 } else { 1 });
@@ -68,13 +73,14 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     let mut quorum = None;
     let mut cmap = None;
     let mut keys = CmapKeys::new(rules, supervisor, mailbox);
+    let mut outage = None;
 
     loop {
         mailbox.mark_responsive();
-        let mut must_retry = false;
+        let state = requested_state(mailbox);
+        let mut failure = None;
         if rules.policy.quorum {
-            let is_up_to_date = update_quorum(&mut quorum, mailbox);
-            must_retry |= !is_up_to_date;
+            failure = update_quorum(&mut quorum, mailbox).err();
         }
 
         let mut can_publish = false;
@@ -91,12 +97,18 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
                     disconnect(&mut cmap, &mut keys, mailbox);
                 }
             }
-            must_retry |= result.is_err();
+            failure = failure.or(result.err());
         }
 
+        let now = clock::now();
+        outage = failure.map(|error| Outage::after(outage, error, now));
         let lacks_quorum_service = rules.policy.quorum && quorum.is_none();
         let lacks_cmap_service = rules.policy.cmap && cmap.is_none();
-        mailbox.set_lost(lacks_quorum_service || lacks_cmap_service);
+        if lacks_quorum_service || lacks_cmap_service {
+            mailbox.set_link(Link::Down(outage.and_then(|outage| outage.cause(now))));
+        } else {
+            mailbox.set_link(Link::Up);
+        }
 
         // Exit with the supervisor, but first publish the program's final state if possible.
         let supervisor_has_exited = process::parent() != Some(supervisor);
@@ -107,15 +119,29 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
             }
         }
 
-        let timeout_ms = if must_retry {
-            RETRY_PAUSE_MS
-        } else {
-            SIGN_OF_LIFE_PERIOD_MS
-        };
-        let wakeup = sleep(mailbox, quorum.as_ref(), cmap.as_ref(), timeout_ms);
+        let timeout = outage.map_or(SIGN_OF_LIFE_PERIOD, |outage| outage.pause(now));
+        if quorum.is_none() && cmap.is_none() {
+            sleep_until_retry(mailbox, state, timeout);
+            continue;
+        }
+
+        let wakeup = sleep(mailbox, quorum.as_ref(), cmap.as_ref(), timeout);
         if wakeup == Wakeup::CmapHungUp {
             disconnect(&mut cmap, &mut keys, mailbox);
         }
+    }
+}
+
+fn requested_state(mailbox: &Mailbox) -> Option<CmapState> {
+    mailbox.requested().map(|record| record.state)
+}
+
+/// Sleeps for `pause`, or until the supervisor requests another state than `state`, for which a
+/// call of the program may be waiting. A new heartbeat is not worth an attempt to connect.
+fn sleep_until_retry(mailbox: &Mailbox, state: Option<CmapState>, pause: Duration) {
+    let retry_at = clock::now() + pause;
+    while requested_state(mailbox) == state && clock::now() < retry_at {
+        sleep(mailbox, None, None, retry_at.saturating_since(clock::now()));
     }
 }
 
@@ -130,24 +156,24 @@ fn get_or_connect<C>(
     }
 }
 
-/// Reports through the mailbox whether the cluster partition is quorate. Returns `false` if
-/// corosync was busy or unreachable, so that the caller should retry soon.
-fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> bool {
+/// Reports through the mailbox whether the cluster partition is quorate.
+///
+/// # Errors
+/// corosync was busy or unreachable, so that the caller should try again.
+fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> Result<(), CorosyncError> {
     let is_quorate = get_or_connect(connection, Quorum::connect).and_then(Quorum::is_quorate);
-    let quorum = match is_quorate {
-        Ok(Some(true)) => QuorumState::Yes,
-        Ok(Some(false)) => QuorumState::No,
+    match is_quorate {
+        Ok(Some(true)) => mailbox.set_quorum(QuorumState::Yes),
+        Ok(Some(false)) => mailbox.set_quorum(QuorumState::No),
         // corosync has not reported yet. Its first notification will wake the helper.
-        Ok(None) => return true,
-        Err(TRY_AGAIN) => return false,
+        Ok(None) => {}
+        Err(TRY_AGAIN) => {}
         Err(_) => {
             *connection = None;
-            QuorumState::Gone
+            mailbox.set_quorum(QuorumState::Gone);
         }
-    };
-
-    mailbox.set_quorum(quorum);
-    quorum != QuorumState::Gone
+    }
+    is_quorate.map(drop)
 }
 
 /// Drops a failed connection to cmap. The keys are gone too, because they do not outlive corosync.
@@ -168,7 +194,7 @@ fn sleep(
     mailbox: &Mailbox,
     quorum: Option<&Quorum>,
     cmap: Option<&Cmap>,
-    timeout_ms: u16,
+    timeout: Duration,
 ) -> Wakeup {
     let waker = mailbox.helper_waker.0.as_fd();
     let mut fds = vec![PollFd::new(waker, PollFlags::POLLIN)];
@@ -180,8 +206,14 @@ fn sleep(
         fds.push(PollFd::new(cmap.0.as_fd(), PollFlags::empty()));
     }
 
-    // After an error, the caller simply does another round.
-    let _ = poll(&mut fds, PollTimeout::from(timeout_ms));
+    // Round up, or the last millisecond before a retry would be a busy loop.
+    let timeout_ms = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
+
+    let result = poll(&mut fds, PollTimeout::from(timeout_ms));
+    if result.is_err() {
+        // This happens if RLIMIT_NOFILE is below the number of descriptors.
+        thread::sleep(timeout);
+    }
     mailbox.helper_waker.drain();
 
     // If there is a connection to cmap, its descriptor is the last one.

@@ -24,7 +24,7 @@ enum Word {
     SignOfLife = 8,
     Quorum = 9,
     Published = 10,
-    CorosyncLost = 11,
+    Link = 11,
 }
 
 /// The quorum of this cluster partition, as the cluster helper last reported it.
@@ -50,6 +50,38 @@ impl QuorumState {
     }
 }
 
+/// The state of the cluster helper's connections to corosync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Link {
+    /// The helper has not finished its first attempt to connect.
+    Unknown,
+    Up,
+    /// A connection is missing. The error is given once it has lasted.
+    Down(Option<CorosyncError>),
+}
+
+impl Link {
+    /// Encodes the variant in the upper half of the word, and any error in the lower half.
+    fn to_word(self) -> u64 {
+        let (variant, code): (u64, i32) = match self {
+            Link::Unknown => (0, 0),
+            Link::Up => (1, 0),
+            Link::Down(None) => (2, 0),
+            Link::Down(Some(CorosyncError(code))) => (3, code),
+        };
+        (variant << 32) | u64::from(code as u32)
+    }
+
+    fn from_word(word: u64) -> Link {
+        match word >> 32 {
+            1 => Link::Up,
+            2 => Link::Down(None),
+            3 => Link::Down(Some(CorosyncError(word as i32))),
+            _ => Link::Unknown,
+        }
+    }
+}
+
 /// The value of the connection result until the helper stores a `cs_error_t` there.
 const PENDING: u32 = 0;
 
@@ -69,8 +101,6 @@ pub struct ClusterReport {
     pub quorum: QuorumState,
     /// The state that cmap shows, or `None` before the first write and while the state is changing.
     pub published: Option<CmapState>,
-    /// `true` while the cluster helper has no connection to corosync.
-    pub lost: bool,
 }
 
 impl Mailbox {
@@ -110,7 +140,6 @@ impl Mailbox {
         ClusterReport {
             quorum: QuorumState::from_word(self.word(Word::Quorum).load(SeqCst)),
             published: CmapState::from_word(self.word(Word::Published).load(SeqCst)),
-            lost: self.word(Word::CorosyncLost).load(SeqCst) != 0,
         }
     }
 
@@ -167,8 +196,12 @@ impl Mailbox {
         self.update_report(Word::Published, state.map_or(0, |state| state as u64));
     }
 
-    pub fn set_lost(&self, lost: bool) {
-        self.update_report(Word::CorosyncLost, lost.into());
+    pub fn link(&self) -> Link {
+        Link::from_word(self.word(Word::Link).load(SeqCst))
+    }
+
+    pub fn set_link(&self, link: Link) {
+        self.update_report(Word::Link, link.to_word());
     }
 
     /// Stores the result of the first attempt to connect to corosync, and wakes the process that is

@@ -3,20 +3,24 @@
 //! This module starts the helper, and replaces one that has exited or is blocked by corosync. Once
 //! supervision has begun, the supervisor never waits for the helper.
 
+mod outage_log;
+
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
 
+use self::outage_log::OutageLog;
 use super::log_event::LogKind;
 use super::priority;
 use crate::cluster::helper;
-use crate::cluster::mailbox::{ClusterReport, Mailbox, QuorumState};
+use crate::cluster::mailbox::{ClusterReport, Link, Mailbox, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
-use crate::error::{Error, Result};
+use crate::error::ErrorCode::{CS_ERR_BAD_HANDLE, CS_ERR_TIMEOUT};
+use crate::error::{Error, Obstacle, Result};
 use crate::settings::Rules;
-use crate::signal::{Pid, Signal};
+use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::clock;
-use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING};
+use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING, TIMEOUT};
 use crate::sys::process::{self, ChildSignal};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
@@ -34,9 +38,13 @@ const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 /// corosync takes only a fraction of this time.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pauses before the supervisor starts another cluster helper. They grow if the helpers keep
-/// exiting.
-const RESTART_PAUSES: RangeInclusive<Duration> =
+/// The pauses before the supervisor replaces a cluster helper that corosync has blocked, or tries
+/// again to fork one.
+const RETRY_PAUSES: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(1);
+
+/// The pauses before the supervisor replaces a cluster helper that has failed. They grow further,
+/// because each crash may write a core file.
+const FAILURE_PAUSES: RangeInclusive<Duration> =
     Duration::from_millis(100)..=Duration::from_secs(5);
 
 /// The state of the cluster helper process, and the memory that it shares with the supervisor.
@@ -50,8 +58,7 @@ pub struct ClusterHelper {
     /// killed helper to exit.
     pub wake_at: Option<MonotonicTime>,
     backoff: Backoff,
-    /// `true` if the connection to corosync was down at the last check.
-    was_lost: bool,
+    outage_log: OutageLog,
 }
 
 /// Checks whether corosync's quorum service can be reached. A child process does this, because
@@ -67,11 +74,23 @@ pub fn probe() -> Result<()> {
     let _child_signal = ChildSignal::reset_to_default()?;
     let child = fork(&mailbox, || helper::probe(&mailbox))?;
     let result = mailbox.wait_for_connection(CONNECT_TIMEOUT);
+    let early_exit = wait::exit_status(child);
     kill_and_reap(child);
-    result.map_err(|refusal| match refusal {
-        MISSING => Error::NotInstalled(LIBQUORUM),
-        CorosyncError(code) => Error::Corosync(code),
+    result.map_err(|refusal| match (refusal, early_exit) {
+        (MISSING, _) => Error::NotInstalled(LIBQUORUM),
+        (TIMEOUT, Some(status @ ExitStatus::Killed { .. })) => {
+            Error::Unreachable(CS_ERR_TIMEOUT, Obstacle::Died(status))
+        }
+        (CorosyncError(code), _) => Error::Corosync(code),
     })
+}
+
+/// Returns why a helper has exited with `status` although its supervisor is still running.
+fn obstacle_after(status: ExitStatus) -> Obstacle {
+    match status {
+        ExitStatus::Exited(helper::EXIT_WITHOUT_THREAD) => Obstacle::NoThread,
+        _ => Obstacle::Died(status),
+    }
 }
 
 /// Creates the mailbox for a cluster helper, unless child processes would be in another PID
@@ -127,10 +146,11 @@ impl ClusterHelper {
 
         if rules.policy.cmap {
             if let Err(refusal) = mailbox.wait_for_connection(CONNECT_TIMEOUT) {
+                let obstacle = wait::exit_status(pid).map_or(refusal.into(), obstacle_after);
                 kill_and_reap(pid);
                 return Err(match refusal {
                     MISSING => Error::NotInstalled(LIBCMAP),
-                    _ => Error::Unreachable,
+                    _ => Error::Unreachable(CS_ERR_BAD_HANDLE, obstacle),
                 });
             }
         }
@@ -141,7 +161,7 @@ impl ClusterHelper {
             pid: Some(pid),
             wake_at,
             backoff: Backoff::default(),
-            was_lost: false,
+            outage_log: OutageLog::default(),
         })
     }
 
@@ -193,11 +213,20 @@ impl ClusterHelper {
 
     /// Schedules a new cluster helper if `pid` is the current one. Call this for each child that
     /// exits.
-    pub fn note_exit(&mut self, pid: Pid) {
-        if self.pid == Some(pid) {
-            self.pid = None;
-            self.wake_at = Some(clock::now() + self.backoff.advance(RESTART_PAUSES));
+    pub fn note_exit(&mut self, pid: Pid, status: ExitStatus) {
+        if self.pid != Some(pid) {
+            return;
         }
+
+        let was_killed_by_us = self.wake_at.is_none();
+        let pauses = if was_killed_by_us {
+            RETRY_PAUSES
+        } else {
+            self.outage_log.helper_failure = Some(obstacle_after(status));
+            FAILURE_PAUSES
+        };
+        self.pid = None;
+        self.wake_at = Some(clock::now() + self.backoff.advance(pauses));
     }
 
     /// Kills a cluster helper that corosync has blocked, or replaces one that has exited. Returns
@@ -214,12 +243,14 @@ impl ClusterHelper {
             Some(pid) if now >= last_responsive_at + STALL_TIMEOUT => {
                 let _ = signals::kill(pid, Signal::KILL);
                 self.wake_at = None;
+                self.mailbox.set_link(Link::Unknown);
                 let silent = now.saturating_since(last_responsive_at);
-                return Some(LogKind::CorosyncStalled { silent });
+                return self.outage_log.note_stall(silent);
             }
             Some(_) => {
                 // The helper is responsive.
                 self.backoff = Backoff::default();
+                self.outage_log.helper_failure = None;
                 self.wake_at = Some(last_responsive_at.min(now) + STALL_TIMEOUT);
             }
             None => self.restart(now),
@@ -229,27 +260,24 @@ impl ClusterHelper {
 
     /// Starts a new helper, and schedules the next check, which retries if the fork has failed.
     fn restart(&mut self, now: MonotonicTime) {
-        self.pid = start(&self.mailbox, self.rules).ok();
-        let pause = match self.pid {
-            Some(_) => STALL_TIMEOUT,
-            None => *RESTART_PAUSES.start(),
+        let pause = match start(&self.mailbox, self.rules) {
+            Ok(pid) => {
+                self.pid = Some(pid);
+                STALL_TIMEOUT
+            }
+            Err(errno) => {
+                self.outage_log.helper_failure = Some(Obstacle::NoProcess(errno as i32));
+                self.backoff.advance(RETRY_PAUSES)
+            }
         };
         self.wake_at = Some(now + pause);
     }
 
-    /// Returns an event if the connection to corosync was lost or regained since the last call.
+    /// Returns an event if an outage has begun or ended since the last call, or has a new cause.
     fn connection_change(&mut self) -> Option<LogKind> {
-        let ClusterReport { quorum, lost, .. } = self.mailbox.report();
-        if lost == self.was_lost {
-            return None;
-        }
-
-        self.was_lost = lost;
-        if lost {
-            let loses_quorum = quorum == QuorumState::Gone;
-            Some(LogKind::CorosyncLost { loses_quorum })
-        } else {
-            Some(LogKind::CorosyncBack)
-        }
+        // The helper stores the link last, so it is read first.
+        let link = self.mailbox.link();
+        let loses_quorum = self.mailbox.report().quorum == QuorumState::Gone;
+        self.outage_log.note_link(link, loses_quorum)
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::error::Obstacle;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::{Phase, View, WorkerName};
 use crate::signal::{ExitStatus, Pid, Signal};
@@ -50,7 +51,7 @@ pub struct LogEvent {
     pub is_wrapped: bool,
 }
 
-/// The kinds of log events. Their wording in `text.rs` explains each of them.
+/// The kinds of log events. `reporting/log_text.rs` has the wording of each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogKind {
     Warned {
@@ -132,6 +133,9 @@ pub enum LogKind {
         loses_quorum: bool,
     },
     CorosyncBack,
+    CorosyncUnusable {
+        obstacle: Obstacle,
+    },
     CorosyncStalled {
         silent: Duration,
     },

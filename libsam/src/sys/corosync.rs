@@ -12,7 +12,7 @@ use std::ptr;
 
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
 
-use crate::error::ErrorCode;
+use crate::error::{ErrorCode, Obstacle};
 
 /// The soname of libquorum. It must match the ELF note at the end of this file, as must
 /// [`LIBCMAP`].
@@ -33,6 +33,15 @@ const INVALID_PARAM: CorosyncError = CorosyncError(ErrorCode::CS_ERR_INVALID_PAR
 /// The cmap key is not set.
 const NOT_EXIST: CorosyncError = CorosyncError(ErrorCode::CS_ERR_NOT_EXIST as c_int);
 
+impl From<CorosyncError> for Obstacle {
+    fn from(error: CorosyncError) -> Obstacle {
+        match error {
+            MISSING => Obstacle::NoLibrary,
+            CorosyncError(code) => Obstacle::Refused(code),
+        }
+    }
+}
+
 /// Converts a `cs_error_t` into a `Result`.
 pub fn result_of(code: c_int) -> Result<(), CorosyncError> {
     if code == OK {
@@ -48,10 +57,14 @@ fn open(name: &str) -> Result<Library, CorosyncError> {
         return Err(MISSING);
     }
 
+    // The libraries leak memory each time that they are unloaded, which would be after every failed
+    // attempt to connect.
+    let flags = RTLD_NOW | RTLD_LOCAL | libc::RTLD_NODELETE;
+
     // SAFETY: loading runs the constructors of the library and its dependencies, which must be
     // sound. corosync's libraries and libqb have none of their own (Debian 12). The other
     // dependencies are system libraries that any program may load.
-    unsafe { Library::open(Some(name), RTLD_NOW | RTLD_LOCAL) }.map_err(|_| MISSING)
+    unsafe { Library::open(Some(name), flags) }.map_err(|_| MISSING)
 }
 
 /// Looks up a function in a client library, calls it, and converts its `cs_error_t`.

@@ -15,7 +15,20 @@ pub enum ChildChange {
 /// Returns the pid, the real user id and the change of the next child that has exited or stopped,
 /// or `None` if there is no such child. A child that has exited is reaped.
 pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
-    let info = try_wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?;
+    decode(&try_wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?)
+}
+
+/// Returns the exit status of `child` if it has exited, without reaping it.
+pub fn exit_status(child: Pid) -> Option<ExitStatus> {
+    let info = try_wait(libc::P_PID, child.as_raw() as libc::id_t, libc::WNOWAIT).ok()?;
+    match decode(&info)? {
+        (_, _, ChildChange::Exited(status)) => Some(status),
+        (_, _, ChildChange::Stopped(_)) => None,
+    }
+}
+
+/// Interprets a result of [`try_wait`].
+fn decode(info: &libc::siginfo_t) -> Option<(Pid, u32, ChildChange)> {
     // SAFETY: waitid(2) has filled in these fields, or has left them 0.
     let (pid, user, status, code) =
         unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };

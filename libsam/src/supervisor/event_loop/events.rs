@@ -9,7 +9,7 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 
 use super::{BATCH, Supervisor};
 use crate::shared::control_page::Phase;
-use crate::signal::{Pid, Received, Signal};
+use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::children::Child;
 use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
@@ -143,7 +143,7 @@ impl Supervisor {
 
         if let Some(pid) = helper.pid {
             if wait::is_reaped_by_another(pid) {
-                helper.note_exit(pid);
+                helper.note_exit(pid, ExitStatus::Unknown);
             }
         }
         events.push_back(Event::Corosync(helper.report()));
@@ -192,8 +192,8 @@ impl Supervisor {
             return Some(event);
         }
 
-        if let (Some(helper), ChildChange::Exited(_)) = (&mut self.helper, change) {
-            helper.note_exit(pid);
+        if let (Some(helper), ChildChange::Exited(status)) = (&mut self.helper, change) {
+            helper.note_exit(pid, status);
         }
         None
     }

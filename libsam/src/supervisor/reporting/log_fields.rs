@@ -100,9 +100,9 @@ fn classify(kind: LogKind) -> (Priority, LogId) {
 
         LogKind::QuorumLost => (Warning, LogId::QuorumLost),
         LogKind::QuorumBack => (Notice, LogId::QuorumBack),
-        LogKind::CorosyncLost { .. } | LogKind::CorosyncStalled { .. } => {
-            (Warning, LogId::CorosyncLost)
-        }
+        LogKind::CorosyncLost { .. }
+        | LogKind::CorosyncStalled { .. }
+        | LogKind::CorosyncUnusable { .. } => (Warning, LogId::CorosyncLost),
         LogKind::CorosyncBack => (Notice, LogId::CorosyncBack),
         LogKind::NotifyFailed { .. } => (Error, LogId::NotifyFailed),
     }

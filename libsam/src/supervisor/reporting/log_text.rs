@@ -323,6 +323,9 @@ impl LogEvent {
                 }
             }
             LogKind::CorosyncBack => f.write_str("connection to corosync regained"),
+            LogKind::CorosyncUnusable { obstacle } => {
+                write!(f, "corosync cannot be reached, trying again: {obstacle}")
+            }
             LogKind::CorosyncStalled { silent } => write!(
                 f,
                 "no answer from corosync for {}, connecting again, supervision goes on",

@@ -103,11 +103,7 @@ pub const HANG_UP: Event = Event::HangUp {
 
 /// Returns a report of the cluster helper. `published` is the state that cmap shows.
 pub fn cluster_report(quorum: QuorumState, published: Option<CmapState>) -> Event {
-    Event::Corosync(ClusterReport {
-        quorum,
-        published,
-        lost: false,
-    })
+    Event::Corosync(ClusterReport { quorum, published })
 }
 
 /// Returns the effect that logs `kind` about the first instance.

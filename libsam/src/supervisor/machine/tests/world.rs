@@ -295,7 +295,6 @@ impl World {
         let report = ClusterReport {
             quorum: self.quorum,
             published: self.cmap_shown,
-            lost: false,
         };
         (policy.quorum || policy.cmap).then_some(Event::Corosync(report))
     }
