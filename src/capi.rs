@@ -339,13 +339,14 @@ pub unsafe extern "C-unwind" fn sam_data_getsize(size: *mut usize) -> cs_error_t
 /// - CS_OK: the data is copied, or no data is stored. The call succeeds even if the supervisor has
 ///   died.
 /// - CS_ERR_INVALID_PARAM: data is NULL, which is checked before anything else, or size is too
-///   small.
+///   small, or another process stored shorter data during the call.
 /// - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
 /// - CS_ERR_NO_MEMORY: the stored data does not fit in the address space of the process.
 /// - CS_ERR_LIBRARY: the program closed or replaced the file descriptor that the library uses to
 ///   read the data.
 ///
-/// On error, the buffer is unchanged.
+/// The call never succeeds with parts of two stores. On error, the buffer is unchanged unless another
+/// process stored data during the call.
 ///
 /// May be called from any thread and from any signal handler.
 ///
@@ -366,6 +367,7 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
 /// Stores a copy of the data for this instance and for later ones, replacing any previous data.
 ///
 /// If the instance is killed during the call, the next instance sees the previous data unchanged.
+/// Only one process may store at a time.
 ///
 /// data: the data, or NULL to remove the stored data.
 ///

@@ -18,6 +18,9 @@ pub fn rows() -> Vec<Row> {
         latest_data_survives_restarts(),
         restore_respects_the_buffer_size(),
         memory_of_replaced_data_is_released(),
+        row("a worker restores whole records while the instance stores")
+            .c_program("worker_restores")
+            .libsam_rs(Exit(0), "0 mixed records"),
     ];
     rows.extend(large_data());
     rows.extend(failing_processes());

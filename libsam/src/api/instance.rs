@@ -339,7 +339,8 @@ impl<State> Instance<State> {
     ///
     /// If the instance dies during the call, the next one gets either the old or the new data,
     /// never a mix. The data is held in memory, and is lost when the supervisor exits. Store a
-    /// change before you confirm it to a client.
+    /// change before you confirm it to a client. If the instance has forked, only one of the
+    /// processes may store at a time.
     ///
     /// A call costs about a microsecond plus one copy of the data, so it is practical to store the
     /// whole state after each change. The store needs twice as much memory as the data, and has no

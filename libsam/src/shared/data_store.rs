@@ -4,6 +4,9 @@
 //! holds. A store writes to the other slot and then updates the header. If the instance dies before
 //! that, the previous data is intact.
 //!
+//! Only one process may store at a time, but others may read meanwhile. Each slot has a generation,
+//! which changes before the slot does. A reader that finds it changed after its copy tries again.
+//!
 //! Until `sam_register`, the slots are private memory, so a process that the program forks gets its
 //! own copy. After that they are memfds, shared by the supervisor and all its instances.
 //!
@@ -17,7 +20,7 @@
 use std::mem;
 
 use crate::error::{Error, Result};
-use crate::sys::atomic::{AtomicU64, Ordering};
+use crate::sys::atomic::{AtomicU64, Ordering, fence};
 use crate::sys::data_memory::DataMemory;
 use crate::sys::ffi_buf::{InBuf, OutBuf};
 use crate::sys::lock::{Lock, Locked};
@@ -50,8 +53,7 @@ impl DataStore {
     /// `WrongState` in a supervisor, and the errors of [`DataMemory::ensure_mapped`] except
     /// `Internal`.
     pub fn size(&self) -> Result<usize> {
-        let (_, size) = self.lock()?.map_current()?;
-        Ok(size)
+        Ok(self.lock()?.map_current()?.size)
     }
 
     /// Replaces the stored data with a copy of `data`, which may be empty.
@@ -117,46 +119,61 @@ impl DataStore {
     ///
     /// # Errors
     /// `InvalidArgument` if `buffer` is too small, and the errors of [`size`](DataStore::size).
-    /// Nothing is copied on error.
+    /// Nothing is copied on error, unless another process has stored during the call. The error is
+    /// then also `InvalidArgument` if the new data is shorter than what was copied already.
     pub fn restore(&self, mut buffer: OutBuf<'_>) -> Result<()> {
-        // As in `store`, trigger page faults before signals are blocked.
-        let size = self.size()?;
-        if size <= buffer.len() {
-            buffer.slice(0..size).touch_pages();
-        }
+        let mut copied = 0;
+        loop {
+            // As in `store`, trigger page faults before signals are blocked.
+            let size = self.size()?;
+            if size <= buffer.len() {
+                buffer.slice(0..size).touch_pages();
+            }
 
-        // The size may have changed while the store was unlocked.
-        let slots = self.lock()?;
-        let (file, size) = slots.map_current()?;
-        if size > buffer.len() {
-            return Err(Error::InvalidArgument);
+            // The size may have changed while the store was unlocked.
+            let slots = self.lock()?;
+            let record = slots.map_current()?;
+            if record.size > buffer.len() || record.size < copied {
+                return Err(Error::InvalidArgument);
+            }
+
+            slots.files[record.slot].read(0, buffer.slice(0..record.size))?;
+            if slots.is_intact(record) {
+                return Ok(());
+            }
+            copied = record.size;
         }
-        file.read(0, buffer.slice(0..size))
     }
 
     /// Returns a copy of the stored data.
     pub fn to_vec(&self) -> Result<Vec<u8>> {
-        let slots = self.lock()?;
-        let (file, size) = slots.map_current()?;
+        loop {
+            let slots = self.lock()?;
+            let record = slots.map_current()?;
 
-        let mut data = Vec::new();
-        data.try_reserve_exact(size).map_err(|_| Error::NoMemory)?;
-        data.resize(size, 0);
-        file.read(0, data.as_mut_slice().into())?;
-        Ok(data)
+            let mut data = Vec::new();
+            data.try_reserve_exact(record.size)
+                .map_err(|_| Error::NoMemory)?;
+            data.resize(record.size, 0);
+            slots.files[record.slot].read(0, data.as_mut_slice().into())?;
+            if slots.is_intact(record) {
+                return Ok(data);
+            }
+        }
     }
 }
 
 /// The two slots and their header.
 #[derive(Debug, Default)]
 pub struct Slots {
-    /// The page that holds the header word, or `None` until `sam_register`.
+    /// The page that holds the header word and the generations of the two slots, or `None` until
+    /// `sam_register`.
     ///
-    /// The lowest bit of the word is the current slot, and the rest is the size of the data. A
-    /// single write therefore commits a store, and every value of the word can be decoded.
+    /// The lowest bit of the header word is the current slot, and the rest is the size of the
+    /// data. A single write therefore commits a store, and every value can be decoded.
     pub header: Option<SharedPage>,
-    /// The header word until `sam_register`. A forked process gets its own copy.
-    private_header: AtomicU64,
+    /// Those three words until `sam_register`. A forked process gets its own copy.
+    private_header: [AtomicU64; 3],
     pub files: [DataMemory; 2],
     /// `true` if another instance may have resized the files since this process was forked. The
     /// next store then asks the kernel for their sizes.
@@ -167,10 +184,20 @@ pub struct Slots {
 }
 
 /// The decoded header word.
+#[derive(PartialEq, Eq)]
 struct Header {
     /// The slot that holds the data.
     slot: usize,
     size: usize,
+}
+
+/// Data that was current at one moment.
+#[derive(Clone, Copy)]
+struct Record {
+    slot: usize,
+    size: usize,
+    /// The generation of the slot at that moment.
+    generation: u64,
 }
 
 /// A store that has reserved its memory but is not committed yet.
@@ -205,9 +232,9 @@ impl Slots {
     /// Returns a copy of the data in shared memory, for the instances.
     pub fn share(&self) -> Result<Slots> {
         let copy = Slots::shared()?;
-        let (file, size) = self.map_current()?;
+        let Record { slot, size, .. } = self.map_current()?;
         if size > 0 {
-            file.copy_to(&copy.files[0], size)?;
+            self.files[slot].copy_to(&copy.files[0], size)?;
             copy.commit(0, size);
         }
         Ok(copy)
@@ -234,11 +261,19 @@ impl Slots {
         }
     }
 
-    fn header_word(&self) -> &AtomicU64 {
+    fn words(&self) -> &[AtomicU64] {
         match &self.header {
-            Some(page) => &page.words()[0],
+            Some(page) => page.words(),
             None => &self.private_header,
         }
+    }
+
+    fn header_word(&self) -> &AtomicU64 {
+        &self.words()[0]
+    }
+
+    fn generation(&self, slot: usize) -> &AtomicU64 {
+        &self.words()[1 + slot]
     }
 
     fn load_header(&self) -> Header {
@@ -250,18 +285,51 @@ impl Slots {
         }
     }
 
-    /// Maps the current data, and returns its file and its size. The size is 0 if a hostile
-    /// instance has written one that exceeds the file's memory.
-    fn map_current(&self) -> Result<(&DataMemory, usize)> {
-        let Header { slot, size } = self.load_header();
-        let file = &self.files[slot];
-
-        match file.ensure_mapped(size) {
-            Ok(()) => Ok((file, size)),
-            // The file has fewer bytes than the header claims.
-            Err(Error::Internal) => Ok((file, 0)),
-            Err(error) => Err(error),
+    /// Maps the current data. Its size is 0 if a hostile instance has written one that exceeds the
+    /// file's memory.
+    fn map_current(&self) -> Result<Record> {
+        loop {
+            let record = self.current();
+            match self.files[record.slot].ensure_mapped(record.size) {
+                Ok(()) => return Ok(record),
+                // Another process has stored less, and freed the memory.
+                Err(Error::Internal) if !self.is_intact(record) => {}
+                // The file has fewer bytes than the header claims.
+                Err(Error::Internal) => return Ok(Record { size: 0, ..record }),
+                Err(error) => return Err(error),
+            }
         }
+    }
+
+    fn current(&self) -> Record {
+        loop {
+            let header = self.load_header();
+            let generation = self.generation(header.slot).load(Ordering::Acquire);
+
+            // If the slot is no longer current, the generation may be that of an unfinished store.
+            if self.load_header() == header {
+                return Record {
+                    slot: header.slot,
+                    size: header.size,
+                    generation,
+                };
+            }
+        }
+    }
+
+    /// Returns `true` if everything that has been read from the slot of `record` belongs to it.
+    fn is_intact(&self, record: Record) -> bool {
+        fence(Ordering::Acquire);
+        self.generation(record.slot).load(Ordering::Relaxed) == record.generation
+    }
+
+    /// Tells the readers of `slot`, which must not be current, that its contents are about to change.
+    fn invalidate(&self, slot: usize) {
+        // There is only one writer, so this needs no atomic increment, which would be slower.
+        let generation = self.generation(slot);
+        let next = generation.load(Ordering::Relaxed).wrapping_add(1);
+        generation.store(next, Ordering::Release);
+        fence(Ordering::Release);
     }
 
     /// Starts a store by reserving `size` bytes in the slot that is not in use.
@@ -273,6 +341,7 @@ impl Slots {
 
         let slot = 1 - self.load_header().slot;
         self.sequence += 1;
+        self.invalidate(slot);
         self.files[slot].reserve(size)?;
         Ok(PendingStore {
             slot,
@@ -287,9 +356,15 @@ impl Slots {
         self.header_word().store(word, Ordering::Release);
 
         for (index, file) in self.files.iter().enumerate() {
-            if file.is_oversized_for(size) {
-                let in_use = if index == slot { size } else { 0 };
-                file.shrink_to(in_use.max(PREMAPPED_SIZE));
+            if !file.is_oversized_for(size) {
+                continue;
+            }
+
+            if index == slot {
+                file.shrink_to(size.max(PREMAPPED_SIZE));
+            } else {
+                self.invalidate(index);
+                file.shrink_to(PREMAPPED_SIZE);
             }
         }
     }
@@ -550,6 +625,28 @@ mod tests {
 
         let data = store.to_vec().unwrap();
         assert!(data == [1; SIZE] || data == [2; SIZE]);
+    }
+
+    #[test]
+    fn record_is_intact_until_its_slot_is_reused_or_freed() {
+        let large = vec![7; 1 << 20];
+
+        for (later_stores, is_intact) in [
+            (&[&large[..]][..], true),
+            (&[&large[..], &large[..]], false),
+            // Small data makes the store free the memory of both slots.
+            (&[b"small"], false),
+        ] {
+            let store = shared_store();
+            save(&store, &large).unwrap();
+            let record = store.lock().unwrap().map_current().unwrap();
+
+            for data in later_stores {
+                save(&store, data).unwrap();
+            }
+
+            assert_eq!(store.lock().unwrap().is_intact(record), is_intact);
+        }
     }
 
     #[test]

@@ -122,6 +122,7 @@ impl DataMemory {
     pub fn read(&self, start: usize, mut buffer: OutBuf<'_>) -> Result<()> {
         let source = self.pointer_to(start, buffer.len())?;
         // SAFETY: the range is mapped, the file cannot shrink, and `buffer` does not overlap it.
+        // Another process may be writing there, so the caller must verify the bytes afterwards.
         unsafe { buffer.fill(source) };
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use loom::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use loom::thread;
 
+use crate::error::Error;
 use crate::shared::control_page::{InstanceSide, Phase, SupervisorSide};
 use crate::shared::data_store::{DataStore, Slots};
 use crate::sys::shared_page::SharedPage;
@@ -29,16 +30,17 @@ fn both_sides() -> (InstanceSide, SupervisorSide) {
 
 /// Returns the data that the next instance finds.
 fn restored(store: &DataStore) -> Vec<u8> {
+    try_restore(store).expect("the data fits")
+}
+
+/// Restores into a buffer, and returns the bytes that have been written there.
+fn try_restore(store: &DataStore) -> Result<Vec<u8>, Error> {
     const FILLER: u8 = 0xee;
 
     let mut buffer = [FILLER; 2];
-    store
-        .restore(buffer[..].as_mut().into())
-        .expect("the data fits");
-    buffer
-        .into_iter()
-        .take_while(|&byte| byte != FILLER)
-        .collect()
+    store.restore(buffer[..].as_mut().into())?;
+    let written = buffer.into_iter().take_while(|&byte| byte != FILLER);
+    Ok(written.collect())
 }
 
 /// Stores each of `earlier`, and then checks that another process sees the store of `new` either
@@ -94,6 +96,54 @@ fn store_is_seen_whole_with_its_own_size_or_not_at_all() {
     assert_store_is_atomic(&[&[1]], &[2, 2]);
     assert_store_is_atomic(&[&[1, 1]], &[2]);
     assert_store_is_atomic(&[&[1, 1]], &[]);
+}
+
+/// Checks that a restore which two stores overtake returns one whole record, and leaves the rest of
+/// the buffer alone. It may fail only if the data has become shorter.
+fn assert_restore_is_whole(records: [&'static [u8]; 3]) {
+    // Each preemption of the reader can cause a retry, and an unlimited search takes a minute.
+    let mut model = loom::model::Builder::new();
+    model.preemption_bound = Some(2);
+
+    for spawn_writer in [false, true] {
+        model.check(move || {
+            let slots = Slots::shared().expect("shared memory");
+            let writer = inherited(&slots);
+            let reader = inherited(&slots);
+            writer.store(records[0].into()).expect("the data fits");
+
+            let write = move || {
+                for &data in &records[1..] {
+                    writer.store(data.into()).expect("the data fits");
+                }
+            };
+            let read = move || match try_restore(&reader) {
+                Ok(found) => assert!(records.contains(&&found[..]), "found {found:?}"),
+                Err(error) => {
+                    assert_eq!(error, Error::InvalidArgument);
+                    assert!(!records.is_sorted_by_key(|record| record.len()));
+                }
+            };
+
+            let other = if spawn_writer {
+                let writing = thread::spawn(write);
+                read();
+                writing
+            } else {
+                let reading = thread::spawn(read);
+                write();
+                reading
+            };
+            other.join().expect("the other process succeeds");
+        });
+    }
+}
+
+#[test]
+fn restore_that_is_overtaken_returns_one_whole_record() {
+    assert_restore_is_whole([&[1, 1], &[2, 2], &[3, 3]]);
+    assert_restore_is_whole([&[1, 1], &[2], &[3]]);
+    assert_restore_is_whole([&[1], &[2], &[3, 3]]);
 }
 
 /// Advances the simulated clock, and returns the new time.
