@@ -5,7 +5,7 @@
 //! tests and `tests/systemd` match log text directly. Search for a phrase before you change it.
 
 /// A phrase, and the event of the lines that contain it. The first match wins.
-const PHRASES: [(&str, &str); 38] = [
+const PHRASES: [(&str, &str); 39] = [
     (" was stuck: ", "diagnosis"),
     ("supervising instance", "started"),
     (": SIGABRT from process", "passed-on"),
@@ -20,6 +20,7 @@ const PHRASES: [(&str, &str); 38] = [
     ("cannot be started", "gave-up"),
     (" recovered ", "recovered"),
     ("and is restarted", "lost"),
+    ("and were restarted", "lost"),
     ("service manager sent SIGABRT", "aborted"),
     ("did not end within", "killed"),
     ("still dying", "killed"),

@@ -8,7 +8,10 @@ use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use libc::{LOG_DAEMON, LOG_ERR, LOG_INFO, LOG_NOTICE, LOG_WARNING};
-use nix::sys::{signal::Signal::SIGKILL, stat::fstat};
+use nix::sys::{
+    signal::Signal::{SIGKILL, SIGTERM},
+    stat::fstat,
+};
 use nix::{fcntl::OFlag, unistd::pipe2};
 
 use crate::common::chroot::{chrooted, journal_in, path_in, syslog_in};
@@ -429,4 +432,32 @@ pub fn threads_that_a_fork_handler_stops_are_not_reported() {
             None => assert!(lines.is_empty(), "{outcome}"),
         }
     }
+}
+
+pub fn flood_of_exits_with_0_is_summarised_and_a_failure_keeps_its_line() {
+    let script = "initialize 0; register quietly; start; \
+                  at 300 exit 3; at 500 { say last; sleep }; exit 0";
+    let running = Program::steps(&[script])
+        .envs(&[("SAM_LOG", "stderr")])
+        .start();
+
+    // The log names the last instance although no further event follows.
+    running.wait_for_stderr("restarted as instance 500 ");
+    signal(running.pid() as i32, SIGTERM);
+    let outcome = running.finish(TEST_TIMEOUT);
+
+    let lines = outcome.stderr_lines();
+    let count = |text| lines.iter().filter(|line| line.contains(text)).count();
+    let summarised: usize = lines
+        .iter()
+        .filter_map(|line| line.split_once(" instances exited 0 and were restarted"))
+        .map(|(start, _)| start.rsplit(' ').next().unwrap().parse::<usize>().unwrap())
+        .sum();
+    assert!(summarised > 0, "{outcome}");
+    assert_eq!(
+        summarised + count("exited 0 and is restarted"),
+        498,
+        "{outcome}"
+    );
+    assert_eq!(count("exited 3 and is restarted"), 1, "{outcome}");
 }

@@ -19,6 +19,7 @@ crate::common::runner::tests![
     log::supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed,
     log::threads_that_stay_in_the_supervisor_are_reported_once,
     log::threads_that_a_fork_handler_stops_are_not_reported,
+    log::flood_of_exits_with_0_is_summarised_and_a_failure_keeps_its_line,
     log::full::full_syslog_socket_does_not_delay_supervisor,
     log::full::full_syslog_stream_does_not_delay_supervisor,
     log::full::full_stderr_does_not_delay_supervisor,

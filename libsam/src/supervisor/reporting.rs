@@ -1,6 +1,7 @@
 //! Reports what the supervisor does: to the log, to the service manager, and on the status page for
 //! sam-status.
 
+mod flood;
 mod history;
 mod log_fields;
 mod log_text;
@@ -12,6 +13,7 @@ use std::fmt::Display;
 use std::mem;
 use std::time::Duration;
 
+use self::flood::Flood;
 use self::history::EventHistory;
 use self::log_text::{InstanceLabel, Summary};
 use self::service_manager::{ProgramStage, ServiceManager, ServiceStatus};
@@ -68,6 +70,8 @@ struct Diagnosis {
 pub struct Reporter {
     pub log: Log,
     pending: Vec<LogEvent>,
+    /// Boxed, because each fork copies the pages of the stack.
+    flood: Box<Flood>,
     history: EventHistory,
     diagnosis: Option<Box<Diagnosis>>,
     is_wrapped: bool,
@@ -90,6 +94,7 @@ impl Reporter {
         Ok(Reporter {
             log: Log::open(settings.log),
             pending: heap::reserve(MAX_PENDING_LOG)?,
+            flood: Box::default(),
             history: EventHistory::new(clock::since_boot()),
             is_wrapped: settings.wrapper.is_some(),
             start_line: None,
@@ -163,7 +168,10 @@ impl Reporter {
             .as_ref()
             .and_then(|manager| manager.due(now));
         let start_line = self.start_line.as_ref().and_then(|line| line.due());
-        manager.into_iter().chain(start_line).min()
+        [manager, start_line, self.flood.due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Brings the log, the service manager and the status page up to date.
@@ -178,14 +186,42 @@ impl Reporter {
         // The vector is put back afterwards, so that its memory is reused.
         let mut pending = mem::take(&mut self.pending);
         for event in pending.drain(..) {
-            if self.is_wrapped {
-                self.write_event_of_wrapper(event);
-            } else {
-                self.log.write(&event.entry());
+            let now = clock::now();
+            let is_absorbed = self.flood.absorb(event, now);
+            if !is_absorbed {
+                self.write_summary();
+                self.write_event(event);
+            } else if let Some(mut line) = self.start_line.take() {
+                // The pid on the control page may be that of a later program by now.
+                line.write_without_program(&mut self.log);
             }
-            self.history.note(event, clock::now(), clock::since_boot());
+            self.history.note(event, now, clock::since_boot());
         }
         self.pending = pending;
+
+        if self.flood.due().is_some_and(|due| clock::now() >= due) {
+            self.write_summary();
+        }
+    }
+
+    /// Logs what a flood has kept out of the log, if anything.
+    fn write_summary(&mut self) {
+        let Some((summary, later_events)) = self.flood.take_summary() else {
+            return;
+        };
+
+        self.log.write(&summary);
+        for event in later_events {
+            self.write_event(event);
+        }
+    }
+
+    fn write_event(&mut self, event: LogEvent) {
+        if self.is_wrapped {
+            self.write_event_of_wrapper(event);
+        } else {
+            self.log.write(&event.entry());
+        }
     }
 
     /// Logs an event under sam-run, where the line about a restart waits for the program's pid.
