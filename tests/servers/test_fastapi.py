@@ -18,7 +18,8 @@ SERVICE = """
 import anyio, io, tqdm.auto
 from fastapi_service import app, main
 
-# As the loading of a model does.
+# This creates the lock of tqdm, as loading a model does. Like the guide, it leaves no thread in the supervisor.
+tqdm.tqdm.monitor_interval = 0
 tqdm.auto.tqdm(disable=True)
 
 @app.post("/crash")
