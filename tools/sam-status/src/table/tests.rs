@@ -85,9 +85,9 @@ fn minor_columns_are_dropped_before_a_name_is_truncated() {
         ..crashed.clone()
     };
 
-    for report in [new, crashed] {
+    for reports in [[new], [crashed]] {
         for width in 100..200 {
-            let text = plain(&[report.clone()], Some(width));
+            let text = plain(&reports, Some(width));
             assert!(text.contains("fastapi_service.py"), "{width}:\n{text}");
         }
     }
