@@ -137,7 +137,7 @@ pub fn environment_may_be_any_list_of_words() {
         (r#"A='1&2;3' B="<4>|"\("#, "1&2;3,<4>|("),
         ("A='one\ntwo' \\\n B=2\n", "one\ntwo,2"),
         ("A=1#2 # it's no B=3 & more\n\n# nor this", "1#2,"),
-        ("A=1 B=2;", "1,2"),
+        ("A=€ B=2;", "€,2"),
         ("A=$(cat /run/value) B=`echo x | tr x y`", "a & b,y"),
         ("$(cat /run/variables)", "1&2,3;4"),
         ("# nothing", ","),
@@ -152,7 +152,9 @@ pub fn environment_may_be_any_list_of_words() {
 
         for (environment, values) in cases {
             let resource = machine.resource("web", &command);
-            let resource = resource.with("environment", environment);
+            let mut resource = resource.with("environment", environment);
+            // make(1) may have passed this descriptor to the test.
+            resource.wrapper = &["sh", "-c", r#"exec "$0" "$1" 3>&-"#];
 
             resource.expect("validate-all", SUCCESS);
             resource.expect("start", SUCCESS);
