@@ -220,3 +220,14 @@ def test_ctrl_c_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
 
     terminal.run.ends(-SIGKILL)
     assert is_alive(chain[PROGRAM])
+
+
+def test_stop_request_ends_the_wait_for_a_start_that_survives_sigkill() -> None:
+    # Only the agent enforces this timeout, because the supervisor expects no heartbeats.
+    run = run_in_mount_namespace(STORAGE_USER, "--pid-file pid --start-timeout 5s --stop-timeout 1s")
+    run.says("up")
+    chain, _server = block_on_storage(run)
+    run.logged("did not write its pid file")
+
+    assert run.end_by(SIGTERM) == -SIGKILL
+    run.logged(f"could not kill pid {chain[PROGRAM]}")

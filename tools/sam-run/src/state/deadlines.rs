@@ -78,6 +78,19 @@ impl State {
         }
     }
 
+    /// Returns `true` if a stop request has ended the wait for a failed program that has been sent
+    /// SIGKILL. That signal has no effect while the program's storage does not answer.
+    pub fn abandons_main_process(&self) -> bool {
+        let awaits_death = matches!(
+            self.phase,
+            Phase::Killed {
+                fault: Some(_),
+                sigkill_at: None
+            }
+        );
+        awaits_death && self.is_stop_requested
+    }
+
     /// Returns the time by which the program must send READY=1.
     fn start_deadline(&self) -> Option<Time> {
         match self.phase {
