@@ -100,7 +100,7 @@ pub mod session {
     /// Safe code has no other way to register without the check for threads:
     ///
     /// ```compile_fail,E0624
-    /// libsam::engine::session::Session::default().register();
+    /// libsam::engine::session::Session::default().register(&|| {});
     /// ```
     ///
     /// Nor can it reach the memory of the data store:
@@ -110,7 +110,8 @@ pub mod session {
     /// ```
     #[allow(unsafe_code)]
     pub unsafe fn register_unchecked(session: &Session) -> crate::error::Result<u32> {
-        session.register()
+        // SAFETY: the caller upholds the same requirements.
+        unsafe { session.register(&|| {}) }
     }
 
     /// Makes this process the supervisor of a [wrapper](super::wrapper), and returns the session
@@ -130,7 +131,8 @@ pub mod session {
         let failed = crate::Error::during("start the supervisor");
         let accepts_callbacks = false;
         let session = open(rules, accepts_callbacks).map_err(&failed)?;
-        let id = session.register_with_cleanup(cleanup).map_err(failed)?;
+        // SAFETY: the caller guarantees that there is no other thread.
+        let id = unsafe { session.register(cleanup) }.map_err(failed)?;
         Ok((session, id))
     }
 }

@@ -1,8 +1,7 @@
-//! Safe wrappers around system calls and the C library.
+//! Wrappers around system calls and the C library.
 //!
-//! All of this crate's `unsafe` code is here, with two exceptions: the call to [`fork::fork`] in
-//! `supervisor/children.rs`, whose safety depends on locks that its callers hold, and two functions
-//! in `engine.rs` that pass those safety requirements on to the C library and sam-run.
+//! Other modules use `unsafe` only to call a function whose requirements they alone can meet, such
+//! as [`fork::fork`], or to pass such requirements on to the C library and sam-run.
 
 pub mod application;
 pub mod atomic;

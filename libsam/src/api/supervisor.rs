@@ -321,7 +321,10 @@ impl Supervisor {
             Some(session) if session.rules == rules => session,
             Some(_) => return Err(Error::AlreadyRegistered),
         };
-        let id = session.register().map_err(failed)?;
+
+        // SAFETY: `require_single_thread` has found no other thread, and this one has started none.
+        #[allow(unsafe_code)]
+        let id = unsafe { session.register(&|| {}) }.map_err(failed)?;
         Ok(Instance::new(session, id))
     }
 

@@ -262,17 +262,15 @@ impl Session {
     }
 
     /// Makes this process the supervisor, and forks the first instance. Returns the instance id in
-    /// each instance. Never returns in the supervisor, which exits with the program.
+    /// each instance. Never returns in the supervisor, which exits with the program, and calls
+    /// `cleanup` before that, even if it runs no exit handlers.
     ///
-    /// Rust code may continue in the instance only if this process has no other threads, so every
-    /// caller has to check that or be `unsafe`.
-    pub(crate) fn register(&self) -> Result<u32> {
-        self.register_with_cleanup(&|| {})
-    }
-
-    /// Like [`register`](Self::register), but the supervisor calls `cleanup` before it exits, even
-    /// if it runs no exit handlers.
-    pub(crate) fn register_with_cleanup(&self, cleanup: &dyn Fn()) -> Result<u32> {
+    /// # Safety
+    /// The instance has no copy of the other threads of this process, and the C library reuses
+    /// their stacks. It must not use anything that it has borrowed from them. In the supervisor,
+    /// they must tolerate that their listening and UDP sockets are replaced after `sam_finalize`.
+    #[allow(unsafe_code)]
+    pub(crate) unsafe fn register(&self, cleanup: &dyn Fn()) -> Result<u32> {
         let mut locked = self.lock()?;
         if self.is_registered() {
             return Err(Error::WrongState);

@@ -250,7 +250,10 @@ impl Children {
 
         // Keep later instances from writing to this page. If the kernel refuses, they inherit a
         // page that they never use.
-        let _ = control_page.0.exclude_from_forks();
+        // SAFETY: a new instance or spare leaves the event loop at once, and only drops `Children`.
+        // The helpers never use it.
+        #[allow(unsafe_code)]
+        let _ = unsafe { control_page.0.exclude_from_forks() };
         let child = Child::new(pid, control_page, born);
         match role {
             Role::Instance => self.instance = Some(child),

@@ -21,7 +21,7 @@ use crate::settings::Rules;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::clock;
 use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING, TIMEOUT};
-use crate::sys::process::{self, ChildSignal};
+use crate::sys::process::{self, ChildSignal, HelperNeeds};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
 use crate::time::{Backoff, MonotonicTime};
@@ -72,7 +72,7 @@ pub fn probe() -> Result<()> {
     let mailbox = new_mailbox()?;
     let _blocked = Blocked::all();
     let _child_signal = ChildSignal::reset_to_default()?;
-    let child = fork(&mailbox, || helper::probe(&mailbox))?;
+    let child = start(&mailbox, Task::Probe)?;
     let result = mailbox.wait_for_connection(CONNECT_TIMEOUT);
     let early_exit = wait::exit_status(child);
     kill_and_reap(child);
@@ -106,17 +106,31 @@ fn new_mailbox() -> Result<Mailbox> {
     }
 }
 
-/// Runs `body` in a new process that holds none of the application's descriptors.
-fn fork(mailbox: &Mailbox, body: impl FnOnce()) -> nix::Result<Pid> {
-    mailbox.mark_responsive();
-    let kept_fds =
-        [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
-    process::fork_cluster_helper(kept_fds, body)
+/// What a process that talks to corosync is for.
+enum Task {
+    Probe,
+    Serve(Rules),
 }
 
-fn start(mailbox: &Mailbox, rules: Rules) -> nix::Result<Pid> {
+/// Runs `task` in a new process that holds none of the application's descriptors.
+fn start(mailbox: &Mailbox, task: Task) -> nix::Result<Pid> {
     let supervisor = process::own_pid();
-    fork(mailbox, || helper::serve(mailbox, supervisor, rules))
+    let body = || match task {
+        Task::Probe => helper::probe(mailbox),
+        Task::Serve(rules) => helper::serve(mailbox, supervisor, rules),
+    };
+    let kept_fds =
+        [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
+
+    mailbox.mark_responsive();
+    // SAFETY: both tasks use only the mailbox's descriptors, and connections that they open
+    // themselves. They take the locks of the C library, which `Everything` covers, and those of
+    // corosync's client libraries. A program may have loaded those too. If one of its threads held
+    // such a lock at the fork, the helper blocks, and is replaced.
+    #[allow(unsafe_code)]
+    unsafe {
+        process::fork_helper(c"sam-corosync", HelperNeeds::Everything, kept_fds, body)
+    }
 }
 
 fn kill_and_reap(pid: Pid) {
@@ -141,7 +155,7 @@ impl ClusterHelper {
             state: CmapState::Stopped,
             last_updated: None,
         });
-        let pid = start(&mailbox, rules)?;
+        let pid = start(&mailbox, Task::Serve(rules))?;
         let wake_at = Some(clock::now() + STALL_TIMEOUT);
 
         if rules.policy.cmap {
@@ -260,7 +274,7 @@ impl ClusterHelper {
 
     /// Starts a new helper, and schedules the next check, which retries if the fork has failed.
     fn restart(&mut self, now: MonotonicTime) {
-        let pause = match start(&self.mailbox, self.rules) {
+        let pause = match start(&self.mailbox, Task::Serve(self.rules)) {
             Ok(pid) => {
                 self.pid = Some(pid);
                 STALL_TIMEOUT

@@ -376,7 +376,10 @@ impl Reporter {
 
 /// Keeps forked processes from inheriting `page`, so that no instance can write to it.
 fn hide_from_instances(mut page: SharedPage) -> nix::Result<SharedPage> {
-    page.exclude_from_forks()?;
+    // SAFETY: a new instance or spare leaves the event loop at once, and only drops the `Reporter`.
+    // The helpers never use it.
+    #[allow(unsafe_code)]
+    unsafe { page.exclude_from_forks() }?;
     Ok(page)
 }
 

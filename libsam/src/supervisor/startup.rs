@@ -1,5 +1,4 @@
-//! Turns the caller of `sam_register` into the supervisor. If that fails, the process is left
-//! unchanged.
+//! Turns the caller of `sam_register` into the supervisor.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,8 +33,9 @@ pub struct Caller<'a> {
 /// all signals.
 ///
 /// # Errors
-/// Fails if the first instance could not be started, and leaves the process unchanged. In a forked
-/// process, returns [`Error::Internal`] after a panic.
+/// Fails if the first instance could not be started, and restores the attributes of the process.
+/// Its fork handlers may have run by then, and after an upgrade the previous supervisor may be gone.
+/// In a forked process, returns [`Error::Internal`] after a panic.
 pub fn supervise(rules: &Rules, caller: &Caller) -> Result<RegisterOutcome> {
     // The result is borrowed, because `?` would move it and leave a second copy on the stack.
     let mut result = Supervisor::new(*rules, caller.warn_signal, caller.mask);

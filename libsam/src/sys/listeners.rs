@@ -21,23 +21,31 @@ const FALLBACK_FD_LIMIT: RawFd = 1024;
 
 /// Replaces this process's listening sockets with /dev/null. Once all other processes have closed
 /// them too, the kernel refuses new connections.
-pub fn release() {
+///
+/// # Safety
+/// The owners of those sockets must tolerate that they refer to another file from now on.
+pub unsafe fn release() {
     let Ok(dev_null) = open_dev_null() else {
         return;
     };
     for fd in descriptors() {
         if is_listening(fd) {
-            replace(fd, &dev_null);
+            // SAFETY: the caller vouches for the owner of `fd`.
+            unsafe { replace(fd, &dev_null) };
         }
     }
 }
 
 /// Replaces this process's bound UDP sockets with unbound ones. That frees their ports, while exit
 /// handlers can still send datagrams.
-pub fn release_udp_ports() {
+///
+/// # Safety
+/// As for [`release`].
+pub unsafe fn release_udp_ports() {
     for fd in descriptors() {
         if let Some(unbound) = unbound_twin(fd) {
-            replace(fd, &unbound);
+            // SAFETY: the caller vouches for the owner of `fd`.
+            unsafe { replace(fd, &unbound) };
         }
     }
 }
@@ -51,11 +59,11 @@ fn descriptors() -> Vec<RawFd> {
     descriptors
 }
 
-fn replace(fd: RawFd, replacement: &OwnedFd) {
-    // SAFETY: the number stays open, so its owner in the application can neither close it twice nor
-    // reach an unrelated file. That owner does see a different file from now on. The supervisor
-    // therefore calls this only if no thread of the application is left in it, or if the
-    // application has called sam_finalize.
+/// # Safety
+/// The owner of `fd` must tolerate that it refers to another file from now on.
+unsafe fn replace(fd: RawFd, replacement: &OwnedFd) {
+    // SAFETY: the number stays open, so its owner can neither close it twice nor reach an unrelated
+    // file, and the caller vouches for the rest.
     unsafe { libc::dup3(replacement.as_raw_fd(), fd, libc::O_CLOEXEC) };
 }
 

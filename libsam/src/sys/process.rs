@@ -18,8 +18,8 @@ use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, sigaction};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::write;
 
-use super::fork::{HelperNeeds, fork_for_helper};
-pub use super::fork::{fork, own_pid, parent};
+use super::fork::fork_for_helper;
+pub use super::fork::{HelperNeeds, fork, own_pid, parent};
 use super::{clock, priority, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
@@ -28,20 +28,23 @@ use crate::time::MonotonicTime;
 /// Its exit code is 1 if `body` panics, and 0 otherwise. All descriptors except those in `kept` are
 /// closed in the helper.
 ///
-/// The caller must have all signals blocked, and `body` must use no more of the C library than
-/// `needs` declares.
+/// # Safety
+/// `body` must use no descriptor of this process except those in `kept`, must take no lock that
+/// another thread may hold, and must use no more of the C library than `needs` declares.
 ///
 /// # Errors
 /// The errors of fork(2).
-pub(super) fn fork_helper<const N: usize>(
+pub unsafe fn fork_helper<const N: usize>(
     name: &CStr,
     needs: HelperNeeds,
     kept: [RawFd; N],
     body: impl FnOnce(),
 ) -> nix::Result<Pid> {
-    // SAFETY: the child takes none of the application's locks. It uses only what `needs` declares
-    // of the C library, its own copy of this library's memory, and corosync's client libraries,
-    // which it loads itself.
+    // The helper never drops this guard, so the application's signal handlers cannot run in it.
+    let _blocked = signals::Blocked::all();
+
+    // SAFETY: all signals are blocked. The child makes only system calls until it runs `body`, for
+    // which the caller vouches.
     if let Some(child) = unsafe { fork_for_helper(needs) }? {
         return Ok(child);
     }
@@ -52,11 +55,6 @@ pub(super) fn fork_helper<const N: usize>(
         Ok(()) => exit_now(0),
         Err(_) => exit_now(1),
     }
-}
-
-/// Forks the process that talks to corosync, see [`fork_helper`].
-pub fn fork_cluster_helper(kept: [RawFd; 2], body: impl FnOnce()) -> nix::Result<Pid> {
-    fork_helper(c"sam-corosync", HelperNeeds::Everything, kept, body)
 }
 
 /// Returns `true` unless `process` has exited and was reaped.
@@ -357,8 +355,8 @@ fn close_range(first: RawFd, last: RawFd) {
         return;
     }
 
-    // SAFETY: the caller of `close_all_except` no longer uses these descriptors, and the calls take
-    // no pointers.
+    // SAFETY: only a helper gets here, which never returns to the owners of these descriptors, and
+    // whose body does not use them. The calls take no pointers.
     unsafe {
         let result = libc::syscall(libc::SYS_close_range, first, last, 0);
         if result != 0 {

@@ -97,12 +97,14 @@ impl SharedPage {
         self.file = None;
     }
 
-    /// Prevents processes that are forked later from inheriting the page. The only thing they may
-    /// do with their copy of this value is to drop it.
-    pub fn exclude_from_forks(&mut self) -> nix::Result<()> {
+    /// Prevents processes that are forked later from inheriting the page.
+    ///
+    /// # Safety
+    /// Those processes must not access the page through their copy of this value. They may drop it.
+    pub unsafe fn exclude_from_forks(&mut self) -> nix::Result<()> {
         let address = self.layout.cast();
         // SAFETY: MADV_DONTFORK changes nothing in this process. A forked child lacks the mapping,
-        // but the callers never access the page there, and `drop` does not unmap it there.
+        // but the caller never accesses the page there, and `drop` does not unmap it there.
         unsafe { madvise(address, size_of::<Layout>(), MmapAdvise::MADV_DONTFORK)? };
 
         self.sole_owner = Some(fork::generation());

@@ -52,7 +52,7 @@ pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
     let supervisor = process::own_pid();
     let kept = [libc::STDERR_FILENO, lines.as_raw_fd()];
 
-    process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, || {
+    let body = || {
         priority::restore();
         process::set_parent_death_signal(Some(Signal::KILL));
 
@@ -61,7 +61,10 @@ pub fn fork_writer(lines: &OwnedFd) -> nix::Result<Pid> {
         if !supervisor_has_exited {
             write_lines(lines, PollTimeout::NONE);
         }
-    })
+    };
+
+    // SAFETY: `body` makes only system calls, and uses only the descriptors in `kept`.
+    unsafe { process::fork_helper(c"sam-log", HelperNeeds::SystemCalls, kept, body) }
 }
 
 /// Copies log lines from `lines` to standard error until the other end of `lines` is closed.

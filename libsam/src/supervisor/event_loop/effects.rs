@@ -189,15 +189,25 @@ impl Supervisor {
         let is_only_thread =
             self.machine.rules.settings.wrapper.is_some() || thread::is_single_threaded();
         if is_only_thread {
-            listeners::release();
+            // SAFETY: no code of the application runs here any more, except its fork handlers and
+            // exit handlers, for which the replacements stay open.
+            #[allow(unsafe_code)]
+            unsafe {
+                listeners::release();
+            }
         }
     }
 
     /// Prepares for the return of `sam_finalize`, after which the program may bind its addresses
     /// again and execute its next version.
     fn release_all(&mut self) {
-        listeners::release();
-        listeners::release_udp_ports();
+        // SAFETY: the program has called `sam_finalize`, and the contract of `Session::register`
+        // requires any threads that it has left here to tolerate this.
+        #[allow(unsafe_code)]
+        unsafe {
+            listeners::release();
+            listeners::release_udp_ports();
+        }
 
         // The next version reads the status page, so bring it up to date. Then wait for the spare
         // and a newly forked log writer, which also hold the sockets.
