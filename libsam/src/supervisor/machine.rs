@@ -7,6 +7,7 @@
 //! instance, `exit.rs` with one that has exited, and `daemonized.rs` with a process that continues
 //! in its place.
 
+mod calls;
 mod cluster;
 mod cmap;
 mod daemonized;
@@ -27,6 +28,7 @@ use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance};
 pub use self::health::PendingWarning;
 use self::health::{Health, WatchedInstance};
+use self::spare::Spare;
 use super::crash_loop::RestartPacer;
 use super::log_event::{LogEvent, LogKind};
 use super::restart_limit::RestartLimiter;
@@ -182,9 +184,7 @@ pub struct Machine {
     /// When the current state needs an [`Event::Tick`]. `None` if it waits only for other events.
     wake: Option<MonotonicTime>,
     watch: WatchedInstance,
-    /// The earliest time at which to fork a spare. `None` if a spare exists, or if no restart can
-    /// follow.
-    spare_from: Option<MonotonicTime>,
+    spare: Spare,
     has_released_listeners: bool,
     has_finalized: bool,
     spare_retry: Backoff,
@@ -354,7 +354,7 @@ impl Machine {
     fn release_listeners(&mut self, cx: &mut EventContext) {
         if !self.has_released_listeners {
             self.has_released_listeners = true;
-            self.spare_from = None;
+            self.spare = Spare::Unneeded;
             cx.effects.push(Effect::ReleaseListeners);
         }
     }

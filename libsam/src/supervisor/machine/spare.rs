@@ -14,13 +14,22 @@ const SLOW_FORK: Duration = Duration::from_millis(2);
 /// down the start of the instance.
 const HEAD_START: Duration = Duration::from_millis(2);
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(super) enum Spare {
+    /// There is no instance yet, or no restart can follow.
+    #[default]
+    Unneeded,
+    /// There is no spare. One may be forked from this time on.
+    AllowedFrom(MonotonicTime),
+    Forked,
+}
+
 impl Machine {
     /// Returns the time at which the next spare has to be forked. `None` if no spare is needed.
     pub(super) fn spare_due(&self) -> Option<MonotonicTime> {
-        if self.wants_spare() {
-            self.spare_from
-        } else {
-            None
+        match self.spare {
+            Spare::AllowedFrom(at) if self.wants_spare() => Some(at),
+            _ => None,
         }
     }
 
@@ -55,20 +64,20 @@ impl Machine {
         match event {
             Event::SpareMade => self.spare_retry = Backoff::default(),
             Event::SpareLost => {
-                self.spare_from = Some(cx.now + self.spare_retry.advance(RETRY_PAUSES))
+                self.spare = Spare::AllowedFrom(cx.now + self.spare_retry.advance(RETRY_PAUSES))
             }
-            Event::Launched(_) => self.spare_from = Some(cx.now + HEAD_START),
+            Event::Launched(_) => self.spare = Spare::AllowedFrom(cx.now + HEAD_START),
             _ => {}
         }
 
         let is_due = self.spare_due().is_some_and(|at| cx.now >= at);
-        let has_spare = self.spare_from.is_none();
+        let has_spare = self.spare == Spare::Forked;
         let is_healthy = self.activity().0 == Activity::Watched;
         if self.state == State::Watching && is_due {
-            self.spare_from = None;
+            self.spare = Spare::Forked;
             cx.effects.push(Effect::MakeSpare);
         } else if has_spare && is_healthy && !self.wants_spare() {
-            self.spare_from = Some(cx.now);
+            self.spare = Spare::AllowedFrom(cx.now);
             cx.effects.push(Effect::DropSpare);
         }
     }
