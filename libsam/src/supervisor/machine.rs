@@ -25,7 +25,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use self::cmap::CmapRequests;
-pub use self::daemonized::{DaemonizedChild, ExitedInstance};
+pub use self::daemonized::{DaemonizedChild, ExitedInstance, Orphan};
 pub use self::health::PendingWarning;
 use self::health::{Health, WatchedInstance};
 use self::spare::Spare;

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use super::machine::Orphan;
 use crate::shared::control_page::SupervisorSide;
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::{self, ChildInfo};
@@ -25,7 +26,7 @@ pub fn list(
     born: Duration,
     waker: Option<SocketWaker>,
     known_children: &[Pid],
-) -> Option<Vec<Option<ChildInfo>>> {
+) -> Option<Vec<Option<Orphan>>> {
     let children = proc::children();
     if children.is_empty() && wait::has_children() {
         return None;
@@ -46,28 +47,35 @@ fn inspect(
     page: &SupervisorSide,
     born: Duration,
     waker: Option<SocketWaker>,
-) -> Option<ChildInfo> {
-    let mut info = ChildInfo::of(pid)?;
+) -> Option<Orphan> {
+    let info = ChildInfo::of(pid)?;
     // /proc rounds the start time down to a clock tick.
     let is_younger = info.started + proc::tick() > born;
 
     // In a container, the supervisor may not see the mappings of a process that has dropped its
     // privileges. Such a process is assumed to map the page.
-    info.has_not_execed =
-        info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
+    let is_fork = info.has_not_execed && is_younger && page.0.is_shared_with(pid).unwrap_or(true);
 
-    let may_be_detached =
-        info.has_not_execed && info.leads_session && !has_last_caller_in_session(pid, page);
-    if let (true, Some(waker)) = (may_be_detached, waker) {
-        info.is_detached = waker.is_closed_in(pid);
-    }
-    Some(info)
+    let may_be_detached = is_fork && info.leads_session && !has_last_caller_in_session(pid, page);
+    let is_detached = match waker {
+        Some(waker) if may_be_detached => waker.is_closed_in(pid),
+        _ => Some(false),
+    };
+
+    Some(Orphan {
+        pid,
+        is_fork,
+        leads_session: info.leads_session,
+        is_detached,
+        started: info.started,
+        users: info.users,
+    })
 }
 
 /// Returns `true` if /proc does not show whether one of the `orphans` has closed the library's
 /// descriptor. That is the case once the program has dropped root, unless the supervisor has
 /// CAP_SYS_PTRACE.
-pub fn hide_descriptors(orphans: &[Option<ChildInfo>]) -> bool {
+pub fn hide_descriptors(orphans: &[Option<Orphan>]) -> bool {
     orphans
         .iter()
         .flatten()
@@ -76,11 +84,8 @@ pub fn hide_descriptors(orphans: &[Option<ChildInfo>]) -> bool {
 
 /// Fills in what /proc does not show. `is_closed_everywhere` says whether any process at all still
 /// has the library's descriptor. If one does, that is evidence about an only fork, and no other.
-pub fn infer_descriptors(orphans: &mut [Option<ChildInfo>], is_closed_everywhere: bool) {
-    let forks = orphans
-        .iter()
-        .flatten()
-        .filter(|orphan| orphan.has_not_execed);
+pub fn infer_descriptors(orphans: &mut [Option<Orphan>], is_closed_everywhere: bool) {
+    let forks = orphans.iter().flatten().filter(|orphan| orphan.is_fork);
     if !is_closed_everywhere && forks.count() > 1 {
         return;
     }

@@ -240,13 +240,10 @@ pub fn start_time(stat: &str) -> Option<Duration> {
 pub struct ChildInfo {
     pub pid: Pid,
     /// `true` if the child has not called execve(2) since it was forked, so it can still call this
-    /// library. The supervisor clears this for a child that does not descend from the instance.
+    /// library.
     pub has_not_execed: bool,
     /// `true` if the child leads a session, as a process does after daemon(3).
     pub leads_session: bool,
-    /// Whether the child leads a session, has closed the library's descriptor, and shows no
-    /// sign of having called the library. `None` if that is unknown. Only the supervisor sets this.
-    pub is_detached: Option<bool>,
     /// When the child was forked, as the time since boot, rounded down to a [`tick`].
     pub started: Duration,
     /// The real and the saved user id. A process with one of these ids may signal the child.
@@ -270,7 +267,6 @@ impl ChildInfo {
         Some(ChildInfo {
             pid,
             leads_session: stat_field(stat, STAT_SESSION)? == u64::try_from(pid.as_raw()).ok()?,
-            is_detached: Some(false),
             has_not_execed: !has_execed(stat)?,
             started: start_time(stat)?,
             users: [uid(0)?, uid(2)?],

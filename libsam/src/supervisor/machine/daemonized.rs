@@ -10,7 +10,6 @@ use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
-use crate::sys::proc::ChildInfo;
 use crate::time::MonotonicTime;
 use crate::wrapper::{MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
 
@@ -40,6 +39,23 @@ pub enum DaemonizedChild {
     OutOfReach,
 }
 
+/// A child of the supervisor that an instance may have left behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Orphan {
+    pub pid: Pid,
+    /// `true` if it descends from the instance and has not called execve(2), so that it can still
+    /// call the library.
+    pub is_fork: bool,
+    pub leads_session: bool,
+    /// Whether it leads a session, has closed the library's descriptor, and shows no sign of having
+    /// called the library. `None` if that is unknown.
+    pub is_detached: Option<bool>,
+    /// When it was forked, as the time since boot.
+    pub started: Duration,
+    /// The real and the saved user id. A process with one of these ids may signal it.
+    pub users: [u32; 2],
+}
+
 /// An instance that exited with 0.
 #[derive(Debug, Clone, Copy)]
 pub struct ExitedInstance {
@@ -58,7 +74,7 @@ pub struct ExitedInstance {
 impl ExitedInstance {
     /// Chooses the daemonized child among the `orphans`, where `None` stands for an orphan that has
     /// just exited.
-    pub fn choose(&self, orphans: &[Option<ChildInfo>]) -> DaemonizedChild {
+    pub fn choose(&self, orphans: &[Option<Orphan>]) -> DaemonizedChild {
         let mut daemon = None;
         let mut daemon_count = 0;
         // An orphan that has just exited may have left children, which the next search will find.
@@ -88,17 +104,17 @@ impl ExitedInstance {
 
     /// Returns `true` if `orphan` is a fork of the instance, which the instance was allowed to
     /// signal.
-    fn may_be_replaced_by(&self, orphan: &ChildInfo) -> bool {
+    fn may_be_replaced_by(&self, orphan: &Orphan) -> bool {
         let was_root = self.user == 0;
         let could_signal = was_root || orphan.users.contains(&self.user);
-        orphan.has_not_execed && could_signal
+        orphan.is_fork && could_signal
     }
 
     /// Returns `true` if `orphan` was forked shortly before the exit, or has called setsid(2).
     ///
     /// A helper may call setsid(2) too, so an old orphan must also have kept our descriptor.
     /// Corosync's libsam likewise follows a child only while that keeps its pipe open.
-    fn looks_like_daemon(&self, orphan: &ChildInfo) -> bool {
+    fn looks_like_daemon(&self, orphan: &Orphan) -> bool {
         let is_young = orphan.started + MAX_DAEMON_AGE >= self.exited_at;
         is_young || (orphan.leads_session && orphan.is_detached == Some(false))
     }
@@ -268,32 +284,32 @@ mod tests {
     const EXITED_AT: Duration = Duration::from_secs(200);
 
     /// A process that was forked just before the instance exited.
-    const DAEMON: ChildInfo = ChildInfo {
+    const DAEMON: Orphan = Orphan {
         pid: PID,
-        has_not_execed: true,
+        is_fork: true,
         leads_session: false,
         is_detached: Some(false),
         started: Duration::from_secs(199),
         users: [1, DAEMON_USER],
     };
-    const OTHER_DAEMON: ChildInfo = ChildInfo {
+    const OTHER_DAEMON: Orphan = Orphan {
         pid: Pid::from_raw(70),
         ..DAEMON
     };
-    const OTHER_PROGRAM: ChildInfo = ChildInfo {
-        has_not_execed: false,
+    const OTHER_PROGRAM: Orphan = Orphan {
+        is_fork: false,
         ..DAEMON
     };
     /// A process that was forked long before the instance exited.
-    const WORKER: ChildInfo = ChildInfo {
+    const WORKER: Orphan = Orphan {
         started: Duration::from_secs(150),
         ..DAEMON
     };
-    const SESSION_LEADER: ChildInfo = ChildInfo {
+    const SESSION_LEADER: Orphan = Orphan {
         leads_session: true,
         ..WORKER
     };
-    const DETACHED_HELPER: ChildInfo = ChildInfo {
+    const DETACHED_HELPER: Orphan = Orphan {
         pid: Pid::from_raw(69),
         is_detached: Some(true),
         ..SESSION_LEADER
@@ -328,7 +344,7 @@ mod tests {
             claimant: None,
             expects_start: false,
         };
-        let hidden_helper = ChildInfo {
+        let hidden_helper = Orphan {
             is_detached: None,
             ..DETACHED_HELPER
         };
@@ -353,7 +369,7 @@ mod tests {
 
     #[test]
     fn detached_orphan_is_chosen_only_if_it_is_young() {
-        let detached_daemon = ChildInfo {
+        let detached_daemon = Orphan {
             leads_session: true,
             is_detached: Some(true),
             ..DAEMON
