@@ -19,6 +19,10 @@ SEARCH_PATH = f"{TARGET}/corosync/usr/sbin:/usr/sbin:{os.environ['PATH']}"
 # The cmap keys of each supervisor, by its pid. A value has the form "(str) = running".
 Keys = dict[int, dict[str, str]]
 
+# Ids of users and groups. Apart from root, corosync admits only those in the section uidgid.
+ADMITTED = 65534
+NOT_ADMITTED = 65533
+
 CONFIGURATION = """
 totem {
     version: 2
@@ -46,6 +50,7 @@ system {
 }
 uidgid {
     uid: 65534
+    gid: 65534
 }
 logging {
     to_syslog: no

@@ -12,6 +12,18 @@ def section(title: str) -> str:
     return rest.partition("\n## ")[0]
 
 
+def hardening_table() -> list[list[str]]:
+    """Returns the cells of each row of the table in the section "Hardened daemons"."""
+    rows = [line.strip("| ").split(" | ") for line in section("Hardened daemons").splitlines() if line.startswith("| ")]
+    return rows[1:]
+
+
+def system_calls_of_an_instance() -> str:
+    """Returns the names in the list for seccomp filters."""
+    [block] = re.findall(r"^```text\n(.*?)^```$", section("Hardened daemons"), re.MULTILINE | re.DOTALL)
+    return str(block)
+
+
 def commands(title: str) -> str:
     """Returns the shell block under a heading of the third level in the section "Switching a program"."""
     text = section("Switching a program").partition(f"### {title}\n")[2].partition("\n### ")[0]

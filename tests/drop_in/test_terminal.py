@@ -39,7 +39,7 @@ class Session:
         leader = SHELLS[shell] if shell else sh(f"exec {command}")
         require(shutil.which(leader[0]), f"{leader[0]} is not installed")
         terminal, inside = os.openpty()
-        self.terminal = cleanup.enter_context(open(terminal, "wb", buffering=0))
+        self.terminal = cleanup.enter_context(os.fdopen(terminal, "wb", buffering=0))
         cleanup.callback(os.close, inside)
         self.leader = Run(None, sh(f'exec "$@" <>{os.ttyname(inside)} >&0 2>&0', *leader))
         if shell:

@@ -1,0 +1,1 @@
+"""Compares the two libraries on daemons that restrict themselves, at each position among their calls."""

@@ -1,0 +1,94 @@
+"""Runs c-tests/habits/hardening, and sums up what became of it."""
+
+import re
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+from harness.basics import read
+
+from drop_in.hardening.steps import MIB, STEPS
+from drop_in.journal import Journal
+
+POSITIONS = ["before-initialize", "before-register", "after-register", "before-start", "after-start"]
+CLUSTERS = ["no", "quorum", "cmap"]
+SCENARIOS = ["crash", "hang", "callback"]
+
+# The size of a new thread's stack. The usual 8 MiB would not fit the usual hard limit for locked memory at all.
+STACK_SIZE = 4 * MIB
+
+WORKS = "works"
+WAITS = "sam_start waits"
+SIGSYS = "SIGSYS"
+
+RECORDS_OF_A_CRASH = ["stored 1", "starting", "stored 2", "crashes", "stored 3", "starting", "stored 4", "finished"]
+RECORDS_OF_A_HANG = ["stored 1", "starting", "stored 2", "finished"]
+
+
+class Cell(NamedTuple):
+    step: str
+    position: str
+    cluster: str = "no"
+    scenario: str = "crash"
+
+    def __str__(self) -> str:
+        return ",".join(self)
+
+
+def cells_of(step: str) -> list[Cell]:
+    return [Cell(step, position, cluster, scenario)
+            for position in POSITIONS for cluster in CLUSTERS for scenario in SCENARIOS]
+
+
+class Run:
+    """One run of the daemon, which needs no driver."""
+
+    def __init__(self, program: Path, library: Path, cell: Cell, preload: str = "") -> None:
+        self.cell = cell
+        self.directory = Path(tempfile.mkdtemp(dir="."))
+        (self.directory / "jail/dev/shm").mkdir(parents=True)
+        self.journal = Journal(self.directory / "journal")
+
+        command = ["prlimit", f"--stack={STACK_SIZE}:", program, cell.position, cell.cluster, cell.scenario, *map(str, STEPS[cell.step])]
+        environment = {"LD_LIBRARY_PATH": str(library), "LD_PRELOAD": preload, "SAM_LOG": "stderr"}
+        with (self.directory / "log").open("w") as log:
+            self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL,
+                                            stdout=log, stderr=log)
+
+    def has_ended(self) -> bool:
+        return self.process.poll() is not None
+
+    def records(self) -> list[str]:
+        return [f"{record.kind} {record.text}".strip() for record in self.journal.records()]
+
+    def log(self) -> str:
+        return read(str(self.directory / "log"))
+
+    def outcome(self) -> str:
+        """Returns what has become of the daemon so far."""
+        status, records = self.process.poll(), self.records()
+        complete = RECORDS_OF_A_HANG if self.cell.scenario == "hang" else RECORDS_OF_A_CRASH
+
+        if status == -signal.SIGSYS:
+            return SIGSYS
+        if errors := self.journal.texts("error"):
+            return f"{errors[0].partition('(')[0]} fails"
+        if "SIGSYS" in self.log():
+            return SIGSYS
+        if status == 0 and records == complete:
+            return WORKS
+        if status is None and records == ["stored 1", "starting"]:
+            return WAITS
+        return f"status {status} after {records}"
+
+    def has_settled(self) -> bool:
+        """Returns whether the daemon has ended, or waits for a helper of which the log says that it cannot work."""
+        return self.has_ended() or (self.outcome() == WAITS and bool(self.causes()))
+
+    def causes(self) -> list[str]:
+        return re.findall(r"corosync cannot be reached.*", self.log())
+
+    def report(self) -> str:
+        return f"{self.cell}: {self.outcome()}\n{self.records()}\n{self.log()}"
