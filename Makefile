@@ -179,19 +179,25 @@ demo: ## crash and hang a small server
 faults: test-packages stage ## compare both libraries on every fault, as a table
 	SAM_COMPARE=all SAM_TESTS=supervision SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 
-# Compares both libraries on random combinations of a daemon's habits. DROP_IN_SEED=n chooses other combinations.
+# Compares both libraries on random combinations of a daemon's habits, and on every hardening step at every position.
+# DROP_IN_SEED=n chooses other combinations.
 DROP_IN_COUNT ?= 2000
-check-drop-in: test-packages stage ## compare both libraries on random daemons
-	DROP_IN_COUNT='$(DROP_IN_COUNT)' SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-drop-in.log \
-	    'pytest tests/drop_in/test_combinations.py'
+check-drop-in: test-packages stage ## compare both libraries on random and on hardened daemons
+	DROP_IN_COUNT='$(DROP_IN_COUNT)' DROP_IN_CELLS=all SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check-drop-in.log \
+	    'pytest tests/drop_in/test_combinations.py' 'pytest tests/drop_in/hardening'
 
-# Injects random faults into hundreds of supervised programs: make soak SECONDS=3600. SEED=n repeats a run, and
-# SAM_STANDBY=1 enables spares, here and in `make faults`. `make check` runs a smaller soak test.
+# Injects random faults into hundreds of supervised programs, and meanwhile holds others in each state that can last
+# indefinitely: make soak SECONDS=3600. SEED=n repeats the faults, and SAM_STANDBY=1 enables spares for them, here and in
+# `make faults`. `make check` runs a smaller soak test, with faults only.
 SECONDS = 60
 soak: export SOAK_SECONDS = $(SECONDS)
 soak: export SOAK_SLOTS = 300
-soak: stage ## inject random faults for SECONDS=60
-	SAM_TESTS=soak SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
+soak: try-test-packages stage ## inject random faults and look for leaks, for SECONDS=60
+	SAM_TESTS=soak $(CARGO) test --quiet --test system --no-run
+	export SAM_PREFIX='$(stage)'; \
+	    scripts/ci/run-tests $(target)/soak.log 'pytest tests/held_states' & held=$$!; \
+	    SAM_TESTS=soak $(CARGO) test --quiet --test system; faults=$$?; \
+	    wait $$held && exit $$faults
 
 # Tests the control page and the data store under every ordering that the memory model allows (libsam/src/sys/tests).
 models = env RUSTFLAGS='$(RUSTFLAGS) --cfg loom' CARGO_TARGET_DIR='$(target)/loom' $(CARGO) test --package libsam --lib -- models

@@ -1,0 +1,1 @@
+"""Holds each state that can last indefinitely, and checks that nothing grows meanwhile."""
