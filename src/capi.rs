@@ -360,7 +360,7 @@ pub unsafe extern "C-unwind" fn sam_data_restore(data: *mut c_void, size: usize)
         }
         // SAFETY: the caller promises size writable bytes.
         let buffer = unsafe { OutBuf::new(data.cast(), size) };
-        session::get()?.data()?.restore(buffer)
+        session::get()?.data()?.restore(buffer).map(drop)
     })
 }
 

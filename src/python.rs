@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use libsam::engine::error::{Errno, Error};
-use libsam::engine::ffi::HealthCheck;
+use libsam::engine::ffi::{HealthCheck, OutBuf};
 use libsam::engine::{session, signal};
 
 use crate::capi::corotypes::cs_error_t;
@@ -83,6 +83,24 @@ pub extern "C-unwind" fn sam_python_heartbeat() -> cs_error_t {
         return cs_error_t::CS_ERR_TIMEOUT;
     }
     send_heartbeat()
+}
+
+/// Like `sam_data_restore`, but replaces `size` with the size of the data that it has copied. A
+/// separate call of `sam_data_getsize` could report that of another store.
+///
+/// # Safety
+/// `data` points to `size` writable bytes.
+#[unsafe(no_mangle)]
+pub unsafe extern "C-unwind" fn sam_python_restore(
+    data: *mut u8,
+    size: &Cell<usize>,
+) -> cs_error_t {
+    guarded(|| {
+        // SAFETY: the caller promises that many writable bytes.
+        let buffer = unsafe { OutBuf::new(data, size.get()) };
+        size.set(session::get()?.data()?.restore(buffer)?);
+        Ok(())
+    })
 }
 
 /// Returns `true` if no restart follows however this instance exits, because the program was asked

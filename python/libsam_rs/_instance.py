@@ -114,7 +114,8 @@ class Instance:
     def store(self, data: bytes | bytearray | memoryview) -> None:
         """Keeps a copy of `data` for later instances, replacing any earlier data. Empty data clears the store.
 
-        If the instance dies during the call, the next one gets either the old or the new data.
+        If the instance dies during the call, the next one gets either the old or the new data. If the instance has
+        forked, only one of the processes may store at a time.
 
         Raises MemoryError, or Error if the supervisor has died. In both cases the earlier data is intact.
         """
@@ -128,12 +129,13 @@ class Instance:
         with self._lock:
             while size := self._stored_size():
                 buffer = ctypes.create_string_buffer(size)
-                code = libsam.sam_data_restore(buffer, size)
+                copied = ctypes.c_size_t(size)
+                code = libsam.sam_python_restore(buffer, copied)
 
                 # A signal handler or a forked process may have stored data of another size in the meantime.
-                if code != INVALID_PARAM and self._stored_size() == size:
+                if code != INVALID_PARAM:
                     check(code, "restore the data", STORE_ERRORS)
-                    return buffer.raw
+                    return memoryview(buffer)[: copied.value].tobytes() or None
         return None
 
     @contextlib.contextmanager

@@ -37,7 +37,7 @@ PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_libsam.so")
 libsam = ctypes.CDLL(PATH, use_errno=True)
 libsam.sam_initialize.argtypes = [c_int, c_uint]
 libsam.sam_data_getsize.argtypes = [POINTER(c_size_t)]
-libsam.sam_data_restore.argtypes = [c_char_p, c_size_t]
+libsam.sam_python_restore.argtypes = [c_char_p, POINTER(c_size_t)]
 libsam.sam_data_store.argtypes = [c_char_p, c_size_t]
 
 # These calls keep the GIL. A fork needs it, and the others would have to wait for other threads to give it back.

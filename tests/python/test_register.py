@@ -166,6 +166,23 @@ def test_store_survives_a_restart():
     run.says("None", r"b'a\x00b\x00'", "b'xy'", "None")
 
 
+def test_forked_worker_restores_whole_records_while_the_instance_stores():
+    run = run_python("""
+        records = [b"a" * 20000, b"b" * 10, b"c" * 3000]
+        with sam.register(None, recovery="quit") as instance:
+            instance.store(records[0])
+            worker = os.fork()
+            if worker == 0:
+                say(sum(instance.restore() not in records for _ in range(50000)), "mixed")
+                os._exit(0)
+            while not os.waitpid(worker, os.WNOHANG)[0]:
+                for record in records:
+                    instance.store(record)
+    """)
+
+    assert run.output() == "0 mixed\n"
+
+
 def test_wrong_calls_in_an_instance_raise():
     assert_errors({
         "sam.register(1)": "Error: cannot register twice",

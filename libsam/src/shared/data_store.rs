@@ -114,14 +114,15 @@ impl DataStore {
         Ok(true)
     }
 
-    /// Copies the stored data to the start of `buffer`, and leaves the rest of it unchanged. All
-    /// signals are blocked during the copy, because a signal handler could store other data.
+    /// Copies the stored data to the start of `buffer`, leaves the rest of it unchanged, and returns
+    /// the size of the data. All signals are blocked during the copy, because a signal handler
+    /// could store other data.
     ///
     /// # Errors
     /// `InvalidArgument` if `buffer` is too small, and the errors of [`size`](DataStore::size).
     /// Nothing is copied on error, unless another process has stored during the call. The error is
     /// then also `InvalidArgument` if the new data is shorter than what was copied already.
-    pub fn restore(&self, mut buffer: OutBuf<'_>) -> Result<()> {
+    pub fn restore(&self, mut buffer: OutBuf<'_>) -> Result<usize> {
         let mut copied = 0;
         loop {
             // As in `store`, trigger page faults before signals are blocked.
@@ -139,7 +140,7 @@ impl DataStore {
 
             slots.files[record.slot].read(0, buffer.slice(0..record.size))?;
             if slots.is_intact(record) {
-                return Ok(());
+                return Ok(record.size);
             }
             copied = record.size;
         }
