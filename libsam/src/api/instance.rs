@@ -276,7 +276,8 @@ impl Instance<Started> {
 
     /// Stops health checking until the next [`start`](Instance::start).
     ///
-    /// If the process exits in the meantime, it is not restarted.
+    /// If the process exits or crashes in the meantime, it is not restarted. During a long
+    /// operation, it is therefore safer to keep sending heartbeats.
     ///
     /// # Errors
     ///
@@ -287,7 +288,8 @@ impl Instance<Started> {
     /// ```
     /// # fn example(alive: libsam::Instance<libsam::Started>) -> libsam::Result<()> {
     /// let instance = alive.stop()?;
-    /// std::fs::copy("stock.db", "stock.backup")?; // may take any amount of time
+    /// // Without a valid configuration, a restart would not help.
+    /// let configuration = std::fs::read_to_string("stock.conf")?;
     /// let alive = instance.start()?;
     /// # Ok(()) }
     /// ```
