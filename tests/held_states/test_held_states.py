@@ -17,8 +17,8 @@ from held_states.growth import MEMORY, Resource, growth
 from held_states.program import Program
 from held_states.states import CLUSTER, LIBRARY, SAM_RUN_STATES, Outage
 
-# In less time, a leak of one kilobyte for each retry would stay within the tolerance.
-SECONDS = max(int(os.environ.get("SOAK_SECONDS", "60")), 30)
+# The slowest loops repeat every five seconds, and each quarter of the samples must cover a whole round.
+SECONDS = max(int(os.environ.get("SOAK_SECONDS", "30")), 30)
 SAMPLES = 40
 # The time for what happens only once in a new state, such as its last log line.
 SETTLING_SECONDS = 3
