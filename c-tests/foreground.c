@@ -45,6 +45,8 @@ int main(int argc, char **argv)
 		signal(SIGHUP, note_sighup);
 	} else if (strcmp(habit, "cleanup") == 0) {
 		signal(SIGHUP, clean_up_and_die);
+	} else if (strcmp(habit, "default") == 0) {
+		signal(SIGHUP, SIG_DFL);
 	} else if (strcmp(habit, "group") == 0) {
 		setpgid(0, 0);
 	} else if (strcmp(habit, "setsid") == 0) {

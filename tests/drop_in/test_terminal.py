@@ -125,6 +125,15 @@ def test_instance_that_has_left_the_session_is_restarted_after_the_hang_up(progr
     assert instance(2)[0] == session.supervisor
 
 
+@pytest.mark.parametrize("shell", ["bash", "dash"])
+def test_program_under_nohup_that_restores_the_default_action_is_restarted(program, shell):
+    session = Session(shell, f"nohup {program} journal default")
+
+    session.hang_up()
+
+    assert instance(2)[0] == session.supervisor
+
+
 @pytest.mark.parametrize("command", ["nohup {} journal", "setsid {} journal", "{} journal handler"])
 def test_program_that_survives_the_hang_up_stays_supervised(program, command):
     session = Session("bash", command.format(program))

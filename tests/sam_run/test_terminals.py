@@ -157,6 +157,13 @@ def test_program_under_nohup_stays_supervised_after_the_hang_up() -> None:
     assert is_alive(instance(2))
 
 
+@pytest.mark.parametrize("shell", SHELLS)
+def test_program_under_nohup_that_restores_the_default_action_is_restarted(shell: str) -> None:
+    terminal, _supervisor = job(shell, launcher="nohup", arguments="-- env --default-signal=HUP")
+    terminal.hang_up()
+    assert is_alive(instance(2))
+
+
 def test_program_that_has_handled_the_hang_up_is_restarted_after_a_later_sighup() -> None:
     terminal, supervisor = job("dash", prelude="trap 'trap - HUP; echo handled' HUP")
     terminal.hang_up()

@@ -2,7 +2,7 @@
 //! connection has dropped. A program that dies of it is not restarted.
 
 use crate::signal::{Pid, Received, Signal};
-use crate::sys::{proc, process, terminal};
+use crate::sys::{proc, process, signals, terminal};
 
 /// What a process knew about its controlling terminal when supervision began.
 ///
@@ -11,6 +11,9 @@ use crate::sys::{proc, process, terminal};
 pub struct ControllingTerminal {
     /// `None` if /proc did not show whether there was a terminal.
     existed: Option<bool>,
+    /// `true` if SIGHUP was ignored, as under nohup(1). The user then wants the program to outlive
+    /// the terminal, even one that restores the default action, as Node.js does.
+    was_ignored: bool,
     /// The process that started the program, such as a shell or sudo(8).
     parent: Option<Pid>,
 }
@@ -20,13 +23,14 @@ impl ControllingTerminal {
     pub fn current() -> ControllingTerminal {
         ControllingTerminal {
             existed: proc::has_terminal(),
+            was_ignored: signals::is_ignored(Signal::HUP),
             parent: process::parent(),
         }
     }
 
-    /// Returns `true` if there was a terminal, and the caller's session has lost it.
+    /// Returns `true` if the program depends on a terminal, and the caller's session has lost it.
     pub fn is_gone(&self) -> bool {
-        if self.existed == Some(false) {
+        if self.was_ignored || self.existed == Some(false) {
             return false;
         }
 
