@@ -114,8 +114,7 @@ SAM_RUN_STATES = [
     State("never ready", sam_run(["--ready", "--start-timeout", "24h"]), "starting"),
     State("missing pid file", sam_run(["--pid-file", "pid", "--start-timeout", "24h"], "sleep infinity &"), "starting"),
     State("crash loop", sam_run(["--restart-delay", "50ms"], "exit 1"), lines_per_restart=CRASH_LINES + SAM_RUN_LINES),
-    # sam-run also explains how to stop the program. Its delay keeps the loop slow.
-    State("exit-0 loop with backoff", sam_run([], "exit 0"), lines_per_restart=CRASH_LINES + SAM_RUN_LINES + 1),
+    State("exit-0 loop with backoff", sam_run([], "exit 0"), lines_per_restart=CRASH_LINES + SAM_RUN_LINES),
     State("blocked log", sam_run(["--restart-delay", "50ms"], "exit 1"), log_is_blocked=True),
     State("deaf service manager", sam_run(["--check", "true", *OFTEN]), "running", has_deaf_service_manager=True),
 ]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::{ExitReport, SHUTDOWN_TIME};
+use libsam::engine::wrapper::{ExitReport, NEW_INSTANCE_AGE, SHUTDOWN_TIME};
 
 use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
@@ -71,12 +71,12 @@ impl State {
         }
 
         if let ExitStatus::Exited(code) = status {
-            self.apply_restart_policy(code);
+            self.apply_restart_policy(now, code);
         }
         None
     }
 
-    fn apply_restart_policy(&mut self, code: i32) {
+    fn apply_restart_policy(&mut self, now: Time, code: i32) {
         let restart = self.rules.restart;
         if restart == Restart::Never {
             // The supervisor has the recovery policy Quit, so it needs no request to stop.
@@ -84,9 +84,11 @@ impl State {
         }
 
         let is_success = code == 0;
+        // A program that keeps exiting at once would flood the log with the explanation.
+        let is_worth_explaining = self.rules.is_first || now >= NEW_INSTANCE_AGE;
         if self.rules.is_final_code(code) || (is_success && restart == Restart::OnFailure) {
             self.effects.push(Effect::Stop);
-        } else if is_success && self.is_supervised {
+        } else if is_success && self.is_supervised && is_worth_explaining {
             self.effects.push(Effect::ExplainHowToStop);
         }
     }

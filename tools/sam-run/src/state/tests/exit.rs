@@ -14,6 +14,15 @@ fn clean_exit_is_not_final_by_default() {
     assert_eq!(Program::first("").exits(0, SUCCESS), [ExplainHowToStop]);
 }
 
+#[test]
+fn clean_exit_of_a_later_instance_is_explained_only_if_it_has_run_for_a_second() {
+    assert_eq!(Program::instance(2, "").exits(999, SUCCESS), []);
+    assert_eq!(
+        Program::instance(2, "").exits(1000, SUCCESS),
+        [ExplainHowToStop]
+    );
+}
+
 fn program_restarted_on_failure() -> Program {
     Program::first("--restart on-failure --watchdog")
 }
