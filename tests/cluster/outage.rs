@@ -176,6 +176,7 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     program.execute_ok(&["start", "beat"]);
     node.wait_for_state(&program, "running");
     assert_ne!(cluster_helper(&node, &program), killed_helper);
+    assert!(!program.output().contains("cannot be reached"));
 }
 
 pub fn long_freeze_is_logged_once_and_so_is_its_end() {

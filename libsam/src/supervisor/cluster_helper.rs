@@ -124,9 +124,9 @@ fn start(mailbox: &Mailbox, task: Task) -> nix::Result<Pid> {
 
     mailbox.mark_responsive();
     // SAFETY: both tasks use only the mailbox's descriptors, and connections that they open
-    // themselves. They take the locks of the C library, which `Everything` covers, and those of
-    // corosync's client libraries. A program may have loaded those too. If one of its threads held
-    // such a lock at the fork, the helper blocks, and is replaced.
+    // themselves. Of the program's memory they use the C library, which `Everything` covers, and
+    // corosync's client libraries if the program has loaded them. Those have locks of their own, on
+    // which the helper would at worst block, like on a corosync that does not answer.
     #[allow(unsafe_code)]
     unsafe {
         process::fork_helper(c"sam-corosync", HelperNeeds::Everything, kept_fds, body)
@@ -236,7 +236,7 @@ impl ClusterHelper {
         let pauses = if was_killed_by_us {
             RETRY_PAUSES
         } else {
-            self.outage_log.helper_failure = Some(obstacle_after(status));
+            self.outage_log.note_helper_failure(obstacle_after(status));
             FAILURE_PAUSES
         };
         self.pid = None;
@@ -264,7 +264,7 @@ impl ClusterHelper {
             Some(_) => {
                 // The helper is responsive.
                 self.backoff = Backoff::default();
-                self.outage_log.helper_failure = None;
+                self.outage_log.note_helper_works();
                 self.wake_at = Some(last_responsive_at.min(now) + STALL_TIMEOUT);
             }
             None => self.restart(now),
@@ -280,7 +280,8 @@ impl ClusterHelper {
                 STALL_TIMEOUT
             }
             Err(errno) => {
-                self.outage_log.helper_failure = Some(Obstacle::NoProcess(errno as i32));
+                self.outage_log
+                    .note_helper_failure(Obstacle::NoProcess(errno as i32));
                 self.backoff.advance(RETRY_PAUSES)
             }
         };

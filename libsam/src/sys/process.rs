@@ -29,8 +29,9 @@ use crate::time::MonotonicTime;
 /// closed in the helper.
 ///
 /// # Safety
-/// `body` must use no descriptor of this process except those in `kept`, must take no lock that
-/// another thread may hold, and must use no more of the C library than `needs` declares.
+/// `body` must use no descriptor of this process except those in `kept`, and no more of the C
+/// library than `needs` declares. It must not access data that another thread may have been
+/// changing at the fork, except through a lock, which then stays locked for ever.
 ///
 /// # Errors
 /// The errors of fork(2).

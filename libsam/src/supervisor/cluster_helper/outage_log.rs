@@ -21,12 +21,29 @@ enum Cause {
 pub struct OutageLog {
     /// The causes that have been logged since corosync last worked.
     logged: [Option<Cause>; MAX_CAUSES],
-    /// Why the last helper has failed, until another one has kept running for a while. A helper
+    /// `true` from the failure of a helper until another one has kept running for a while. A helper
     /// that connects and then crashes, again and again, does not end the outage.
-    pub helper_failure: Option<Obstacle>,
+    has_helper_failed: bool,
+    /// Why the last helper has failed, if the one before it has failed too.
+    repeated_failure: Option<Obstacle>,
 }
 
 impl OutageLog {
+    /// Records that a helper has exited or could not be forked. A single failure is no outage,
+    /// because the helper is replaced at once.
+    pub fn note_helper_failure(&mut self, obstacle: Obstacle) {
+        if self.has_helper_failed {
+            self.repeated_failure = Some(obstacle);
+        }
+        self.has_helper_failed = true;
+    }
+
+    /// Records that the current helper has kept running for a while.
+    pub fn note_helper_works(&mut self) {
+        self.has_helper_failed = false;
+        self.repeated_failure = None;
+    }
+
     /// Returns the event for a helper that corosync has blocked for `silent`, unless it is not news.
     pub fn note_stall(&mut self, silent: Duration) -> Option<LogKind> {
         self.record(Cause::Stalled)
@@ -36,7 +53,7 @@ impl OutageLog {
     /// Returns the next event that the state of the helper calls for, if any. `loses_quorum` says
     /// whether a lost connection counts as a loss of quorum.
     pub fn note_link(&mut self, link: Link, loses_quorum: bool) -> Option<LogKind> {
-        if let Some(event) = self.explain(self.helper_failure) {
+        if let Some(event) = self.explain(self.repeated_failure) {
             return Some(event);
         }
 
@@ -48,7 +65,7 @@ impl OutageLog {
                 }
                 self.explain(cause.map(Obstacle::from))
             }
-            Link::Up if self.helper_failure.is_none() && self.logged[0].is_some() => {
+            Link::Up if !self.has_helper_failed && self.logged[0].is_some() => {
                 self.logged = Default::default();
                 Some(LogKind::CorosyncBack)
             }
@@ -117,16 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn outage_lasts_while_helpers_keep_failing() {
-        let mut log = OutageLog {
-            helper_failure: Some(Obstacle::NoThread),
-            ..OutageLog::default()
-        };
+    fn outage_begins_with_the_second_failure_of_a_helper_and_lasts_until_one_works() {
+        let mut log = OutageLog::default();
+        log.note_helper_failure(Obstacle::NoThread);
+        assert_eq!(log.note_link(Link::Up, true), None);
 
+        log.note_helper_failure(Obstacle::NoThread);
         assert_eq!(log.note_link(Link::Up, true), unusable(Obstacle::NoThread));
         assert_eq!(log.note_link(Link::Up, true), None);
 
-        log.helper_failure = None;
+        log.note_helper_works();
         assert_eq!(log.note_link(Link::Up, true), BACK);
     }
 }
