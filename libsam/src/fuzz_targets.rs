@@ -292,7 +292,8 @@ fn check_restore(store: &DataStore, max_size: usize) {
     let untouched = [0xee; BUFFER_SIZE + 1];
     let mut buffer = untouched;
     match store.restore(buffer[..BUFFER_SIZE].as_mut().into()) {
-        Ok(()) => {
+        Ok(copied) => {
+            assert_eq!(copied, size);
             assert!(size <= BUFFER_SIZE);
             assert!(buffer[size..] == untouched[size..]);
         }
