@@ -91,7 +91,8 @@ def test_daemon_that_exits_before_it_writes_the_file_is_a_failed_start(script: s
     # The agent reaps the aborted check, which is no process of the program.
     ("--check 'echo >>checks; sleep 1000' --check-timeout 100ms", 'until [ "$(cat checks | wc -l)" -ge 2 ]; do sleep 0.05; done'),
     ("", "echo $$ >pid; sleep 0.2 &"),
-], ids=["instant", "with a child", "aborted check", "named"])
+    ("", "sh -c 'sleep 0.3; echo $$ >pid' &"),
+], ids=["instant", "with a child", "aborted check", "named", "named after its exit"])
 def test_short_job_is_a_success(options: str, script: str) -> None:
     Run(f"--pid-file pid --restart on-failure {options}", sh(script)).ends(0)
 

@@ -74,6 +74,9 @@ pub struct PidFile {
     pub path: &'static Path,
     /// Why the latest read has yielded no main process.
     pub problem: Problem,
+    /// The last orphan of the program that has exited with 0. If the file names it, it was a job that
+    /// has finished in the background, and not a daemon that has failed to start.
+    pub finished_orphan: Option<Pid>,
     reader: Option<Reader>,
     last_start: Option<Time>,
 }
@@ -83,6 +86,7 @@ impl PidFile {
         PidFile {
             path,
             problem: Problem::NoAnswer,
+            finished_orphan: None,
             reader: None,
             last_start: None,
         }

@@ -72,7 +72,7 @@ pub enum Event {
     /// The pid file, MAINPID= or the guess has named the main process.
     MainNamed,
     /// The pid file has named a process of the program that cannot take over: a child of a launcher
-    /// that is still running, or the main process after its exit.
+    /// that is still running, or a process that has exited with 0.
     OtherNamed,
     /// A process of the program has exited that had outlived its parent, as a daemon does.
     OrphanExited,

@@ -86,7 +86,7 @@ impl Agent {
     /// Handles the exit of a child other than the main process.
     fn other_child_exited(&mut self, pid: Pid, status: ExitStatus) {
         if !self.helpers().contains(&pid) {
-            self.handle(Event::OrphanExited);
+            self.orphan_exited(pid, status);
             return;
         }
         if self.pid_file.as_ref().and_then(PidFile::reader) == Some(pid) {

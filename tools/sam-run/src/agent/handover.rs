@@ -14,10 +14,7 @@ use crate::pid_file::Problem;
 use crate::state::{Event, Time};
 use crate::sys::procfs;
 
-/// How often the pid file is read while the process that sam-run has started is still running.
-const START_POLL: Duration = Duration::from_millis(250);
-
-/// Replaces [`START_POLL`] once the time for the start is over. The file may never be written.
+/// How often the pid file is read once the time for the start is over. It may never be written.
 const LATE_POLL: Duration = Duration::from_secs(5);
 
 impl Agent {
@@ -30,11 +27,28 @@ impl Agent {
         self.handle(Event::Handover);
     }
 
+    /// Handles the exit of a process of the program that had outlived its parent.
+    pub(super) fn orphan_exited(&mut self, pid: Pid, status: ExitStatus) {
+        if let Some(pid_file) = &mut self.pid_file {
+            if status == ExitStatus::Exited(0) {
+                pid_file.finished_orphan = Some(pid);
+            }
+            if matches!(self.stage, Stage::Handover) {
+                // The process may have written the file since the last read.
+                pid_file.problem = Problem::NoAnswer;
+            }
+        }
+        self.handle(Event::OrphanExited);
+    }
+
     /// Returns the time at which the pid file has to be read next.
     pub(super) fn next_pid_file_read(&self, now: Time) -> Option<Time> {
         let period = match self.stage {
+            Stage::Handover if self.state.awaits_main_pid(now) => {
+                HANDOVER_POLL.min(self.state.start_poll_period(now))
+            }
             Stage::Handover => HANDOVER_POLL,
-            Stage::Running if self.state.awaits_main_pid(now) => START_POLL,
+            Stage::Running if self.state.awaits_main_pid(now) => self.state.start_poll_period(now),
             Stage::Running if self.state.lacks_first_pid() => LATE_POLL,
             _ => return None,
         };
@@ -68,12 +82,13 @@ impl Agent {
         pid_file.problem = Problem::Stale(pid);
 
         let is_main = pid == self.main.pid();
+        let has_finished = pid_file.finished_orphan == Some(pid);
         match self.stage {
             Stage::Running if is_main => self.handle(Event::MainNamed),
             Stage::Running if self.open_program_process(pid).is_some() => {
                 self.handle(Event::OtherNamed);
             }
-            Stage::Handover if is_main => self.handle(Event::OtherNamed),
+            Stage::Handover if is_main || has_finished => self.handle(Event::OtherNamed),
             Stage::Handover => {
                 if let Some(successor) = self.open_program_process(pid) {
                     self.adopt(successor, ", as the pid file says");
@@ -96,8 +111,8 @@ impl Agent {
     /// Ends a handover that can no longer succeed, and treats the exit like any other.
     pub(super) fn end_handover_if_failed(&mut self, status: ExitStatus) {
         let now = self.clock.now();
-        // The start counts as failed only once the file has been read, because a short job in the
-        // foreground may have written its own pid.
+        // The start counts as failed only once the file has been read, because a short job may
+        // have written its own pid.
         let problem = self.pid_file.as_ref().map(|pid_file| pid_file.problem);
         let awaits_read = self.state.has_lost_daemon(now) && problem == Some(Problem::NoAnswer);
 

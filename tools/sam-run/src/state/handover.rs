@@ -12,6 +12,9 @@ use super::first_pid::FirstPid;
 use super::silence::Warning;
 use super::{Phase, State, Time};
 
+const SHORTEST_START_POLL: Duration = Duration::from_millis(10);
+const LONGEST_START_POLL: Duration = Duration::from_millis(250);
+
 /// The time that a successor has to write the pid file once the start is over. It delays the
 /// restart of a server that has exited while other processes were serving its clients.
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
@@ -42,6 +45,15 @@ impl State {
     /// completes the start, so an exit soon afterwards does not cause the long wait for a daemon.
     pub fn awaits_main_pid(&self, now: Time) -> bool {
         self.rules.pid_file && self.first_pid != FirstPid::Main && now < self.end_of_start()
+    }
+
+    /// Returns how often the pid file has to be read during the start.
+    ///
+    /// Reads are frequent at first, because a short job may remove the file again. They are frequent
+    /// at the end too, because the last one decides whether the file was written in time.
+    pub fn start_poll_period(&self, now: Time) -> Duration {
+        let remaining = self.end_of_start().saturating_sub(now);
+        (now.min(remaining) / 4).clamp(SHORTEST_START_POLL, LONGEST_START_POLL)
     }
 
     /// Returns the latest time at which a starting program may write its pid file.

@@ -201,3 +201,12 @@ fn successor_after_an_announced_shutdown_is_starting_until_it_passes_a_check() {
     program.handle(45_200, Event::CheckPassed { started });
     assert_eq!(program.shown(), Condition::Running);
 }
+
+#[test]
+fn file_is_read_often_at_the_beginning_and_at_the_end_of_the_start() {
+    let program = Program::first("--pid-file pid --start-timeout 10s");
+
+    for (now_ms, period_ms) in [(0, 10), (100, 25), (5000, 250), (9800, 50), (9990, 10)] {
+        assert_eq!(program.state.start_poll_period(ms(now_ms)), ms(period_ms));
+    }
+}
