@@ -126,6 +126,26 @@ pub fn failed_start_gives_the_error_of_the_first_attempt() {
     }
 }
 
+pub fn failed_start_gives_the_last_error_despite_earlier_ones() {
+    let machine = Machine::new();
+    // As in a chained traceback, the error appears twice.
+    let script = "
+        echo 'error: an optional plugin is missing' >&2
+        seq -f 'loading module %g of the server' 400 >&2
+        printf '%s\\n' 'no database' 'trying again' 'no database' >&2
+        exit 1";
+    install_script(&machine.namespace, "server", script);
+
+    for options in ["--restart never", "--restart-delay 0"] {
+        let command = format!("SAM_LOG=off sam-run --check false {options} server");
+
+        let reason = "exited with status 1: no database";
+        machine
+            .resource("web", &command)
+            .expect_reason("start", ERR_GENERIC, reason);
+    }
+}
+
 pub fn error_is_within_the_part_of_the_reason_that_pacemaker_shows() {
     const SHOWN_CHARACTERS: usize = 128;
     let machine = Machine::new();
