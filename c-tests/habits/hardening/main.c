@@ -77,6 +77,14 @@ static void count(void)
 	record("stored %d", state.counter);
 }
 
+/* Like any real daemon, this one has a heap with some room in it before it restricts itself. */
+static void create_heap(void)
+{
+	void *volatile block = malloc(1);
+
+	free(block);
+}
+
 static void allocate(void)
 {
 	if (allocated_bytes > 0 && malloc(allocated_bytes) == NULL)
@@ -128,6 +136,7 @@ int main(int argc, char **argv)
 	actions = argv + 4;
 
 	journal_open("journal");
+	create_heap();
 	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
 	signal(SIGPIPE, SIG_IGN);
 	if (is(position, "alone")) {
