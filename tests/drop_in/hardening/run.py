@@ -18,6 +18,8 @@ SCENARIOS = ["crash", "hang", "callback"]
 
 # The size of a new thread's stack. The usual 8 MiB would not fit the usual hard limit for locked memory at all.
 STACK_SIZE = 4 * MIB
+# The usual limit. Where a filter denies close_range(2), a helper closes each possible descriptor in turn.
+DESCRIPTORS = 1024
 
 WORKS = "works"
 WAITS = "sam_start waits"
@@ -51,7 +53,8 @@ class Run:
         (self.directory / "jail/dev/shm").mkdir(parents=True)
         self.journal = Journal(self.directory / "journal")
 
-        command = ["prlimit", f"--stack={STACK_SIZE}:", program, cell.position, cell.cluster, cell.scenario, *map(str, STEPS[cell.step])]
+        launcher = ["prlimit", f"--stack={STACK_SIZE}:", f"--nofile={DESCRIPTORS}:"]
+        command = [*launcher, program, cell.position, cell.cluster, cell.scenario, *map(str, STEPS[cell.step])]
         environment = {"LD_LIBRARY_PATH": str(library), "LD_PRELOAD": preload, "SAM_LOG": "stderr"}
         with (self.directory / "log").open("w") as log:
             self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL,
