@@ -40,12 +40,11 @@ class Inherited:
 
     def own_files(self) -> list[File]:
         """Returns the files that this instance has opened."""
-        return [file for file in _heap.find(File, oldest=self) if id(file) not in self.files]
+        return [file for file in _heap.find_newer(File, oldest=self) if id(file) not in self.files]
 
 
 def write_out(inherited: Inherited, own_files: list[File]) -> None:
     """Begins with the regular files, because a log handler or a pipe may block."""
-    flush(inherited.flushed_files.values())
     flush(plain(own_files))
 
     shut_down_logging(inherited)

@@ -13,15 +13,21 @@ import time
 from types import FrameType
 from typing import Callable, NoReturn
 
-from . import _buffers
+from . import _buffers, _deadline
 from ._fork import flush_streams
-from ._library import sam_python_heartbeat, sam_python_is_restart_ruled_out
+from ._library import (
+    libsam_with_gil,
+    sam_python_heartbeat,
+    sam_python_is_restart_ruled_out,
+)
 
 # How long the supervisor may take to report a stop request. After Ctrl-C, both processes get the signal at once.
 STOP_REQUEST_TIMEOUT_S = 1
 POLL_S = 0.002
 # How long files and log handlers may delay a restart.
 FLUSH_TIMEOUT_S = 2
+# How long the search for the files may take. Its time grows with the number of objects.
+SEARCH_TIMEOUT_S = 10
 
 kept_frames: list[FrameType] = []
 
@@ -50,17 +56,29 @@ def is_restart_coming() -> bool:
         time.sleep(POLL_S)
 
 
+def replace_interval_with_alarm(seconds: int) -> None:
+    # A flush may wait for a full pipe, or for a lock that a hung thread holds. There may be no interval to end that
+    # wait, and a signal handler cannot interrupt the wait for the lock of a file.
+    signal.alarm(seconds)
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGALRM])
+
+    # The search for files holds the GIL, so only the library's thread can send heartbeats. If the call fails, either no
+    # heartbeats are due or the interval still applies.
+    _deadline.close_all()
+    libsam_with_gil.sam_python_suspend(_deadline.REPORT_OVERDUE)
+
+
 def flush_and_exit(inherited: _buffers.Inherited) -> NoReturn:
     try:
         flush_streams()
+        replace_interval_with_alarm(SEARCH_TIMEOUT_S)
+
+        # These need no search, so they are safe even if the search runs out of time or memory.
+        _buffers.flush(inherited.flushed_files.values())
         own_files = inherited.own_files()
 
-        # A flush may wait for a full pipe, or for a lock that a hung thread holds. There may be no interval to end that
-        # wait, and a signal handler cannot interrupt the wait for the lock of a file.
         signal.alarm(FLUSH_TIMEOUT_S)
-        signal.signal(signal.SIGALRM, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGALRM])
-
         _buffers.write_out(inherited, own_files)
         flush_streams()
     finally:

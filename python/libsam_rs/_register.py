@@ -150,7 +150,7 @@ def register(
         _threads.warn_of_lost_daemons(threads)
         _threads.warn_of_native_threads(supervisor_directory, python_threads=len(threads) + 1)
     else:
-        _tqdm.replace_lock()
+        _tqdm.replace_lock_if_held()
         _log_files.update(log_handlers)
         _inherited.warn_of_removed_sockets(socket_files)
     return instance

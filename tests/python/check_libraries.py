@@ -250,6 +250,29 @@ def test_tqdm_keeps_a_lock_that_the_program_has_chosen():
     assert run.output() == "True\nTrue\n"
 
 
+def test_tqdm_gets_no_new_semaphore_if_its_lock_is_free():
+    run = use_twice("import multiprocessing, tqdm; multiprocessing.set_start_method('spawn'); tqdm.tqdm()",
+                    "say(tqdm.tqdm.get_lock().mp_lock._semlock.name)")
+
+    first, second = run.output().split()
+    assert first == second != "None"
+
+
+@pytest.mark.parametrize("holder", ["", "thread = threading.Thread(target=Lock.th_lock.acquire); thread.start(); thread.join()"],
+                         ids=["free", "held"])
+def test_tqdm_gets_no_semaphore_if_the_program_has_turned_it_off(holder):
+    run = use_twice(f"""
+import tqdm
+from tqdm.std import TqdmDefaultWriteLock as Lock
+
+Lock.mp_lock = None
+tqdm.tqdm(disable=True)
+{holder}
+""", "instance.id == 1 or say(list(tqdm.trange(1)), Lock.mp_lock)")
+
+    assert run.output() == "[0] None\n"
+
+
 def test_tqdm_works_after_a_restart_if_a_thread_of_the_supervisor_holds_its_lock():
     run = use_twice("""
 import tqdm

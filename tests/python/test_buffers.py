@@ -46,6 +46,56 @@ def test_files_get_the_output_of_each_instance_and_earlier_output_once(before, a
     assert Path("inherited").read_text() == "heading\n1\n2\n"
 
 
+def test_search_for_files_does_not_copy_the_inherited_objects():
+    run = restarted_once("""
+        if instance.id == 1:
+            report = Report()
+    """, before="""
+        def private_kb():
+            with open("/proc/self/smaps_rollup") as lines:
+                return next(int(line.split()[1]) for line in lines if line.startswith("Private_Dirty"))
+
+        class Report(io.RawIOBase):
+            def writable(self):
+                return True
+
+            def flush(self):
+                say(private_kb())
+
+        gc.disable()
+        start_kb = private_kb()
+        data = [[] for _ in range(500_000)]
+        say(private_kb() - start_kb)
+        if sys.version_info < (3, 12):
+            gc.freeze()
+    """)
+
+    data_kb, copied_kb, *_ = map(int, run.output().split())
+    assert copied_kb < data_kb / 2
+
+
+def test_slow_search_is_not_a_hang_and_follows_the_flush_of_inherited_files():
+    run = run_python("""
+        def hold_the_gil_in_a_search(event, _):
+            if event in ("gc.get_objects", "gc.get_referrers"):
+                say(os.path.getsize("inherited"))
+                ctypes.PyDLL(None).sleep(3)
+
+        inherited = open("inherited", "w")
+        with sam.register(1) as instance:
+            if instance.id == 1:
+                own = open("own", "w")
+                own.write("kept"), inherited.write("kept")
+                sys.addaudithook(hold_the_gil_in_a_search)
+                raise KeyboardInterrupt
+    """)
+
+    run.ends(0)
+    assert Path("own").read_text() == "kept"
+    assert run.output() == "4\n"
+    run.logged("exited 1")
+
+
 def test_compressed_file_stays_readable():
     restarted_once("""
         import bz2, gzip, lzma
