@@ -6,7 +6,7 @@ import re
 import shlex
 import struct
 import termios
-from signal import SIGHUP, SIGINT, SIGKILL, SIGRTMIN
+from signal import SIGHUP, SIGINT, SIGKILL, SIGRTMIN, SIGTERM
 
 import pytest
 from harness.basics import read, sh, wait_for
@@ -99,6 +99,29 @@ def test_daemon_gets_no_sigwinch_from_the_terminal_and_a_sent_sigint_once() -> N
     os.kill(terminal.run.pid, SIGINT)
     assert "got" not in terminal.see("got SIGINT")
     assert signals_so_far(terminal) == []
+
+
+@pytest.mark.parametrize("launcher", ["", "setsid"])
+def test_ctrl_c_stops_a_daemon_that_its_start_script_has_made_ignore_sigint(launcher: str) -> None:
+    terminal = Terminal([SAM_RUN, "--pid-file", "pid", "--", *sh(f"{launcher} sleep 1000 & echo $! >pid")])
+    daemon = int(wait_for("the pid file", lambda: read("pid")))
+    terminal.run.shown(pid=daemon, state="running")
+
+    terminal.type("\x03", "^C")
+
+    terminal.run.ends(-SIGTERM)
+    assert not is_alive(daemon)
+
+
+def test_program_in_the_foreground_may_ignore_ctrl_c() -> None:
+    terminal = Terminal([SAM_RUN, "--", *sh("trap '' INT; echo ready; while read -r line; do echo got $line; done")])
+    terminal.see("ready")
+    terminal.run.shown(pid=terminal.run.program())
+
+    terminal.type("\x03", "^C")
+    terminal.run.shown(state="stopping")
+
+    terminal.type("word\n", "got word")
 
 
 def test_program_that_exits_on_sigquit_from_the_terminal_is_not_restarted() -> None:

@@ -30,9 +30,16 @@ impl Agent {
     ///
     /// A daemon has left that group, so the agent forwards Ctrl-C and Ctrl-\ to it. It forwards no
     /// other signal, because daemons give those their own meaning: SIGWINCH stops Apache.
+    ///
+    /// Ctrl-C ends supervision, so a daemon that ignores SIGINT gets the stop signal instead.
     pub(super) fn terminal_signalled(&mut self, signal: Signal) {
         let is_from_stop_key = signal == Signal::INT || signal == Signal::QUIT;
-        if is_from_stop_key && self.main.has_left_group() {
+        let is_stop_request =
+            signal == Signal::INT && !self.setup.signals.ignored.contains(&signal);
+
+        if is_stop_request && self.main.is_successor_deaf_to_sigint() {
+            self.handle(Event::Signal(Signal::TERM));
+        } else if is_from_stop_key && self.main.has_left_group() {
             self.handle(Event::Signal(signal));
         } else {
             self.handle(Event::Delivered(signal));

@@ -29,6 +29,8 @@ pub struct MainProcess {
     pub last_uid: Option<u32>,
     /// `true` if the agent has reaped the process, and it was in another session.
     pub had_left_session: bool,
+    /// `true` if the process has taken over from the one that sam-run has started.
+    is_successor: bool,
     /// The time at which the process was first seen to be dying.
     dying_since: Option<Instant>,
 }
@@ -40,13 +42,17 @@ impl MainProcess {
             status: None,
             last_uid: None,
             had_left_session: false,
+            is_successor: false,
             dying_since: None,
         }
     }
 
     /// Watches `pid`, provided that it is a living descendant of the agent.
     pub fn open_descendant(pid: Pid) -> Option<MainProcess> {
-        let main = MainProcess::new(ProcessHandle::open(pid));
+        let main = MainProcess {
+            is_successor: true,
+            ..MainProcess::new(ProcessHandle::open(pid))
+        };
 
         // Check for an exit last. If the process is still alive then, its pid cannot have been
         // reused while /proc was being read.
@@ -67,6 +73,13 @@ impl MainProcess {
     /// for the program.
     pub fn has_left_group(&self) -> bool {
         self.status.is_none() && getpgid(Some(self.pid())).is_ok_and(|group| group != getpgrp())
+    }
+
+    /// Returns `true` if the process is a running successor that ignores SIGINT, as one does that a
+    /// start script has run with `&`.
+    pub fn is_successor_deaf_to_sigint(&self) -> bool {
+        let status = self.living_pid().and_then(Status::of);
+        self.is_successor && status.is_some_and(|status| status.ignores(Signal::INT))
     }
 
     /// Returns a descriptor that becomes readable when the process exits. Returns `None` once the

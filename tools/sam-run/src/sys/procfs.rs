@@ -47,11 +47,17 @@ impl Status {
 
     /// Returns `true` if the process has a handler for `signal`, or blocks it as for sigwait(3).
     pub fn handles(&self, signal: Signal) -> bool {
-        let bit = 1 << (signal.number() - 1);
-        let masks = ["SigCgt", "SigBlk"].into_iter();
-        masks
-            .filter_map(|name| u128::from_str_radix(self.value(name)?, 16).ok())
-            .any(|mask| mask & bit != 0)
+        self.has_in_mask("SigCgt", signal) || self.has_in_mask("SigBlk", signal)
+    }
+
+    /// Returns `true` if `signal` can have no effect on the process.
+    pub fn ignores(&self, signal: Signal) -> bool {
+        self.has_in_mask("SigIgn", signal) && !self.has_in_mask("SigBlk", signal)
+    }
+
+    fn has_in_mask(&self, name: &str, signal: Signal) -> bool {
+        let mask = self.value(name).map(|mask| u128::from_str_radix(mask, 16));
+        matches!(mask, Some(Ok(mask)) if mask & (1 << (signal.number() - 1)) != 0)
     }
 
     /// Returns `true` if the whole process has exited. The state is only that of the main thread,
