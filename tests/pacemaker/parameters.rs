@@ -144,7 +144,9 @@ pub fn environment_may_be_any_list_of_words() {
         ("", ","),
     ];
     // The command must get its standard error back, and not the agent's copy of it.
-    let command = format!(r#"sh -c 'echo "[$A,$B]"' >&2; test -e /dev/fd/3 || {WITH_SAM_RUN}"#);
+    let command = format!(
+        r#"sh -c 'echo "[$A,$B]"' >&2; test -e /dev/fd/3 || test -e /dev/fd/4 || {WITH_SAM_RUN}"#
+    );
 
     for shell in SHELLS {
         let machine = machine_with_shell(shell);
@@ -154,7 +156,7 @@ pub fn environment_may_be_any_list_of_words() {
             let resource = machine.resource("web", &command);
             let mut resource = resource.with("environment", environment);
             // make(1) may have passed this descriptor to the test.
-            resource.wrapper = &["sh", "-c", r#"exec "$0" "$1" 3>&-"#];
+            resource.wrapper = &["sh", "-c", r#"exec "$0" "$1" 3>&- 4>&-"#];
 
             resource.expect("validate-all", SUCCESS);
             resource.expect("start", SUCCESS);
@@ -197,7 +199,7 @@ pub fn error_in_an_expansion_of_the_environment_is_not_quoted() {
             ("$(echo A=1 a-secret)", "\"environment\""),
             ("A=${secret?}", "\"environment\""),
             ("A=${secret!}", "\"environment\""),
-            ("A=$(secret)", "status 3"),
+            ("A=$(secret)", "a variable may be empty"),
         ] {
             let resource = failing.with("environment", environment);
 
