@@ -59,7 +59,7 @@ impl fmt::Display for Error {
                 let advice = if cfg!(target_feature = "crt-static") {
                     "link with libsam.so in place of libsam.a"
                 } else {
-                    "install it"
+                    "install it, or preload it if the program calls chroot(2) or enters a sandbox"
                 };
                 write!(
                     f,
