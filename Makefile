@@ -187,13 +187,13 @@ check-drop-in: test-packages stage ## compare both libraries on random and on ha
 	    'pytest tests/drop_in/test_combinations.py' 'pytest tests/drop_in/hardening'
 
 # Injects random faults into hundreds of supervised programs, and then holds programs in each state that can last
-# indefinitely: make soak SECONDS=3600. Each part takes half of the time, because the first judges programs by their
+# indefinitely: make soak SECONDS=3600. Each part takes that long, because the first judges programs by their
 # timing, and must run alone. SEED=n repeats the faults, and SAM_STANDBY=1 enables spares for them, here and in
 # `make faults`. `make check` runs a smaller soak test, with faults only.
 SECONDS = 60
-soak: export SOAK_SECONDS = $(shell expr '(' $(SECONDS) + 1 ')' / 2)
+soak: export SOAK_SECONDS = $(SECONDS)
 soak: export SOAK_SLOTS = 300
-soak: try-test-packages stage ## inject random faults and look for leaks, for SECONDS=60
+soak: try-test-packages stage ## inject random faults and look for leaks, each for SECONDS=60
 	SAM_TESTS=soak SAM_PREFIX='$(stage)' $(CARGO) test --quiet --test system
 	$(if $(SOAK_SLOT),,SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/soak.log 'pytest tests/held_states')
 
