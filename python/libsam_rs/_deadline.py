@@ -180,7 +180,14 @@ def warn_of(reason: Obstacle) -> None:
     # Threads are often started just before the block. Their deadlines take effect as soon as it is entered.
     if reason is Obstacle.NOT_STARTED and threading.get_ident() != first_thread:
         return
-    warnings.warn(f"deadlines have no effect {reason.value}", RuntimeWarning, stacklevel=3)
+
+    # Point at the program's code, and not at the wrapper of a decorated function.
+    level = 1
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_globals is globals():
+        level += 1
+        frame = frame.f_back
+    warnings.warn(f"deadlines have no effect {reason.value}", RuntimeWarning, stacklevel=level)
 
 
 def enable(interval: float | None) -> None:

@@ -173,6 +173,17 @@ def test_deadline_that_cannot_work_is_reported(program, status, logged):
     run_python(program).ends(status, logged)
 
 
+def test_warning_points_at_the_call_of_a_decorated_function():
+    run = run_python("""
+        job = sam.deadline(60)(int)
+        with sam.register(None):
+            job()
+    """)
+
+    run.ends(0, "deadlines have no effect")
+    assert "_deadline.py" not in run.log()
+
+
 def test_deadlines_that_work_or_are_over_at_register_get_no_warning():
     run = run_python("""
         job = sam.deadline(60)(int)

@@ -170,7 +170,7 @@ def service():
 def streams():
     """Runs a service that follows the guide's advice for streams."""
     advice = guide_program("def with_deadlines").replace("(30)", "(1)")
-    async_advice = advice.replace("def ", "async def async_").replace("next(", "await anext(")
+    async_advice = advice.replace("def ", "async def async_").replace("iter(", "aiter(").replace("next(", "await anext(")
     return start(STREAMS.format(sync_advice=advice, async_advice=async_advice))
 
 
