@@ -324,7 +324,8 @@ impl Supervisor {
 
         // SAFETY: `require_single_thread` has found no other thread, and this one has started none.
         #[allow(unsafe_code)]
-        let id = unsafe { session.register(&|| {}) }.map_err(failed)?;
+        let registered = unsafe { session.register(&|| {}) };
+        let id = registered.map_err(failed)?;
         Ok(Instance::new(session, id))
     }
 

@@ -379,8 +379,8 @@ fn hide_from_instances(mut page: SharedPage) -> nix::Result<SharedPage> {
     // SAFETY: a new instance or spare leaves the event loop at once, and only drops the `Reporter`.
     // The helpers never use it.
     #[allow(unsafe_code)]
-    unsafe { page.exclude_from_forks() }?;
-    Ok(page)
+    let excluded = unsafe { page.exclude_from_forks() };
+    excluded.map(|()| page)
 }
 
 /// Returns the stage to report to the service manager. `phase` is `None` between two instances.
