@@ -68,7 +68,7 @@ const TABLE: [(Moment, &str, [Outcome; 5]); 9] = [
     //                                    C         Rust      Python    sam-run   agent
     (Moment::Restart,           "hang",  [Served,   Served,   Served,   Served,   Reported]),
     (Moment::Restart,           "die",   [Reported, Reported, Reported, Served,   Reported]),
-    (Moment::Service,           "block", [Reported, Reported, Reported, Served,   Reported]),
+    (Moment::Service,           "block", [Reported, Reported, Reported, Reported, Reported]),
     (Moment::Service,           "hang",  [Served,   Served,   Served,   Served,   Served]),
     (Moment::Service,           "die",   [Served,   Served,   Served,   Served,   Served]),
     (Moment::OwnShutdown,       "hang",  [Served,   Served,   Served,   Served,   Served]),
