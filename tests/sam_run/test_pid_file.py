@@ -87,6 +87,18 @@ def test_daemon_that_exits_before_it_writes_the_file_is_a_failed_start(script: s
     Run("--pid-file pid --restart on-failure", sh(script)).logged("restarted as instance 2")
 
 
+def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_start() -> None:
+    script = """(sh -c 'echo $$ >pid; until [ -e go ]; do sleep 0.05; done; exit 1' &)
+        until [ -e go ]; do sleep 0.05; done
+        while [ -e /proc/$(cat pid) ]; do sleep 0.05; done"""
+    run = Run("--pid-file pid --restart never", sh(script))
+    run.shown(state="running")
+
+    write("go", "")
+
+    run.ends(124, "exited during its start")
+
+
 @pytest.mark.parametrize(("options", "script"), [
     ("", "true"),
     ("", "sleep 0.1 & wait"),

@@ -77,6 +77,8 @@ pub struct PidFile {
     /// The last orphan of the program that has exited with 0. If the file names it, it was a job that
     /// has finished in the background, and not a daemon that has failed to start.
     pub finished_orphan: Option<Pid>,
+    /// The pid that the last successful read has found.
+    pub last_named: Option<Pid>,
     reader: Option<Reader>,
     last_start: Option<Time>,
 }
@@ -87,6 +89,7 @@ impl PidFile {
             path,
             problem: Problem::NoAnswer,
             finished_orphan: None,
+            last_named: None,
             reader: None,
             last_start: None,
         }

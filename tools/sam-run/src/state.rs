@@ -76,6 +76,8 @@ pub enum Event {
     OtherNamed,
     /// A process of the program has exited that had outlived its parent, as a daemon does.
     OrphanExited,
+    /// Like `OrphanExited`, but the pid file has named the process, and it has failed.
+    NamedOrphanFailed,
     /// The main process has exited, and has no successor.
     Exited(ExitStatus),
 }
@@ -264,6 +266,7 @@ impl State {
             | Event::MainNamed
             | Event::OtherNamed
             | Event::OrphanExited
+            | Event::NamedOrphanFailed
             | Event::Exited(_)
             | Event::Held(_) => !self.has_exited(),
             // A program that shuts down may need more time, and so may what it has left behind.
@@ -285,6 +288,7 @@ impl State {
             Event::MainNamed => self.on_main_named(now),
             Event::OtherNamed => self.first_pid.note_other_named(),
             Event::OrphanExited => self.first_pid.note_orphan_exited(),
+            Event::NamedOrphanFailed => self.on_named_orphan_failed(now),
             Event::Exited(status) => self.on_exit(now, status),
             Event::Held(hold) => self.on_hold(hold),
             Event::Notified(notification) => self.on_notification(now, notification),

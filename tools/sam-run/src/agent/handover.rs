@@ -29,16 +29,19 @@ impl Agent {
 
     /// Handles the exit of a process of the program that had outlived its parent.
     pub(super) fn orphan_exited(&mut self, pid: Pid, status: ExitStatus) {
+        let mut event = Event::OrphanExited;
         if let Some(pid_file) = &mut self.pid_file {
             if status == ExitStatus::Exited(0) {
                 pid_file.finished_orphan = Some(pid);
+            } else if pid_file.last_named == Some(pid) {
+                event = Event::NamedOrphanFailed;
             }
             if matches!(self.stage, Stage::Handover) {
                 // The process may have written the file since the last read.
                 pid_file.problem = Problem::NoAnswer;
             }
         }
-        self.handle(Event::OrphanExited);
+        self.handle(event);
     }
 
     /// Returns the time at which the pid file has to be read next.
@@ -80,6 +83,7 @@ impl Agent {
             }
         };
         pid_file.problem = Problem::Stale(pid);
+        pid_file.last_named = Some(pid);
 
         let is_main = pid == self.main.pid();
         let has_finished = pid_file.finished_orphan == Some(pid);

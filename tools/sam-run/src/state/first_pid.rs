@@ -92,6 +92,15 @@ impl State {
         }
     }
 
+    /// Takes back the naming of a daemon that has failed before it could take over. Redis writes the
+    /// file before it binds its port, and its parent may not have exited by then.
+    pub(super) fn on_named_orphan_failed(&mut self, now: Time) {
+        if self.first_pid == FirstPid::Other && self.awaits_main_pid(now) {
+            self.first_pid = FirstPid::new(&self.rules);
+        }
+        self.first_pid.note_orphan_exited();
+    }
+
     pub(super) fn on_first_pid_overdue(&mut self, now: Time) {
         if let FirstPid::Missing { deadline, .. } = &mut self.first_pid {
             *deadline = None;
