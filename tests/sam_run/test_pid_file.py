@@ -79,8 +79,8 @@ def test_daemon_that_dies_before_it_writes_the_file_is_restarted_at_once() -> No
 @pytest.mark.parametrize("script", [
     "(while [ -e /proc/$$ ]; do sleep 0.05; done; exit 1) &",
     "(until grep -qx sleep /proc/$$/comm; do :; done; exit 1) & exec sleep 0.2",
-    "daemon=$( (until rm go; do sleep 0.05; done; exit 1) >/dev/null 2>&1 & echo $!); touch go; "
-    "while [ -e /proc/$daemon ]; do sleep 0.05; done",
+    ("daemon=$( (until rm go; do sleep 0.05; done; exit 1) >/dev/null 2>&1 & echo $!); touch go; "
+     "while [ -e /proc/$daemon ]; do sleep 0.05; done"),
 ], ids=["living", "zombie", "reaped"])
 def test_daemon_that_exits_before_it_writes_the_file_is_a_failed_start(script: str) -> None:
     Run("--pid-file pid --restart never", sh(script)).ends(124, "exited during its start: the pid file pid cannot be read")
