@@ -63,6 +63,8 @@ enum Action {
     /// The main process exits, and leaves other processes behind.
     Exit(ExitStatus),
     WritePidFile,
+    /// A daemon writes the pid file and fails, while the main process is still running.
+    NameFailingDaemon,
     /// All processes that the main process has left behind exit, if there is a pid file.
     LoseDaemon,
 }
@@ -91,6 +93,7 @@ const ACTIONS: &[Action] = &[
     Action::Exit(SUCCESS),
     Action::Exit(CRASH),
     Action::WritePidFile,
+    Action::NameFailingDaemon,
     Action::LoseDaemon,
 ];
 
@@ -168,6 +171,7 @@ impl World {
             Action::Exit(status) => self.exit_main(status),
             Action::LoseDaemon => self.lose_daemon(),
             Action::WritePidFile => self.write_pid_file(),
+            Action::NameFailingDaemon => self.name_failing_daemon(),
         }
         self.handle(Event::Tick);
         self.check_handover();
@@ -262,6 +266,14 @@ impl World {
             self.main_exited_at = None;
             self.is_named = true;
             self.handle(Event::MainNamed);
+        }
+    }
+
+    fn name_failing_daemon(&mut self) {
+        let is_running = self.main_exited_at.is_none() && self.exited_at.is_none();
+        if self.state.rules.pid_file && is_running {
+            self.handle(Event::OtherNamed);
+            self.handle(Event::NamedOrphanFailed);
         }
     }
 
