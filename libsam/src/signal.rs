@@ -184,6 +184,12 @@ pub enum ExitStatus {
 }
 
 impl ExitStatus {
+    /// The status of a process that SIGKILL has killed.
+    pub const SIGKILL: ExitStatus = ExitStatus::Killed {
+        signal: Signal::KILL,
+        core: false,
+    };
+
     /// Returns the signal that killed the process, if any.
     pub fn signal(self) -> Option<Signal> {
         if let ExitStatus::Killed { signal, .. } = self {

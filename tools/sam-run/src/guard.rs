@@ -215,10 +215,7 @@ impl Guard {
                  on a file system that does not answer",
             );
         }
-        self.finish(ExitStatus::Killed {
-            signal: Signal::KILL,
-            core: false,
-        })
+        self.finish(ExitStatus::SIGKILL)
     }
 
     /// Waits for a signal, a request, the death of the supervisor, or the deadline.

@@ -5,12 +5,7 @@
 
 use super::health::Health;
 use super::{EventContext, Machine, State};
-use crate::signal::{ExitStatus, Pid, Signal};
-
-const KILLED: ExitStatus = ExitStatus::Killed {
-    signal: Signal::KILL,
-    core: false,
-};
+use crate::signal::{ExitStatus, Pid};
 
 impl Machine {
     /// Watches `pid` in the place of the instance. Under a wrapper, it can only be a survivor.
@@ -27,8 +22,8 @@ impl Machine {
             && self.rules.settings.wrapper.is_some()
             && matches!(self.watch.health, Health::Killed { .. })
             && self.watch.pid == cx.view.program.map(Pid::from_raw);
-        if watches_survivor && !self.would_restart(KILLED, cx) {
-            self.handle_exit(KILLED, cx);
+        if watches_survivor && !self.would_restart(ExitStatus::SIGKILL, cx) {
+            self.handle_exit(ExitStatus::SIGKILL, cx);
         }
     }
 }

@@ -5,7 +5,6 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
-use libsam::engine::signal::Signal;
 use libsam::engine::time;
 use libsam::engine::wrapper::DAEMON_GRACE;
 use nix::unistd::Pid;
@@ -25,11 +24,6 @@ const BIND_FAILURE_TIME: Duration = Duration::from_secs(10);
 
 /// The longest wait for the exit of a supervisor that may have been killed.
 const SUPERVISOR_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
-
-const KILLED: ExitStatus = ExitStatus::Killed {
-    signal: Signal::KILL,
-    core: false,
-};
 
 const LISTEN_HINT: &str = "program failed at its start. If its address is in use: --listen has \
                            opened the port, and the program must take the socket from descriptor \
@@ -157,7 +151,7 @@ impl Agent {
     /// Takes the next step after the exit of the main process, if one is due.
     pub(super) fn advance_exit(&mut self) {
         if self.main.status.is_none() && self.state.abandons_main_process() {
-            self.main_exited(KILLED, None);
+            self.main_exited(ExitStatus::SIGKILL, None);
         }
         let Some(status) = self.main.status else {
             return;
