@@ -128,9 +128,7 @@ fn programs_survive_random_faults() {
     tally::print();
 
     if let Some(slot) = soak.first_failed_slot.get() {
-        // `make soak` gives this test half of its time.
-        let total = 2 * seconds;
-        panic!("replay: make soak SECONDS={total} SEED={seed} SOAK_SLOT={slot}");
+        panic!("replay: make soak SECONDS={seconds} SEED={seed} SOAK_SLOT={slot}");
     }
     assert_no_process_is_left();
 }
