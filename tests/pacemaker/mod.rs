@@ -52,6 +52,7 @@ crate::common::runner::tests![
     start::failed_start_gives_the_error_of_the_first_attempt,
     start::error_is_within_the_part_of_the_reason_that_pacemaker_shows,
     start::failed_start_gives_the_last_error_despite_earlier_ones,
+    start::failed_start_gives_an_error_that_is_also_the_first_line,
     start::start_that_the_supervisor_cuts_short_names_the_limit,
     start::start_fails_and_cleans_up_if_the_program_is_not_supervised,
     start::start_replaces_leftovers_but_not_a_working_service,

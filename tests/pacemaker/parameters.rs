@@ -29,11 +29,14 @@ pub fn command_gets_its_user_directory_environment_and_log() {
         .resource("web", &format!("sam-run -- sh -c '{script}'"))
         .with("user", "nobody")
         .with("directory", "/run/a b")
-        .with("environment", "A=1 B='two words'");
+        .with(
+            "environment",
+            "A=$(echo >/dev/stderr && echo 1) B='two words'",
+        );
 
     resource.expect("start", SUCCESS);
 
-    machine.wait_for_log("error\n");
+    machine.wait_for_log("\nerror\n");
     let log = machine.log();
     let lines = [
         "\nnobody\n/run/a b\n",

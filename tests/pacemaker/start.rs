@@ -146,6 +146,21 @@ pub fn failed_start_gives_the_last_error_despite_earlier_ones() {
     }
 }
 
+pub fn failed_start_gives_an_error_that_is_also_the_first_line() {
+    let machine = Machine::new();
+    let script = "printf '%s\\n' 'no database' 'trying again' 'no database' >&2; exit 1";
+    install_script(&machine.namespace, "server", script);
+
+    for (log, delay) in [("off", "1min"), ("stderr", "0")] {
+        let command = format!("SAM_LOG={log} sam-run --check false --restart-delay {delay} server");
+
+        let reason = "exited with status 1: no database";
+        machine
+            .resource("web", &command)
+            .expect_reason("start", ERR_GENERIC, reason);
+    }
+}
+
 pub fn error_is_within_the_part_of_the_reason_that_pacemaker_shows() {
     const SHOWN_CHARACTERS: usize = 128;
     let machine = Machine::new();
