@@ -13,6 +13,7 @@ from harness.basics import read, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.processes import descendants, is_alive, wait_for_end
 from harness.run import IDLE
+from harness.servers import write
 from harness.terminal import Terminal
 
 
@@ -101,9 +102,8 @@ def test_daemon_gets_no_sigwinch_from_the_terminal_and_a_sent_sigint_once() -> N
     assert signals_so_far(terminal) == []
 
 
-@pytest.mark.parametrize("launcher", ["", "setsid"])
-def test_ctrl_c_stops_a_daemon_that_its_start_script_has_made_ignore_sigint(launcher: str) -> None:
-    terminal = Terminal([SAM_RUN, "--pid-file", "pid", "--", *sh(f"{launcher} sleep 1000 & echo $! >pid")])
+def test_ctrl_c_stops_a_daemon_that_its_start_script_has_made_ignore_sigint() -> None:
+    terminal = Terminal([SAM_RUN, "--pid-file", "pid", "--", *sh("setsid sh -c 'echo $$ >pid; exec sleep 1000' &")])
     daemon = int(wait_for("the pid file", lambda: read("pid")))
     terminal.run.shown(pid=daemon, state="running")
 
@@ -111,6 +111,29 @@ def test_ctrl_c_stops_a_daemon_that_its_start_script_has_made_ignore_sigint(laun
 
     terminal.run.ends(-SIGTERM)
     assert not is_alive(daemon)
+
+
+@pytest.mark.parametrize("launcher", ["", "setsid"])
+def test_ctrl_c_does_not_interrupt_a_daemon_that_ignores_sigint_while_it_cleans_up(launcher: str) -> None:
+    write("daemon.py", """if True:
+        import os, signal, time
+        def clean_up(*_):
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
+            print("cleaning up", flush=True)
+        signal.signal(signal.SIGINT, clean_up)
+        signal.signal(signal.SIGRTMIN, lambda *_: os._exit(7))
+        with open("pid", "w") as file:
+            print(os.getpid(), file=file)
+        while True:
+            time.sleep(0.05)""")
+    terminal = Terminal([SAM_RUN, "--pid-file", "pid", "--", *sh(f"{launcher} {PYTHON} daemon.py &")])
+    terminal.run.shown(pid=int(wait_for("the pid file", lambda: read("pid"))), state="running")
+
+    terminal.type("\x03", "cleaning up")
+    terminal.type("\x03", "^C")
+
+    os.kill(terminal.run.pid, SIGRTMIN)
+    terminal.run.ends(7)
 
 
 def test_program_in_the_foreground_may_ignore_ctrl_c() -> None:

@@ -30,19 +30,28 @@ impl Agent {
     ///
     /// A daemon has left that group, so the agent forwards Ctrl-C and Ctrl-\ to it. It forwards no
     /// other signal, because daemons give those their own meaning: SIGWINCH stops Apache.
-    ///
-    /// Ctrl-C ends supervision, so a daemon that ignores SIGINT gets the stop signal instead.
     pub(super) fn terminal_signalled(&mut self, signal: Signal) {
         let is_from_stop_key = signal == Signal::INT || signal == Signal::QUIT;
-        let is_stop_request =
-            signal == Signal::INT && !self.setup.signals.ignored.contains(&signal);
-
-        if is_stop_request && self.main.is_successor_deaf_to_sigint() {
-            self.handle(Event::Signal(Signal::TERM));
-        } else if is_from_stop_key && self.main.has_left_group() {
-            self.handle(Event::Signal(signal));
+        if is_from_stop_key && self.main.has_left_group() {
+            self.handle(Event::Signal(self.signal_for_daemon(signal)));
         } else {
             self.handle(Event::Delivered(signal));
+        }
+    }
+
+    /// Returns the signal to forward in the place of the terminal's `signal`.
+    ///
+    /// Ctrl-C ends supervision, so a daemon that ignores SIGINT gets the stop signal instead. That
+    /// does not apply once it has been asked to stop, because many ignore SIGINT while they clean up.
+    fn signal_for_daemon(&self, signal: Signal) -> Signal {
+        let is_stop_request =
+            signal == Signal::INT && !self.setup.signals.ignored.contains(&signal);
+        let is_first_request = is_stop_request && !self.state.is_stop_requested();
+
+        if is_first_request && self.main.is_successor_deaf_to_sigint() {
+            Signal::TERM
+        } else {
+            signal
         }
     }
 
