@@ -106,9 +106,25 @@ def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_star
     ("--check 'echo >>checks; sleep 1000' --check-timeout 100ms", 'until [ "$(cat checks | wc -l)" -ge 2 ]; do sleep 0.05; done'),
     ("", "echo $$ >pid; sleep 0.2 &"),
     ("", "sh -c 'sleep 0.3; echo $$ >pid' &"),
-], ids=["instant", "with a child", "aborted check", "named", "named after its exit"])
+    ("", "sh -c 'sleep 0.3; echo $$ >pid' | cat | cat &"),
+], ids=["instant", "with a child", "aborted check", "named", "named after its exit", "in a pipeline"])
 def test_short_job_is_a_success(options: str, script: str) -> None:
     Run(f"--pid-file pid --restart on-failure {options}", sh(script)).ends(0)
+
+
+@pytest.mark.parametrize("on_sigterm", ["-", "'exit 143'"])
+def test_job_that_stops_its_own_daemon_is_a_success(on_sigterm: str) -> None:
+    write("daemon", f"trap {on_sigterm} TERM; echo $$ >pid; while :; do sleep 0.05; done")
+    script = """(sh daemon &)
+        until [ -e go ]; do sleep 0.05; done
+        kill $(cat pid)
+        while [ -e /proc/$(cat pid) ]; do sleep 0.05; done"""
+    run = Run("--pid-file pid --restart never", sh(script))
+    run.shown(state="running")
+
+    write("go", "")
+
+    run.ends(0)
 
 
 def test_launcher_is_starting_until_its_child_is_named_and_stays_the_main_process() -> None:

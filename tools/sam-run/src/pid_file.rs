@@ -3,6 +3,7 @@
 //! Each read takes place in a process of its own, so that a slow file system can never block the
 //! agent. Another user may control the file, so neither its type nor its contents are trusted.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
@@ -23,6 +24,9 @@ use crate::sys;
 
 /// The most bytes that are read of the file.
 const MAX_BYTES: u64 = 64;
+
+/// The number of finished orphans that are remembered. All processes of a pipeline exit together.
+const MAX_FINISHED_ORPHANS: usize = 64;
 
 /// The exit code of a reader that has found something other than a regular file. Any other code
 /// except 0 is an errno.
@@ -74,9 +78,9 @@ pub struct PidFile {
     pub path: &'static Path,
     /// Why the latest read has yielded no main process.
     pub problem: Problem,
-    /// The last orphan of the program that has exited with 0. If the file names it, it was a job that
-    /// has finished in the background, and not a daemon that has failed to start.
-    pub finished_orphan: Option<Pid>,
+    /// The last orphans of the program that have exited without a failure. If the file names one, it
+    /// was a job in the background, and not a daemon that has failed to start.
+    finished_orphans: VecDeque<Pid>,
     /// The pid that the last successful read has found.
     pub last_named: Option<Pid>,
     reader: Option<Reader>,
@@ -88,11 +92,20 @@ impl PidFile {
         PidFile {
             path,
             problem: Problem::NoAnswer,
-            finished_orphan: None,
+            finished_orphans: VecDeque::new(),
             last_named: None,
             reader: None,
             last_start: None,
         }
+    }
+
+    pub fn note_finished(&mut self, orphan: Pid) {
+        self.finished_orphans.truncate(MAX_FINISHED_ORPHANS - 1);
+        self.finished_orphans.push_front(orphan);
+    }
+
+    pub fn has_finished(&self, pid: Pid) -> bool {
+        self.finished_orphans.contains(&pid)
     }
 
     /// Returns the process that is reading the file at the moment.

@@ -36,6 +36,7 @@ use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
 
 pub use self::daemon::may_be_daemon;
 use self::first_pid::FirstPid;
+pub use self::first_pid::is_clean_end;
 use self::handover::Handover;
 use self::health::Health;
 use self::quit::{Probe, Quit};
@@ -69,10 +70,12 @@ pub enum Event {
     Tick,
     /// The main process has exited, but may have a successor, see [`State::may_hand_over`].
     Handover,
-    /// The pid file, MAINPID= or the guess has named the main process.
+    /// The pid file, MAINPID= or the guess has named a new main process.
     MainNamed,
+    /// The pid file names the process that is the main process already.
+    MainConfirmed,
     /// The pid file has named a process of the program that cannot take over: a child of a launcher
-    /// that is still running, or a process that has exited with 0.
+    /// that is still running, or a process that has exited without a failure.
     OtherNamed,
     /// A process of the program has exited that had outlived its parent, as a daemon does.
     OrphanExited,
@@ -264,6 +267,7 @@ impl State {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
             Event::Handover
             | Event::MainNamed
+            | Event::MainConfirmed
             | Event::OtherNamed
             | Event::OrphanExited
             | Event::NamedOrphanFailed
@@ -286,6 +290,7 @@ impl State {
             Event::Tick => self.on_tick(now),
             Event::Handover => self.on_handover(now),
             Event::MainNamed => self.on_main_named(now),
+            Event::MainConfirmed => self.on_main_confirmed(now),
             Event::OtherNamed => self.first_pid.note_other_named(),
             Event::OrphanExited => self.first_pid.note_orphan_exited(),
             Event::NamedOrphanFailed => self.on_named_orphan_failed(now),

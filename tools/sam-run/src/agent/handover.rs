@@ -11,7 +11,7 @@ use super::Agent;
 use super::main_process::MainProcess;
 use super::stage::{HANDOVER_POLL, Stage};
 use crate::pid_file::Problem;
-use crate::state::{Event, Time};
+use crate::state::{self, Event, Time};
 use crate::sys::procfs;
 
 /// How often the pid file is read once the time for the start is over. It may never be written.
@@ -31,8 +31,8 @@ impl Agent {
     pub(super) fn orphan_exited(&mut self, pid: Pid, status: ExitStatus) {
         let mut event = Event::OrphanExited;
         if let Some(pid_file) = &mut self.pid_file {
-            if status == ExitStatus::Exited(0) {
-                pid_file.finished_orphan = Some(pid);
+            if state::is_clean_end(status) {
+                pid_file.note_finished(pid);
             } else if pid_file.last_named == Some(pid) {
                 event = Event::NamedOrphanFailed;
             }
@@ -86,9 +86,9 @@ impl Agent {
         pid_file.last_named = Some(pid);
 
         let is_main = pid == self.main.pid();
-        let has_finished = pid_file.finished_orphan == Some(pid);
+        let has_finished = pid_file.has_finished(pid);
         match self.stage {
-            Stage::Running if is_main => self.handle(Event::MainNamed),
+            Stage::Running if is_main => self.handle(Event::MainConfirmed),
             Stage::Running if self.open_program_process(pid).is_some() => {
                 self.handle(Event::OtherNamed);
             }

@@ -4,6 +4,9 @@
 //! A daemon that hangs before it forks looks just like a program in the foreground that never writes
 //! the file. So a missing pid gets a running process killed only if the user has set a time limit.
 
+use libsam::engine::process::ExitStatus;
+use libsam::engine::signal::Signal;
+
 use super::{Effect, Fault, Phase, Rules, State, Time};
 
 /// What the pid file has named since the program was started.
@@ -71,6 +74,17 @@ impl FirstPid {
             *deadline = deadline.map(|deadline| deadline.max(until));
         }
     }
+}
+
+/// Returns `true` if a process has exited with 0, or has obeyed a signal to stop. A shell or a JVM
+/// reports such a signal as an exit code of 128 plus its number.
+pub fn is_clean_end(status: ExitStatus) -> bool {
+    let signal = match status {
+        ExitStatus::Exited(0) => return true,
+        ExitStatus::Exited(code) => Signal::from_number(code - 128),
+        _ => status.signal(),
+    };
+    matches!(signal, Some(Signal::TERM | Signal::INT | Signal::HUP))
 }
 
 impl State {

@@ -15,6 +15,9 @@ use super::{Phase, State, Time};
 const SHORTEST_START_POLL: Duration = Duration::from_millis(10);
 const LONGEST_START_POLL: Duration = Duration::from_millis(250);
 
+/// A launcher may claim the pid file for a moment, before it forks the daemon.
+const CLAIM_TIME: Duration = Duration::from_millis(250);
+
 /// The time that a successor has to write the pid file once the start is over. It delays the
 /// restart of a server that has exited while other processes were serving its clients.
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
@@ -81,6 +84,15 @@ impl State {
     pub(super) fn extend_handover(&mut self, until: Time) {
         if let Some(handover) = self.handover.as_mut().filter(|handover| handover.is_start) {
             handover.deadline = handover.deadline.max(until);
+        }
+    }
+
+    /// Concludes that the program runs in the foreground, unless it may be about to fork.
+    pub(super) fn on_main_confirmed(&mut self, now: Time) {
+        if now < CLAIM_TIME {
+            self.first_pid.note_other_named();
+        } else {
+            self.on_main_named(now);
         }
     }
 

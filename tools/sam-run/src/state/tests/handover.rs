@@ -210,3 +210,16 @@ fn file_is_read_often_at_the_beginning_and_at_the_end_of_the_start() {
         assert_eq!(program.state.start_poll_period(ms(now_ms)), ms(period_ms));
     }
 }
+
+#[test]
+fn launcher_that_names_itself_only_at_first_leaves_its_daemon_the_time_for_the_start() {
+    for (named_ms, deadline_ms) in [(20, 90_000), (250, 4000)] {
+        let mut program = Program::first("--pid-file pid");
+
+        program.handle(named_ms, Event::MainConfirmed);
+        assert_eq!(program.shown(), Condition::Running);
+        program.handle(1000, Event::Handover);
+
+        assert_waits_until(&program, deadline_ms);
+    }
+}

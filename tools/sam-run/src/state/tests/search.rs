@@ -42,6 +42,8 @@ const LONG_EXTENSION: Duration = ms(200_000);
 
 /// The shortest time for a start, which is the default of `--check-start`.
 const START_TIME: Duration = ms(30_000);
+/// The time for which a launcher may name itself in the pid file.
+const CLAIM_TIME: Duration = ms(250);
 /// The longest time that leftover processes get unless somebody has asked for more.
 const CLEANUP_TIME: Duration = ms(5000);
 
@@ -128,6 +130,8 @@ struct World {
     /// The time at which the main process has exited, until it has a successor.
     main_exited_at: Option<Time>,
     is_named: bool,
+    /// `true` if the first process has written its own pid so early that it may be a launcher.
+    is_claimed: bool,
     /// The time at which the program has exited without a successor.
     exited_at: Option<Time>,
 }
@@ -151,6 +155,7 @@ impl World {
             draining_since: None,
             main_exited_at: None,
             is_named: false,
+            is_claimed: false,
             exited_at: None,
             state,
         }
@@ -263,9 +268,17 @@ impl World {
 
     fn write_pid_file(&mut self) {
         if self.state.rules.pid_file && self.exited_at.is_none() {
+            let event = match self.main_exited_at {
+                Some(_) => Event::MainNamed,
+                None => Event::MainConfirmed,
+            };
+            if event == Event::MainConfirmed && self.now < CLAIM_TIME {
+                self.is_claimed = true;
+            } else {
+                self.is_named = true;
+            }
             self.main_exited_at = None;
-            self.is_named = true;
-            self.handle(Event::MainNamed);
+            self.handle(event);
         }
     }
 
@@ -281,8 +294,8 @@ impl World {
         if self.main_exited_at.is_none() {
             return;
         }
-        let is_starting =
-            self.now < START_TIME && !self.is_named && !self.state.health.has_sent_ready;
+        let has_pid = self.is_named || self.is_claimed;
+        let is_starting = self.now < START_TIME && !has_pid && !self.state.health.has_sent_ready;
 
         self.handle(Event::OrphanExited);
         self.exit(SUCCESS);
