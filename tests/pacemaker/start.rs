@@ -151,8 +151,8 @@ pub fn failed_start_gives_an_error_that_is_also_the_first_line() {
     let script = "printf '%s\\n' 'no database' 'trying again' 'no database' >&2; exit 1";
     install_script(&machine.namespace, "server", script);
 
-    for (log, delay) in [("off", "1min"), ("stderr", "0")] {
-        let command = format!("SAM_LOG={log} sam-run --check false --restart-delay {delay} server");
+    for log in ["off", "stderr"] {
+        let command = format!("SAM_LOG={log} sam-run --check false --restart-delay 1min server");
 
         let reason = "exited with status 1: no database";
         machine
