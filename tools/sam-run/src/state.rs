@@ -70,10 +70,8 @@ pub enum Event {
     Tick,
     /// The main process has exited, but may have a successor, see [`State::may_hand_over`].
     Handover,
-    /// The pid file, MAINPID= or the guess has named a new main process.
+    /// The pid file, MAINPID= or the guess has named the main process.
     MainNamed,
-    /// The pid file names the process that is the main process already.
-    MainConfirmed,
     /// The pid file has named a process of the program that cannot take over: a child of a launcher
     /// that is still running, or a process that has exited without a failure.
     OtherNamed,
@@ -267,7 +265,6 @@ impl State {
             Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
             Event::Handover
             | Event::MainNamed
-            | Event::MainConfirmed
             | Event::OtherNamed
             | Event::OrphanExited
             | Event::NamedOrphanFailed
@@ -290,10 +287,9 @@ impl State {
             Event::Tick => self.on_tick(now),
             Event::Handover => self.on_handover(now),
             Event::MainNamed => self.on_main_named(now),
-            Event::MainConfirmed => self.on_main_confirmed(now),
             Event::OtherNamed => self.first_pid.note_other_named(),
             Event::OrphanExited => self.first_pid.note_orphan_exited(),
-            Event::NamedOrphanFailed => self.on_named_orphan_failed(now),
+            Event::NamedOrphanFailed => self.first_pid.note_named_orphan_failed(),
             Event::Exited(status) => self.on_exit(now, status),
             Event::Held(hold) => self.on_hold(hold),
             Event::Notified(notification) => self.on_notification(now, notification),

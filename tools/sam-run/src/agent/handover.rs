@@ -88,7 +88,7 @@ impl Agent {
         let is_main = pid == self.main.pid();
         let has_finished = pid_file.has_finished(pid);
         match self.stage {
-            Stage::Running if is_main => self.handle(Event::MainConfirmed),
+            Stage::Running if is_main => self.handle(Event::MainNamed),
             Stage::Running if self.open_program_process(pid).is_some() => {
                 self.handle(Event::OtherNamed);
             }

@@ -20,8 +20,13 @@ pub(super) enum FirstPid {
     },
     /// See [`Event::OtherNamed`](super::Event::OtherNamed).
     Other,
+    /// That other process has failed before it could take over. Redis writes the file before it
+    /// binds its port, and its parent may not have exited by then.
+    Failed,
     /// See [`Event::MainNamed`](super::Event::MainNamed).
     Main,
+    /// Like `Main`, after a handover.
+    Successor,
 }
 
 impl FirstPid {
@@ -36,26 +41,40 @@ impl FirstPid {
         matches!(self, FirstPid::Missing { .. })
     }
 
+    pub(super) fn is_main(self) -> bool {
+        matches!(self, FirstPid::Main | FirstPid::Successor)
+    }
+
     pub(super) fn deadline(self) -> Option<Time> {
         match self {
             FirstPid::Missing { deadline, .. } => deadline,
-            FirstPid::Other | FirstPid::Main => None,
+            _ => None,
         }
     }
 
-    /// Returns `true` if an orphan of the program has exited, and the file has named no process.
+    /// Returns `true` if an orphan of the program has exited, and the file has named no process,
+    /// or one that has failed.
     pub(super) fn has_lost_orphan(self) -> bool {
         match self {
             FirstPid::Missing {
                 has_lost_orphan, ..
             } => has_lost_orphan,
-            FirstPid::Other | FirstPid::Main => false,
+            FirstPid::Failed => true,
+            FirstPid::Other | FirstPid::Main | FirstPid::Successor => false,
         }
     }
 
     pub(super) fn note_other_named(&mut self) {
-        if self.is_missing() {
+        if !self.is_main() {
             *self = FirstPid::Other;
+        }
+    }
+
+    pub(super) fn note_named_orphan_failed(&mut self) {
+        if *self == FirstPid::Other {
+            *self = FirstPid::Failed;
+        } else {
+            self.note_orphan_exited();
         }
     }
 
@@ -104,15 +123,6 @@ impl State {
         } else {
             None
         }
-    }
-
-    /// Takes back the naming of a daemon that has failed before it could take over. Redis writes the
-    /// file before it binds its port, and its parent may not have exited by then.
-    pub(super) fn on_named_orphan_failed(&mut self, now: Time) {
-        if self.first_pid == FirstPid::Other && self.awaits_main_pid(now) {
-            self.first_pid = FirstPid::new(&self.rules);
-        }
-        self.first_pid.note_orphan_exited();
     }
 
     pub(super) fn on_first_pid_overdue(&mut self, now: Time) {

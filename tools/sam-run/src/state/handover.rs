@@ -15,8 +15,9 @@ use super::{Phase, State, Time};
 const SHORTEST_START_POLL: Duration = Duration::from_millis(10);
 const LONGEST_START_POLL: Duration = Duration::from_millis(250);
 
-/// A launcher may claim the pid file for a moment, before it forks the daemon.
-const CLAIM_TIME: Duration = Duration::from_millis(250);
+/// A first process that exits this soon is a launcher, even if the pid file names it. A launcher
+/// may claim the file before it forks the daemon.
+const LAUNCH_TIME: Duration = Duration::from_millis(250);
 
 /// The time that a successor has to write the pid file once the start is over. It delays the
 /// restart of a server that has exited while other processes were serving its clients.
@@ -47,7 +48,7 @@ impl State {
     /// The pid file of a program in the foreground names the process that sam-run has started. That
     /// completes the start, so an exit soon afterwards does not cause the long wait for a daemon.
     pub fn awaits_main_pid(&self, now: Time) -> bool {
-        self.rules.pid_file && self.first_pid != FirstPid::Main && now < self.end_of_start()
+        self.rules.pid_file && !self.first_pid.is_main() && now < self.end_of_start()
     }
 
     /// Returns how often the pid file has to be read during the start.
@@ -72,7 +73,8 @@ impl State {
     }
 
     pub(super) fn on_handover(&mut self, now: Time) {
-        let is_start = self.awaits_main_pid(now);
+        let is_launcher = self.first_pid == FirstPid::Main && now < LAUNCH_TIME;
+        let is_start = self.awaits_main_pid(now) || is_launcher;
         let mut deadline = now + HANDOVER_TIME;
         if is_start {
             deadline = deadline.max(self.end_of_start());
@@ -87,21 +89,13 @@ impl State {
         }
     }
 
-    /// Concludes that the program runs in the foreground, unless it may be about to fork.
-    pub(super) fn on_main_confirmed(&mut self, now: Time) {
-        if now < CLAIM_TIME {
-            self.first_pid.note_other_named();
-        } else {
-            self.on_main_named(now);
-        }
-    }
-
     /// Completes the handover, if one is under way.
     pub(super) fn on_main_named(&mut self, now: Time) {
-        self.first_pid = FirstPid::Main;
         if self.handover.is_none() {
+            self.first_pid = FirstPid::Main;
             return;
         }
+        self.first_pid = FirstPid::Successor;
         self.handover = None;
 
         // The process that has sent STOPPING=1 has exited, and its successor keeps running. Silence

@@ -212,14 +212,26 @@ fn file_is_read_often_at_the_beginning_and_at_the_end_of_the_start() {
 }
 
 #[test]
-fn launcher_that_names_itself_only_at_first_leaves_its_daemon_the_time_for_the_start() {
-    for (named_ms, deadline_ms) in [(20, 90_000), (250, 4000)] {
+fn quick_launcher_that_names_itself_leaves_its_daemon_the_time_for_the_start() {
+    for (exited_ms, deadline_ms) in [(249, 90_000), (250, 3250)] {
         let mut program = Program::first("--pid-file pid");
 
-        program.handle(named_ms, Event::MainConfirmed);
-        assert_eq!(program.shown(), Condition::Running);
-        program.handle(1000, Event::Handover);
+        program.handle(20, Event::MainNamed);
+        program.handle(exited_ms, Event::Handover);
 
         assert_waits_until(&program, deadline_ms);
     }
+}
+
+#[test]
+fn failure_of_a_named_daemon_fails_the_start_only_when_its_launcher_exits() {
+    let mut program = Program::first("--pid-file pid --start-timeout 2s");
+    program.handle(100, Event::OtherNamed);
+    program.handle(500, Event::NamedOrphanFailed);
+    assert!(program.state.has_lost_daemon(ms(500)));
+
+    program.handle(2000, Event::Tick);
+
+    assert_eq!(program.shown(), Condition::Running);
+    assert!(!program.state.is_expected_to_exit());
 }

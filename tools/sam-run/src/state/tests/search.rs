@@ -42,8 +42,8 @@ const LONG_EXTENSION: Duration = ms(200_000);
 
 /// The shortest time for a start, which is the default of `--check-start`.
 const START_TIME: Duration = ms(30_000);
-/// The time for which a launcher may name itself in the pid file.
-const CLAIM_TIME: Duration = ms(250);
+/// The time within which a main process that exits counts as a launcher.
+const LAUNCH_TIME: Duration = ms(250);
 /// The longest time that leftover processes get unless somebody has asked for more.
 const CLEANUP_TIME: Duration = ms(5000);
 
@@ -130,8 +130,6 @@ struct World {
     /// The time at which the main process has exited, until it has a successor.
     main_exited_at: Option<Time>,
     is_named: bool,
-    /// `true` if the first process has written its own pid so early that it may be a launcher.
-    is_claimed: bool,
     /// The time at which the program has exited without a successor.
     exited_at: Option<Time>,
 }
@@ -155,7 +153,6 @@ impl World {
             draining_since: None,
             main_exited_at: None,
             is_named: false,
-            is_claimed: false,
             exited_at: None,
             state,
         }
@@ -268,17 +265,9 @@ impl World {
 
     fn write_pid_file(&mut self) {
         if self.state.rules.pid_file && self.exited_at.is_none() {
-            let event = match self.main_exited_at {
-                Some(_) => Event::MainNamed,
-                None => Event::MainConfirmed,
-            };
-            if event == Event::MainConfirmed && self.now < CLAIM_TIME {
-                self.is_claimed = true;
-            } else {
-                self.is_named = true;
-            }
             self.main_exited_at = None;
-            self.handle(event);
+            self.is_named = true;
+            self.handle(Event::MainNamed);
         }
     }
 
@@ -294,8 +283,8 @@ impl World {
         if self.main_exited_at.is_none() {
             return;
         }
-        let has_pid = self.is_named || self.is_claimed;
-        let is_starting = self.now < START_TIME && !has_pid && !self.state.health.has_sent_ready;
+        let is_starting =
+            self.now < START_TIME && !self.is_named && !self.state.health.has_sent_ready;
 
         self.handle(Event::OrphanExited);
         self.exit(SUCCESS);
@@ -304,7 +293,9 @@ impl World {
 
     /// Lets the program exit without a successor, and asserts that the right thing follows.
     fn exit(&mut self, status: ExitStatus) {
-        let may_have_failed_to_start = self.main_exited_at.is_some() && !self.is_named;
+        let may_have_failed_to_start = self
+            .main_exited_at
+            .is_some_and(|at| !self.is_named || at < LAUNCH_TIME);
         self.main_exited_at = None;
         self.exited_at = Some(self.now);
 
