@@ -15,6 +15,7 @@ CALLBACK = ["callback"]
 INITIALIZE_FAILS = "sam_initialize fails"
 REGISTER_FAILS = "sam_register fails"
 STORE_FAILS = "sam_data_store fails"
+CALLBACK_FAILS = "sam_hc_callback_register fails"
 NO_HELPER = [WAITS, REGISTER_FAILS, INITIALIZE_FAILS]
 
 CLIENT_LIBRARIES = "libquorum.so.5:libcmap.so.4"
@@ -33,18 +34,21 @@ CAUSES = {
     "stack-1m": "RLIMIT_STACK",
     "data-2m": "RLIMIT_DATA",
     "tasks-3": "RLIMIT_NPROC",
+    "tasks-4": "RLIMIT_NPROC",
 }
 
 
 @dataclass(frozen=True)
 class Failure:
-    """The cells in which a step may fail, and how. The first position, cluster and scenario must fail."""
+    """The cells in which a step may fail, and how. The first position, cluster and scenario must fail, unless it is a race."""
 
     step: str
     outcomes: Sequence[str]
     positions: Sequence[str] = tuple(POSITIONS)
     clusters: Sequence[str] = tuple(CLUSTERS)
     scenarios: Sequence[str] = tuple(SCENARIOS)
+    # Whether the outcome depends on which process or thread gets the last task that a limit allows.
+    is_race: bool = False
 
     @property
     def example(self) -> Cell:
@@ -100,7 +104,9 @@ ROWS = [
     Row("a health check callback, with mlockall(2), `RLIMIT_DATA` or `RLIMIT_NPROC`",
         [Failure("data-8m", ["malloc fails"], scenarios=CALLBACK),
          Failure("mlockall-8m", ["malloc fails"], LATE, scenarios=CALLBACK),
-         Failure("tasks-3", ["sam_hc_callback_register fails"], EARLY, QUORUM + ["no"], CALLBACK)],
+         Failure("tasks-4", [CALLBACK_FAILS], EARLY, ["cmap", "quorum"], CALLBACK),
+         Failure("tasks-4", [WAITS], EARLY, QUORUM, CALLBACK, is_race=True),
+         Failure("tasks-3", [CALLBACK_FAILS], EARLY, QUORUM + ["no"], CALLBACK, is_race=True)],
         [Remedy("leave room for the thread", ["data-12m", "mlockall-8m-with-room", "tasks-8"], LATE + EARLY)]),
     Row("a seccomp filter that allows only",
         [Failure("seccomp-own-list", [SIGSYS], LATE), Failure("seccomp-own-list-with-fork", [SIGSYS])],

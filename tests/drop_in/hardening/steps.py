@@ -97,6 +97,7 @@ STEPS: dict[str, Step] = {
     "data-12m": [limit("DATA", 12 * MIB), allocate(5 * MIB)],
     "tasks-0": limit_tasks(0),
     "tasks-3": limit_tasks(3),
+    "tasks-4": limit_tasks(4),
     "tasks-8": limit_tasks(8),
     "files-0": [limit("NOFILE", 0)],
     "files-6": [limit("NOFILE", 6)],

@@ -83,7 +83,8 @@ def test_every_difference_is_listed(compare, step):
     fail_for([run for run in runs if run.outcome() != WORKS and not fails_as_listed(run)])
 
 
-@pytest.mark.parametrize("failure", FAILURES, ids=lambda failure: str(failure.example))
+@pytest.mark.parametrize("failure", [failure for failure in FAILURES if not failure.is_race],
+                         ids=lambda failure: str(failure.example))
 def test_listed_difference_exists(compare, failure):
     [run] = compare([failure.example])
     assert fails_as_listed(run), run.report()
