@@ -68,7 +68,7 @@ building = all library python-library static-library static demo test-packages e
     try-test-packages check test try faults soak fuzz bench bench-chart bench-packages compare-run deb rpm need-deb need-rpm \
     check-drop-in check-packages check-upgrade check-systemd check-programs check-architectures clean \
     try-pacemaker-packages check-pacemaker compare-pacemaker check-podman check-wheel compare-python help \
-    need-rust check-model compare-model check-fencing
+    need-rust check-model compare-model check-fencing check-i386
 
 # Use $(CC) as cargo's linker for the target, unless the user has already set one.
 ifneq ($(TARGET),)
@@ -313,11 +313,11 @@ rpm: need-rpm dist ## build RPM packages
 
 # CONTRIBUTING.md says when to run each of the following checks, and each script begins with a description.
 check-release: ## run the slow checks before a release (needs root)
-	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD=$(version_0_2)' \
+	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD="$(version_0_2) $(OLD)"' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SETTING=packages' \
 	    'make check-fresh SUITE=sid' 'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' \
 	    'make check-packages' 'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' \
-	    'make check-architectures'
+	    'make check-i386' 'make check-architectures'
 
 SUITE   = trixie
 SETTING = root
@@ -325,6 +325,10 @@ check-fresh:
 	scripts/ci/check-fresh $(target) $(SUITE) $(SETTING) 'make demo' 'make check' $(if $(filter sid-root,$(SUITE)-$(SETTING)), \
 	    'scripts/ci/install-packages rustfmt rust-clippy shellcheck python3-pip' 'make lint &' scripts/ci/debian-crates) \
 	    $(if $(filter user,$(SETTING)),'scripts/ci/check-cargo-install target')
+
+# In a chroot, because the standard library for i386 has to match Debian's rustc.
+check-i386:
+	scripts/ci/check-fresh $(target) trixie root 'scripts/ci/install-packages python3' scripts/ci/check-i386
 
 check-packages: dist
 	packaging/tests/run $(version) $(abspath $(target)) $(if $(QUICK),once)
@@ -348,11 +352,11 @@ check-old-glibc: $(if $(QUICK),library)
 check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
-# The commits that count as releases. Version 0.2.0 has a different status page.
+# The commits that count as releases, of which QUICK=1 takes the last. Version 0.2.0 has a different status page.
 OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3
 version_0_2 = ccf7286
 check-upgrade: stage ## test together with earlier releases
-	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
+	tests/upgrade/run '$(if $(QUICK),$(lastword $(OLD)),$(OLD))' $(abspath $(target)) '$(stage)'
 
 check-systemd: stage ## test under a real systemd (needs root)
 	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'
