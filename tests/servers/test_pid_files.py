@@ -168,8 +168,12 @@ def test_start_fails_while_the_port_is_in_use(daemon: Server) -> None:
     with socket.create_server(("127.0.0.1", 0)) as occupant:
         port = occupant.getsockname()[1]
         command = daemon.command(unpacked, os.getcwd(), port)
-        # nginx binds its port before it forks, and Redis afterwards.
-        Run("--pid-file pid --restart never", command).ends({"nginx": 1, "redis": 124}[daemon.name])
+        run = Run("--pid-file pid --restart never", command)
+        status = run.process.wait(PATIENCE)
+        run.logged("the supervisor ends")
+        # Both exit with 1. Redis forks and writes the file before it binds, so it may or may not have taken over by then.
+        has_failed_as_main_process = daemon.name == "nginx" or "is the main process of the program now" in run.log()
+        assert status == (1 if has_failed_as_main_process else 124), run.log()
 
         run = Run("--pid-file pid --restart on-failure", command)
         run.logged("restarted as instance 2")
