@@ -58,7 +58,8 @@ logging {
 """
 
 # Clients find corosync through an abstract socket, which belongs to the network namespace.
-START = 'mount -t tmpfs tmpfs /run && ip link set lo up && exec corosync -f -c "$0"'
+# It normally has real-time priority. Without a raised one, hundreds of starting daemons keep it from answering for seconds.
+START = 'mount -t tmpfs tmpfs /run && ip link set lo up && exec nice -n -10 corosync -f -c "$0"'
 
 
 def enter_network(namespace: int) -> None:
