@@ -2,8 +2,9 @@
 
 import os
 import re
+import shlex
 import shutil
-from signal import SIGCONT, SIGHUP, SIGKILL, SIGSTOP
+from signal import SIGCONT, SIGHUP, SIGKILL, SIGSTOP, SIGUSR1
 
 import pytest
 from harness.basics import cleanup, read, require, sh, wait_for
@@ -16,6 +17,8 @@ from drop_in.conftest import compile_program
 
 # bash passes a hang-up on to its jobs. Under dash, the kernel sends it when the shell has exited.
 SHELLS = {"bash": ["bash", "--norc", "--noediting", "+o", "history", "-i"], "dash": ["dash", "-i"]}
+# The jobs that get exactly one SIGHUP. A foreground job of bash gets both, and the second can kill a restarted instance.
+SIGNALLED_ONCE = [("bash", "&"), ("dash", "")]
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +52,15 @@ class Session:
 
     def hang_up(self):
         self.terminal.close()
+
+
+def has_pending_sighup(pid):
+    return int(re.search(r"ShdPnd:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (SIGHUP - 1) & 1
+
+
+def stop(pid):
+    os.kill(pid, SIGSTOP)
+    wait_for(f"{pid} to stop", lambda: ") T " in read(f"/proc/{pid}/stat"))
 
 
 def assert_ended(session):
@@ -88,7 +100,7 @@ def test_background_job_ends_when_its_shell_passes_the_hang_up_on(program):
 def test_instance_that_dies_before_the_supervisor_has_read_the_hang_up_is_not_restarted(program):
     # The script is the shell's job, so that the shell does not notice the stopped supervisor.
     session = Session("dash", f"sh -c 'trap : HUP; {program} journal; :'")
-    os.kill(session.supervisor, SIGSTOP)
+    stop(session.supervisor)
 
     session.hang_up()
     wait_for_end(session.instance)
@@ -116,18 +128,43 @@ def test_sighup_from_a_user_leads_to_a_restart_after_the_terminal_has_gone(progr
     assert instance(2)[0] == session.supervisor
 
 
+@pytest.mark.parametrize(("shell", "suffix"), SIGNALLED_ONCE)
 @pytest.mark.parametrize("habit", ["setsid", "daemon"])
-def test_instance_that_has_left_the_session_is_restarted_after_the_hang_up(program, habit):
-    session = Session("bash", f"{program} journal {habit}")
+def test_instance_that_has_left_the_session_is_restarted_after_the_hang_up(program, habit, shell, suffix):
+    session = Session(shell, f"{program} journal {habit} 2>log {suffix}")
+    wait_for("the supervisor to watch that process", lambda: f"pid {session.instance}" in read("log"))
 
     session.hang_up()
 
     assert instance(2)[0] == session.supervisor
 
 
-@pytest.mark.parametrize("shell", ["bash", "dash"])
-def test_program_under_nohup_that_restores_the_default_action_is_restarted(program, shell):
-    session = Session(shell, f"nohup {program} journal default")
+@pytest.mark.parametrize("habit", ["setsid", "daemon"])
+def test_second_sighup_is_not_blamed_for_the_death_of_an_instance_that_had_left_the_session(program, habit):
+    # The leader stands in for bash and the kernel, and sends its job a SIGHUP whenever the test asks for one.
+    leader = f"trap : HUP; trap 'kill -HUP $!' USR1; {program} journal {habit} 2>log & while :; do sleep 0.01; done"
+    session = Session(None, shlex.join(sh(leader)))
+    wait_for("the supervisor to watch that process", lambda: f"pid {session.instance}" in read("log"))
+    session.hang_up()
+
+    stop(session.instance)
+    os.kill(session.leader.pid, SIGUSR1)
+    wait_for("the first SIGHUP", lambda: has_pending_sighup(session.instance))
+    stop(session.supervisor)
+    os.kill(session.instance, SIGCONT)
+    wait_for_end(session.instance)
+    os.kill(session.leader.pid, SIGUSR1)
+    wait_for("the second SIGHUP", lambda: has_pending_sighup(session.supervisor))
+    os.kill(session.supervisor, SIGCONT)
+
+    wait_for("the decision", lambda: "died of SIGHUP" in read("log"))
+    assert "died of SIGHUP and is restarted" in read("log")
+    assert instance(2)[0] == session.supervisor
+
+
+@pytest.mark.parametrize(("shell", "suffix"), SIGNALLED_ONCE)
+def test_program_under_nohup_that_restores_the_default_action_is_restarted(program, shell, suffix):
+    session = Session(shell, f"nohup {program} journal default {suffix}")
 
     session.hang_up()
 

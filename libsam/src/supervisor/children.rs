@@ -49,6 +49,8 @@ pub struct Child {
     exited: Option<ExitRecord>,
     /// `true` once the pidfd was readable.
     is_zombie: bool,
+    /// `true` once the process was seen outside the supervisor's session.
+    has_left_session: bool,
     /// The exit status of a process that had claimed the place of this one, and failed before it
     /// was adopted.
     heir_failure: Option<ExitStatus>,
@@ -62,6 +64,7 @@ impl Child {
             born,
             exited: None,
             is_zombie: false,
+            has_left_session: false,
             heir_failure: None,
         }
     }
@@ -73,6 +76,15 @@ impl Child {
             return None;
         }
         self.process.pidfd.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Returns `true` if the process is in the supervisor's session. The kernel forgets that when a
+    /// process is reaped, so from then on it counts as a member unless it was seen to have left.
+    pub fn is_in_session(&self) -> bool {
+        match self.exited {
+            None => process::shares_session_with(self.process.pid),
+            Some(_) => !self.has_left_session,
+        }
     }
 }
 
@@ -178,6 +190,13 @@ impl Children {
         }
     }
 
+    /// Remembers whether the instance has left the supervisor's session, for after its exit.
+    pub fn note_session(&mut self) {
+        if let Some(instance) = &mut self.instance {
+            instance.has_left_session = !instance.is_in_session();
+        }
+    }
+
     /// Watches `pid` in the place of the instance.
     pub fn adopt(&mut self, pid: Pid) {
         if let Some(instance) = &mut self.instance {
@@ -185,6 +204,7 @@ impl Children {
             instance.process = ProcessHandle::open(pid);
             instance.exited = None;
             instance.is_zombie = false;
+            instance.has_left_session = false;
         }
     }
 

@@ -108,6 +108,12 @@ impl Supervisor {
     }
 
     fn forward(&mut self, received: Received, events: &mut VecDeque<Event>) {
+        // One hang-up can bring two signals, from the shell and from the kernel. The second may
+        // arrive when the first has killed the instance, whose session is then unknown.
+        if self.terminal.is_hang_up(received) {
+            self.children.note_session();
+        }
+
         match self.children.forward(received) {
             Ok(()) => self.reporter.note_signal(received),
             Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),

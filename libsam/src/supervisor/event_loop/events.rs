@@ -15,8 +15,8 @@ use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::Event;
 use crate::supervisor::{group_signals, upgrade};
+use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
-use crate::sys::{clock, process};
 use crate::time::MonotonicTime;
 
 /// The longest sleep if ppoll(2) fails, in which case nothing can wake the supervisor.
@@ -225,9 +225,8 @@ impl Supervisor {
         let shared =
             instance.is_some_and(|instance| group_signals::is_duplicate(received, instance));
 
-        // An instance that has already died of the signal got it as a member of our process group.
-        let is_in_session = |instance: &Child| process::shares_session_with(instance.process.pid);
-        if self.terminal.is_hang_up(received) && instance.is_none_or(is_in_session) {
+        let latest = self.children.instance.as_ref();
+        if self.terminal.is_hang_up(received) && latest.is_none_or(Child::is_in_session) {
             Event::HangUp { received, shared }
         } else {
             Event::Signal { received, shared }
