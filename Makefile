@@ -352,11 +352,11 @@ check-old-glibc: $(if $(QUICK),library)
 check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
-# The commits that count as releases, of which QUICK=1 takes the last. Version 0.2.0 has a different status page.
+# The commits that count as releases. Version 0.2.0 has a different status page.
 OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3
 version_0_2 = ccf7286
 check-upgrade: stage ## test together with earlier releases
-	tests/upgrade/run '$(if $(QUICK),$(lastword $(OLD)),$(OLD))' $(abspath $(target)) '$(stage)'
+	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
 
 check-systemd: stage ## test under a real systemd (needs root)
 	tests/systemd/run $(abspath $(target)) '$(stage)' '$(TEST)'

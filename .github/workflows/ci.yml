@@ -1,4 +1,4 @@
-# The checks of .ci/run, as separate jobs in Debian 13 containers.
+# The checks of .ci/run and a few of check-release, as separate jobs in Debian 13 containers.
 name: CI
 on:
   push:
