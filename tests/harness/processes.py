@@ -5,12 +5,17 @@ import glob
 import os
 import re
 from collections.abc import Iterable
+from signal import SIGSTOP
 
 from harness.basics import read, wait_for
 
 
 def name_of(pid: int) -> str:
     return read(f"/proc/{pid}/comm").strip()
+
+
+def parent_of(pid: int) -> int:
+    return int(re.search(r"PPid:\s*(\d+)", read(f"/proc/{pid}/status"))[1])
 
 
 def children(pid: int) -> list[int]:
@@ -34,6 +39,15 @@ def wait_for_end(*pids: int) -> None:
 
 def handles(pid: int, sign: int) -> int:
     return int(re.search(r"SigCgt:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (sign - 1) & 1
+
+
+def is_pending(pid: int, sign: int) -> int:
+    return int(re.search(r"ShdPnd:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (sign - 1) & 1
+
+
+def stop(pid: int) -> None:
+    os.kill(pid, SIGSTOP)
+    wait_for(f"{pid} to stop", lambda: ") T " in read(f"/proc/{pid}/stat"))
 
 
 def send(sign: int, pids: Iterable[int]) -> None:

@@ -3,11 +3,12 @@
 import os
 import subprocess
 from pathlib import Path
-from signal import SIGHUP, SIGKILL, SIGTERM, SIGUSR2
+from signal import SIGCONT, SIGHUP, SIGKILL, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import cleanup, read, sh
-from harness.processes import is_alive, wait_for_end
+from harness.basics import cleanup, read, sh, wait_for
+from harness.paths import PYTHON
+from harness.processes import children, is_alive, parent_of, stop, wait_for_end
 from harness.run import IDLE, Run, trapping
 from harness.servers import write
 
@@ -78,7 +79,7 @@ def test_daemon_that_dies_before_it_writes_the_file_is_restarted_at_once() -> No
 # None may exit while a shell is its parent, because the shell would reap it.
 @pytest.mark.parametrize("script", [
     "(while [ -e /proc/$$ ]; do sleep 0.05; done; exit 1) &",
-    "(until grep -qx sleep /proc/$$/comm; do :; done; exit 1) & exec sleep 0.2",
+    f"exec {PYTHON} -c 'import os; os.fork() or os._exit(1); os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)'",
     ("daemon=$( (until rm go; do sleep 0.05; done; exit 1) >/dev/null 2>&1 & echo $!); touch go; "
      "while [ -e /proc/$daemon ]; do sleep 0.05; done"),
 ], ids=["living", "zombie", "reaped"])
@@ -109,7 +110,30 @@ def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_star
     ("", "sh -c 'sleep 0.3; echo $$ >pid' | cat | cat &"),
 ], ids=["instant", "with a child", "aborted check", "named", "named after its exit", "in a pipeline"])
 def test_short_job_is_a_success(options: str, script: str) -> None:
-    Run(f"--pid-file pid --restart on-failure {options}", sh(script)).ends(0)
+    Run(f"--pid-file pid --restart never {options}", sh(script)).ends(0)
+
+
+def test_job_that_writes_the_file_and_exits_just_after_a_read_is_a_success() -> None:
+    os.mkfifo("go")
+    run, job = waiting("--restart never", "sh -c 'read _ <go; echo $$ >pid' & echo $!")
+    agent = parent_of(job)
+
+    def is_stopped_during_a_read() -> bool:
+        os.kill(agent, SIGCONT)
+        # A reader lives too briefly for wait_for to see it.
+        for _ in range(1000):
+            if children(agent) != [job]:
+                break
+        stop(agent)
+        return children(agent) != [job]
+
+    wait_for("a read", is_stopped_during_a_read)
+    wait_for_end(*set(children(agent)) - {job})
+    write("go", "\n")
+    wait_for_end(job)
+    os.kill(agent, SIGCONT)
+
+    run.ends(0)
 
 
 @pytest.mark.parametrize("on_sigterm", ["-", "'exit 143'"])

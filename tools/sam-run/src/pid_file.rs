@@ -71,6 +71,24 @@ struct Reader {
     pid: Pid,
     /// The pipe to which the process copies the beginning of the file before it exits.
     contents: File,
+    /// `true` if the file may have been written since the process was started.
+    is_outdated: bool,
+}
+
+impl Reader {
+    /// Returns the pid in the file, once the process has exited with `status`.
+    fn result(&mut self, status: ExitStatus) -> Result<Pid, Problem> {
+        match status {
+            ExitStatus::Exited(0) => {}
+            ExitStatus::Exited(NOT_REGULAR) => return Err(Problem::NotRegular),
+            ExitStatus::Exited(errno) => return Err(Problem::Unreadable(Errno::from_raw(errno))),
+            ExitStatus::Killed { .. } | ExitStatus::Unknown => return Err(Problem::NoAnswer),
+        }
+
+        let mut contents = Vec::new();
+        self.contents.read_to_end(&mut contents)?;
+        parse(&contents).ok_or(Problem::NoPid)
+    }
 }
 
 #[derive(Debug)]
@@ -108,6 +126,15 @@ impl PidFile {
         self.finished_orphans.contains(&pid)
     }
 
+    /// Notes that the file may have been written, so that only a read which begins from now on can
+    /// tell what is wrong with it.
+    pub fn forget_problem(&mut self) {
+        self.problem = Problem::NoAnswer;
+        if let Some(reader) = &mut self.reader {
+            reader.is_outdated = true;
+        }
+    }
+
     /// Returns the process that is reading the file at the moment.
     pub fn reader(&self) -> Option<Pid> {
         self.reader.as_ref().map(|reader| reader.pid)
@@ -128,22 +155,22 @@ impl PidFile {
         }
     }
 
-    /// Handles the exit of the reader, and returns the pid in the file.
-    ///
-    /// # Errors
-    /// The file holds no pid, or could not be read.
-    pub fn reader_exited(&mut self, status: ExitStatus) -> Result<Pid, Problem> {
-        let mut reader = self.reader.take().ok_or(Problem::NoAnswer)?;
-        match status {
-            ExitStatus::Exited(0) => {}
-            ExitStatus::Exited(NOT_REGULAR) => return Err(Problem::NotRegular),
-            ExitStatus::Exited(errno) => return Err(Problem::Unreadable(Errno::from_raw(errno))),
-            ExitStatus::Killed { .. } | ExitStatus::Unknown => return Err(Problem::NoAnswer),
+    /// Handles the exit of the reader, and returns the pid in the file, if it has found one.
+    pub fn reader_exited(&mut self, status: ExitStatus) -> Option<Pid> {
+        let mut reader = self.reader.take()?;
+        let result = reader.result(status);
+
+        if !reader.is_outdated {
+            self.problem = match result {
+                Ok(pid) => Problem::Stale(pid),
+                Err(problem) => problem,
+            };
         }
 
-        let mut contents = Vec::new();
-        reader.contents.read_to_end(&mut contents)?;
-        parse(&contents).ok_or(Problem::NoPid)
+        // An outdated pid is still of use. If it were discarded, a program whose orphans exit all
+        // the time could never hand over.
+        self.last_named = result.ok().or(self.last_named);
+        result.ok()
     }
 
     /// Kills the reader, if there is one.
@@ -162,6 +189,7 @@ fn spawn_reader(path: &Path) -> nix::Result<Reader> {
         ForkResult::Parent { child } => Ok(Reader {
             pid: child,
             contents: output.into(),
+            is_outdated: false,
         }),
     }
 }

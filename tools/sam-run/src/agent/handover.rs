@@ -21,7 +21,7 @@ impl Agent {
     pub(super) fn begin_handover(&mut self) {
         // What an earlier read has found says nothing about a successor.
         if let Some(pid_file) = &mut self.pid_file {
-            pid_file.problem = Problem::NoAnswer;
+            pid_file.forget_problem();
         }
         self.stage = Stage::Handover;
         self.handle(Event::Handover);
@@ -38,7 +38,7 @@ impl Agent {
             }
             if matches!(self.stage, Stage::Handover) {
                 // The process may have written the file since the last read.
-                pid_file.problem = Problem::NoAnswer;
+                pid_file.forget_problem();
             }
         }
         self.handle(event);
@@ -75,15 +75,9 @@ impl Agent {
         let Some(pid_file) = &mut self.pid_file else {
             return;
         };
-        let pid = match pid_file.reader_exited(status) {
-            Ok(pid) => pid,
-            Err(problem) => {
-                pid_file.problem = problem;
-                return;
-            }
+        let Some(pid) = pid_file.reader_exited(status) else {
+            return;
         };
-        pid_file.problem = Problem::Stale(pid);
-        pid_file.last_named = Some(pid);
 
         let is_main = pid == self.main.pid();
         let has_finished = pid_file.has_finished(pid);
