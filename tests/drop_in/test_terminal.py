@@ -4,12 +4,12 @@ import os
 import re
 import shlex
 import shutil
-from signal import SIGCONT, SIGHUP, SIGKILL, SIGSTOP, SIGUSR1
+from signal import SIGCONT, SIGHUP, SIGKILL, SIGUSR1
 
 import pytest
 from harness.basics import cleanup, read, require, sh, wait_for
 from harness.paths import REPOSITORY
-from harness.processes import is_alive, name_of, send, wait_for_end
+from harness.processes import is_alive, is_pending, name_of, send, stop, wait_for_end
 from harness.run import Run
 from harness.servers import IS_ROOT
 
@@ -18,7 +18,7 @@ from drop_in.conftest import compile_program
 # bash passes a hang-up on to its jobs. Under dash, the kernel sends it when the shell has exited.
 SHELLS = {"bash": ["bash", "--norc", "--noediting", "+o", "history", "-i"], "dash": ["dash", "-i"]}
 # The jobs that get exactly one SIGHUP. A foreground job of bash gets both, and the second can kill a restarted instance.
-SIGNALLED_ONCE = [("bash", "&"), ("dash", "")]
+SIGNALLED_ONCE = [("bash", "& wait"), ("dash", "")]
 
 
 @pytest.fixture(scope="module")
@@ -54,15 +54,6 @@ class Session:
         self.terminal.close()
 
 
-def has_pending_sighup(pid):
-    return int(re.search(r"ShdPnd:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (SIGHUP - 1) & 1
-
-
-def stop(pid):
-    os.kill(pid, SIGSTOP)
-    wait_for(f"{pid} to stop", lambda: ") T " in read(f"/proc/{pid}/stat"))
-
-
 def assert_ended(session):
     wait_for_end(session.supervisor, session.instance)
     assert read("journal").count("\n") == 1
@@ -90,7 +81,7 @@ def test_instance_in_a_group_of_its_own_ends_with_the_terminal(program):
 
 
 def test_background_job_ends_when_its_shell_passes_the_hang_up_on(program):
-    session = Session("bash", f"{program} journal &")
+    session = Session("bash", f"{program} journal & wait")
 
     session.hang_up()
 
@@ -149,12 +140,12 @@ def test_second_sighup_is_not_blamed_for_the_death_of_an_instance_that_had_left_
 
     stop(session.instance)
     os.kill(session.leader.pid, SIGUSR1)
-    wait_for("the first SIGHUP", lambda: has_pending_sighup(session.instance))
+    wait_for("the first SIGHUP", lambda: is_pending(session.instance, SIGHUP))
     stop(session.supervisor)
     os.kill(session.instance, SIGCONT)
     wait_for_end(session.instance)
     os.kill(session.leader.pid, SIGUSR1)
-    wait_for("the second SIGHUP", lambda: has_pending_sighup(session.supervisor))
+    wait_for("the second SIGHUP", lambda: is_pending(session.supervisor, SIGHUP))
     os.kill(session.supervisor, SIGCONT)
 
     wait_for("the decision", lambda: "died of SIGHUP" in read("log"))

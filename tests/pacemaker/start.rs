@@ -100,22 +100,31 @@ pub fn failed_start_gives_the_error_of_the_command() {
 
 pub fn failed_start_gives_the_error_of_the_first_attempt() {
     let machine = Machine::new();
-    // Only the first attempt gets as far as the error. With an argument, the others say more.
-    let script = r#"
+    // Only the first attempt gets as far as the error. The others say more once the log has
+    // marked the restart.
+    let script = format!(
+        r#"
         echo "$(date +%T.%N) [$$] starting, id $(cat /proc/sys/kernel/random/uuid)" >&2
-        [ ! -e /run/tried ] || { sleep 0.05; echo "$1" >&2; exec sleep 1000; }
+        if [ -e /run/tried ]; then
+            until grep -qs 'is restarted' {LOG_FILE} /run/resource-agents/*.errors; do
+                sleep 0.05
+            done
+            echo recovering >&2
+            exec sleep 1000
+        fi
         touch /run/tried
         printf 'worker %s is up\n' 1 2 >&2
         echo 'address already in use' >&2
-        exit 1"#;
-    install_script(&machine.namespace, "server", script);
+        exit 1"#
+    );
+    install_script(&machine.namespace, "server", &script);
     let sam_run = "sam-run --interval 1h --check false --restart-delay 0";
 
     for logfile in ["/dev/null", LOG_FILE] {
         for command in [
             // As with a syslog daemon, nothing separates the attempts.
             format!("SAM_LOG=off {sam_run} server"),
-            format!("SAM_LOG=stderr {sam_run} server recovering"),
+            format!("SAM_LOG=stderr {sam_run} server"),
         ] {
             let resource = machine.resource("web", &command).with("logfile", logfile);
 

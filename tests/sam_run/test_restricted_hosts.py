@@ -172,15 +172,17 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
 
 
 # Its first instance reads from the mount `hung` once the file `go` exists, and fails STORAGE_CHECK from then on.
-STORAGE_USER = sh("echo up; [ -e ../go ] && exec sleep 1000; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file")
+STORAGE_USER = sh("[ -e ../go ] && echo up && exec sleep 1000; "
+                  "echo up; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file")
 STORAGE_CHECK = "--check '[ ! -e ../go ]' -i 2s"
 
 
-def block_on_storage(run: Run) -> tuple[list[int], int]:
+def block_on_storage(run: Run, state: str = "running") -> tuple[list[int], int]:
     """Blocks STORAGE_USER so that not even SIGKILL terminates it.
 
     Returns the chain of processes, and the server of the storage, whose death releases the program."""
     chain, others = run.chain(), set(children(os.getpid()))
+    run.shown(pid=chain[PROGRAM], state=state)
 
     hang_mount(run, "hung", REPOSITORY / "tests/pacemaker/dead_storage.py")
     [server] = set(children(os.getpid())) - others
@@ -226,7 +228,7 @@ def test_stop_request_ends_the_wait_for_a_start_that_survives_sigkill() -> None:
     # Only the agent enforces this timeout, because the supervisor expects no heartbeats.
     run = run_in_mount_namespace(STORAGE_USER, "--pid-file pid --start-timeout 5s --stop-timeout 1s")
     run.says("up")
-    chain, _server = block_on_storage(run)
+    chain, _server = block_on_storage(run, "starting")
     run.logged("did not write its pid file")
 
     assert run.end_by(SIGTERM) == -SIGKILL

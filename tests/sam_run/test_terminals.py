@@ -11,7 +11,7 @@ from signal import SIGHUP, SIGINT, SIGKILL, SIGRTMIN, SIGTERM
 import pytest
 from harness.basics import read, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
-from harness.processes import descendants, is_alive, wait_for_end
+from harness.processes import descendants, is_alive, is_pending, parent_of, wait_for_end
 from harness.run import IDLE
 from harness.servers import write
 from harness.terminal import Terminal
@@ -214,6 +214,7 @@ def test_program_that_has_handled_the_hang_up_is_restarted_after_a_later_sighup(
     terminal, supervisor = job("dash", prelude="trap 'trap - HUP; echo handled' HUP")
     terminal.hang_up()
     wait_for("the handler", lambda: "handled" in read("log"))
+    wait_for("the agent to read its copy", lambda: not is_pending(parent_of(instance(1)), SIGHUP))
 
     os.kill(supervisor, SIGHUP)
     assert is_alive(instance(2))
