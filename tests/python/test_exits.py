@@ -206,10 +206,21 @@ def test_inherited_exit_handlers_do_not_run_before_an_early_restart():
     assert run.output() == "1 True\n2 True\nown handler\n3 True\nown handler\ninherited handler\n"
 
 
-@pytest.mark.parametrize("send", [os.kill, os.killpg])
-def test_inherited_exit_handlers_run_after_a_stop_request(send):
+# A signal to the whole group reaches the instance twice, and a second KeyboardInterrupt could abort an exit handler.
+INTERRUPT_ONCE = """
+    def interrupt_once(*_):
+        signal.signal(signal.SIGINT, lambda *_: None)
+        raise KeyboardInterrupt
+
+    signal.signal(signal.SIGINT, interrupt_once)
+"""
+
+
+@pytest.mark.parametrize(("send", "before"), [(os.kill, ""), (os.killpg, INTERRUPT_ONCE)], ids=["kill", "killpg"])
+def test_inherited_exit_handlers_run_after_a_stop_request(send, before):
     # A signal that arrives just before a sleep does not interrupt it.
-    run = with_temporary_directory("with instance.suspended(): say('running'); [time.sleep(0.01) for _ in range(10**5)]")
+    wait = "with instance.suspended(): say('running'); [time.sleep(0.01) for _ in range(10**5)]"
+    run = with_temporary_directory(wait, before=before)
     run.says("1 True", "running")
 
     send(run.pid, signal.SIGINT)
