@@ -13,7 +13,7 @@ from harness.packages import corosync_libsam
 from harness.paths import PREFIX, REPOSITORY
 
 from drop_in.corosync import Corosync, can_run
-from drop_in.repetition import repeat_after_timeout
+from drop_in.repetition import repeat_reference_run
 
 SOURCES = REPOSITORY / "c-tests/habits"
 
@@ -60,4 +60,4 @@ def run_reference(request: pytest.FixtureRequest) -> Callable[[Callable[[], Any]
     def report(reason: str) -> None:
         request.node.user_properties.append(("repeated", reason))
 
-    return functools.partial(repeat_after_timeout, report=report)
+    return functools.partial(repeat_reference_run, report=report)

@@ -8,7 +8,7 @@ from harness import basics
 
 from drop_in.combinations import parse
 from drop_in.daemon import Daemon
-from drop_in.repetition import ATTEMPTS, repeat_after_timeout
+from drop_in.repetition import ATTEMPTS, repeat_reference_run
 from drop_in.scenarios import play
 
 
@@ -27,7 +27,7 @@ def test_run_that_times_out_once_is_repeated_and_reported(build, monkeypatch):
             impatient.setattr(basics, "PATIENCE", 1)
             return play(daemon)
 
-    observed = repeat_after_timeout(run, reports.append)
+    observed = repeat_reference_run(run, reports.append)
 
     assert observed["instances"] == ["id=1 counter=1", "id=2 counter=2"]
     assert reports[0].startswith("the run with corosync's libsam waited 1 s for ")
@@ -38,5 +38,5 @@ def test_run_that_always_times_out_fails(monkeypatch):
     reports = []
 
     with pytest.raises(AssertionError, match="for ever"):
-        repeat_after_timeout(lambda: basics.wait_for("ever", lambda: False), reports.append)
+        repeat_reference_run(lambda: basics.wait_for("ever", lambda: False), reports.append)
     assert len(reports) == ATTEMPTS - 1

@@ -43,15 +43,19 @@ def compare(build, corosync, run_reference):
         [run] = run_all("ours", [Cell(step, "alone")])
         require(run.process.returncode != ACTION_FAILED, f"the host does not allow the step {step}: {run.records()}")
 
+    def cells_that_work_with_corosync(cells):
+        references = run_all("theirs", cells)
+        possible = [run.cell for run in references if run.outcome() == WORKS]
+        # A daemon that fails with both libraries would prove nothing.
+        assert possible, "\n".join(["worked in no cell", *(run.report() for run in references)])
+        return possible
+
     def run_both(cells, preload=""):
         require_step(cells[0].step)
         cells = [cell for cell in cells if corosync or cell.cluster == "no"]
         require(cells, "corosync is not installed, or the tests cannot create namespaces")
 
-        references = run_reference(lambda: run_all("theirs", cells))
-        possible = [run.cell for run in references if run.outcome() == WORKS]
-        # A daemon that fails with both libraries would prove nothing.
-        assert possible, "\n".join(run.report() for run in references)
+        possible = run_reference(lambda: cells_that_work_with_corosync(cells))
         return run_all("ours", possible, preload)
 
     return run_both
