@@ -17,6 +17,12 @@ from harness.servers import write
 from harness.terminal import Terminal
 
 
+def wait_for_agent_to_join(terminal: Terminal) -> None:
+    """Waits until the agent is in the program's process group. Only then does it get the terminal's signals."""
+    program = terminal.run.program()
+    wait_for("the agent to join the group", lambda: os.getpgid(parent_of(program)) == program)
+
+
 @pytest.mark.parametrize("options", ["", "--check true"])
 def test_shell_stops_and_continues_the_program_as_a_job(options: str) -> None:
     program = f"{PYTHON} -c 'while True: print(\"go\" + \"t\", input(\"begin\"[:]), flush=True)'"
@@ -56,7 +62,7 @@ def test_program_in_the_foreground_of_a_terminal_reads_it_and_is_interrupted(opt
     terminal = Terminal([SAM_RUN, *options, "--", PYTHON, "-c", program])
     terminal.see("begin")
     terminal.type("word\n", "got word")
-    terminal.run.shown(pid=terminal.run.program())
+    wait_for_agent_to_join(terminal)
     terminal.type("\x03", "^C")
     terminal.run.ends(-SIGINT)
 
@@ -139,7 +145,7 @@ def test_ctrl_c_does_not_interrupt_a_daemon_that_ignores_sigint_while_it_cleans_
 def test_program_in_the_foreground_may_ignore_ctrl_c() -> None:
     terminal = Terminal([SAM_RUN, "--", *sh("trap '' INT; echo ready; while read -r line; do echo got $line; done")])
     terminal.see("ready")
-    terminal.run.shown(pid=terminal.run.program())
+    wait_for_agent_to_join(terminal)
 
     terminal.type("\x03", "^C")
     terminal.run.shown(state="stopping")
@@ -150,8 +156,7 @@ def test_program_in_the_foreground_may_ignore_ctrl_c() -> None:
 def test_program_that_exits_on_sigquit_from_the_terminal_is_not_restarted() -> None:
     terminal = Terminal([SAM_RUN, "--", *sh(f"ulimit -c 0; trap 'exit 7' QUIT; {IDLE}")])
     terminal.see("ready")
-    # The agent publishes the pid once it has joined the program's group, and so gets the terminal's signals.
-    terminal.run.shown(pid=terminal.run.program())
+    wait_for_agent_to_join(terminal)
     terminal.type("\x1c", "^\\")
     terminal.run.ends(7)
 
