@@ -2,10 +2,15 @@
  * heartbeats forever. Unless HABIT says otherwise, it stays in its terminal and dies of SIGHUP. */
 #include <corosync/sam.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <poll.h>
 #include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 static int journal;
@@ -25,6 +30,20 @@ static void clean_up_and_die(int number)
 	raise(number);
 }
 
+/* Stands in for a filter that allows only what the program needs with corosync's libsam. */
+static int forbid_getsid(void)
+{
+	struct sock_filter rules[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_getsid, 1, 0),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
+	};
+	struct sock_fprog filter = { sizeof(rules) / sizeof(rules[0]), rules };
+
+	return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter);
+}
+
 int main(int argc, char **argv)
 {
 	const char *habit = argc > 2 ? argv[2] : "";
@@ -37,11 +56,14 @@ int main(int argc, char **argv)
 	if (strcmp(habit, "chroot") == 0 && chroot(".") != 0) {
 		return 1;
 	}
+	if (strcmp(habit, "seccomp") == 0 && forbid_getsid() != 0) {
+		return 1;
+	}
 	if (sam_register(NULL) != CS_OK) {
 		return 1;
 	}
 
-	if (strcmp(habit, "handler") == 0) {
+	if (strcmp(habit, "handler") == 0 || strcmp(habit, "seccomp") == 0) {
 		signal(SIGHUP, note_sighup);
 	} else if (strcmp(habit, "cleanup") == 0) {
 		signal(SIGHUP, clean_up_and_die);

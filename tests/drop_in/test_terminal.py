@@ -109,6 +109,18 @@ def test_sighup_from_a_user_leads_to_a_restart_while_the_terminal_exists(program
     assert instance(2)[0] == session.supervisor
 
 
+@pytest.mark.parametrize("launcher", ["", "setsid"], ids=["terminal", "no-terminal"])
+def test_reload_works_under_a_seccomp_filter_that_forbids_getsid(program, launcher):
+    require("Seccomp:" in read("/proc/self/status"), "the kernel has no seccomp filters")
+    session = Session("bash", f"{launcher} {program} journal seccomp")
+
+    os.kill(session.supervisor, SIGHUP)
+
+    wait_for("the reload", lambda: "handled" in read("journal"))
+    os.kill(session.instance, SIGKILL)
+    assert instance(2)[0] == session.supervisor
+
+
 def test_sighup_from_a_user_leads_to_a_restart_after_the_terminal_has_gone(program):
     session = Session("bash", f"{program} journal & disown")
     session.hang_up()
