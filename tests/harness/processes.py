@@ -37,12 +37,18 @@ def wait_for_end(*pids: int) -> None:
     wait_for(f"the end of {pids}", lambda: not any(map(is_alive, pids)))
 
 
-def handles(pid: int, sign: int) -> int:
-    return int(re.search(r"SigCgt:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (sign - 1) & 1
+def is_in_mask(pid: int, field: str, sign: int) -> bool:
+    """Returns whether the signal is in the mask that /proc/PID/status shows as `field`."""
+    mask = int(re.search(rf"{field}:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16)
+    return bool(mask >> (sign - 1) & 1)
 
 
-def is_pending(pid: int, sign: int) -> int:
-    return int(re.search(r"ShdPnd:\s*(\w+)", read(f"/proc/{pid}/status"))[1], 16) >> (sign - 1) & 1
+def handles(pid: int, sign: int) -> bool:
+    return is_in_mask(pid, "SigCgt", sign)
+
+
+def is_pending(pid: int, sign: int) -> bool:
+    return is_in_mask(pid, "ShdPnd", sign)
 
 
 def stop(pid: int) -> None:

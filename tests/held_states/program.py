@@ -4,7 +4,6 @@ import contextlib
 import fcntl
 import json
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -16,6 +15,7 @@ from typing import Any
 from harness.basics import capture, cleanup, read, wait_for
 from harness.network import unix_socket
 from harness.paths import PREFIX, SAM_STATUS
+from harness.processes import is_pending
 
 from held_states.growth import Sample, growth, sample
 from held_states.states import State
@@ -85,8 +85,7 @@ class Program:
             self.process.send_signal(signal.SIGHUP)
 
     def has_pending_sighup(self) -> bool:
-        [mask] = re.findall(r"^ShdPnd:\s*(\w+)$", read(f"/proc/{self.process.pid}/status"), re.MULTILINE)
-        return bool(int(mask, 16) & 1 << (signal.SIGHUP - 1))
+        return is_pending(self.process.pid, signal.SIGHUP)
 
     def begin(self) -> None:
         """Begins the period in which nothing may grow."""
