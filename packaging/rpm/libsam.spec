@@ -15,7 +15,7 @@
 %endif
 
 Name:           libsam-rs
-Version:        0.3.4
+Version:        0.3.5
 Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
 # scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
@@ -244,6 +244,9 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_datadir}/zsh/site-functions/_sam-*
 
 %changelog
+* Sun Dec 27 2026 Unknown builder <builder@libsam-rs.invalid> - 0.3.5-1
+- Version 0.3.5, see CHANGELOG.md.
+
 * Sun Dec 27 2026 Unknown builder <builder@libsam-rs.invalid> - 0.3.4-1
 - Version 0.3.4, see CHANGELOG.md.
 
