@@ -2,6 +2,8 @@
 
 import os
 import pty
+import re
+import signal
 import subprocess
 from pathlib import Path
 
@@ -30,7 +32,7 @@ def test_redis_is_started_restarted_and_stopped():
     assert result.stdout.count("Ready to accept connections") == 2, result.stdout + result.stderr
 
 
-def test_program_keeps_printing_after_its_terminal_is_closed():
+def test_program_keeps_printing_after_its_terminal_is_closed_and_sighup_restarts_it():
     Path("server").write_text("#!/bin/sh -e\nuntil [ -e closed ]; do echo before; sleep 0.05; done\necho after\nexec sleep 1000\n")
     os.chmod("server", 0o755)
     terminal, device = pty.openpty()
@@ -48,3 +50,7 @@ def test_program_keeps_printing_after_its_terminal_is_closed():
     Path("closed").touch()
     wait_for("more output", lambda: "\nafter\n" in read("server.log"))
     assert "supervising instance 1" in read("server.log") and "restarted" not in read("server.log")
+
+    supervisor = int(re.search(r"sam\[(\d+)\]: supervising", read("server.log"))[1])
+    os.kill(supervisor, signal.SIGHUP)
+    wait_for("the next instance", lambda: read("server.log").count("after\n") == 2)
