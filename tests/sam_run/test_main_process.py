@@ -60,7 +60,7 @@ def test_program_that_is_told_to_end_while_it_goes_into_the_background_ends() ->
 
 # Starts a child in a session of its own on SIGUSR1, and exits with 0 on SIGTERM. With the argument `exec`, the child
 # executes the same interpreter.
-PARENT = """import os, signal, sys
+PARENT = """import os, signal, sys, time
 def start_child(*_):
     if os.fork() == 0:
         os.setsid()
@@ -71,7 +71,7 @@ signal.signal(signal.SIGUSR1, start_child)
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 print("up", flush=True)
 while True:
-    signal.pause()
+    time.sleep(0.05)
 """
 
 

@@ -4,6 +4,7 @@ Usage: server.py PORT. Answers each line with `ok`, its pid and the line. `silen
 it, and `send HEX` sends a notification."""
 
 import os
+import select
 import signal
 import socket
 import sys
@@ -47,4 +48,6 @@ listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
 notify(b"READY=1\nSTATUS=serving\nMAINPID=%d" % os.getpid())
 threading.Thread(target=beat, daemon=True).start()
 while True:
-    threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
+    # Python would not run the handler of a signal that arrives just before a blocking accept.
+    if select.select([listener], [], [], 0.05)[0]:
+        threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
