@@ -111,6 +111,12 @@
 //! - **Each instance starts with the same memory.** Seed random number generators after `register`.
 //!   If the program can reload its configuration, read it after `register` too, or a restart
 //!   silently undoes every reload.
+//! - **A connection from before `register` is shared by all instances**, so the next instance can
+//!   get the answer to its predecessor's request. Connect to a database, cache or broker after
+//!   `register`, and drop any HTTP client or connection pool that you have used before it.
+//! - **An instance that fails before [`Instance::start`] is not restarted.** If it connects to a
+//!   server at that point, set [`Supervisor::restart_early`], or a restart during an outage of that
+//!   server stops the program for good.
 //! - **Take sockets from systemd before `register`.** Crates such as listenfd compare `LISTEN_PID`
 //!   with the pid of the process, and find no sockets in an instance.
 //! - **Use [`Supervisor::notify`] instead of sd-notify.** By default, systemd ignores messages from

@@ -27,7 +27,7 @@ use crate::sys::{application, program};
 /// let instance = libsam::Supervisor::new(Duration::from_secs(2))
 ///     .name("shop")
 ///     .log(libsam::LogTarget::Stderr)
-///     .restart_limit(5, Duration::from_secs(60))
+///     .restart_limit(10, Duration::from_secs(60))
 ///     .restart_delay(Duration::from_millis(100), Duration::from_secs(5))
 ///     .register()?;
 /// # libsam::Result::<()>::Ok(())
@@ -76,6 +76,9 @@ impl Supervisor {
     ///
     /// [`Instance::start`] waits for quorum. An instance that loses quorum is warned and then
     /// killed, even if it sends heartbeats.
+    ///
+    /// While the local corosync is frozen, it reports no loss of quorum, and the instance keeps
+    /// running. A program that must never run on two nodes therefore also needs fencing.
     pub fn quorum(mut self, on: bool) -> Self {
         self.policy.quorum = on;
         self
@@ -113,6 +116,11 @@ impl Supervisor {
     /// (`SAM_RESTART_LIMIT`).
     ///
     /// After one more failure, the supervisor exits. By default there is no limit.
+    ///
+    /// A limit turns the default delay off, so always set [`restart_delay`](Self::restart_delay)
+    /// too, as in [the example](Self#examples). Otherwise a short outage of a database can use up
+    /// all restarts within milliseconds. The delays of all `restarts` must add up to less than
+    /// `window`, or the limit is never reached.
     pub fn restart_limit(mut self, restarts: u32, window: Duration) -> Self {
         self.choices.simple.restart_limit = Some(RestartLimit {
             restarts: restarts as usize,
@@ -126,7 +134,8 @@ impl Supervisor {
     ///
     /// If both times are zero, restarts are never delayed. By default, only a crash loop is
     /// delayed: after ten instances have each failed within a second, the delay grows from 10 ms to
-    /// 1 s, until an instance has been healthy for ten seconds.
+    /// 1 s, until an instance has been healthy for ten seconds. With a
+    /// [`restart_limit`](Self::restart_limit), the default is no delay.
     pub fn restart_delay(mut self, first: Duration, longest: Duration) -> Self {
         self.choices.restart_delay = Some((round_up(first), round_up(longest)));
         self
@@ -260,8 +269,9 @@ impl Supervisor {
     /// once after each restart.
     ///
     /// Each instance starts with the memory and file descriptors that the process has at this call.
-    /// Bind sockets before the call, and start threads after it. If the program can reload its
-    /// configuration, read that after the call too, or a restart undoes every reload.
+    /// Bind sockets before the call, and start threads and connect to other servers after it. If
+    /// the program can reload its configuration, read that after the call too, or a restart undoes
+    /// every reload.
     ///
     /// Standard output is flushed first. Flush any `BufWriter` of your own, or each instance will
     /// write its contents again.
