@@ -121,6 +121,25 @@ impl fmt::Display for Signal {
     }
 }
 
+/// A set of signals. Unlike nix's `SigSet`, it can hold real-time signals, whose numbers go up to
+/// 127 on MIPS.
+#[derive(Debug, Clone, Copy, Hash, Default)]
+pub struct SignalSet(u128);
+
+impl SignalSet {
+    pub fn contains(self, signal: Signal) -> bool {
+        self.0 & (1 << signal.0) != 0
+    }
+
+    pub fn insert(&mut self, signal: Signal) {
+        self.0 |= 1 << signal.0;
+    }
+
+    pub fn remove(&mut self, signal: Signal) {
+        self.0 &= !(1 << signal.0);
+    }
+}
+
 /// A signal that the supervisor has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Received {

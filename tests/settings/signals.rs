@@ -141,7 +141,12 @@ pub fn kill_that_is_refused_is_logged_once() {
     let outcome = program.run();
 
     outcome.expect(Exit(3), &["instance 1", "instance 2"]);
-    assert_eq!(outcome.logged("refused").len(), 1, "{outcome}");
+    let refusals = outcome.logged("refused");
+    assert_eq!(refusals.len(), 2, "{outcome}");
+    for (line, signal) in refusals.iter().zip(["SIGTERM", "SIGKILL"]) {
+        assert!(line.contains(signal), "{outcome}");
+        assert!(line.contains("CAP_KILL"), "{outcome}");
+    }
 }
 
 /// Runs a program that forks a child before `sam_register`, and whose first instance leaves a child

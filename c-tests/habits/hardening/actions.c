@@ -82,6 +82,18 @@ static int drop_capabilities(void)
 	return syscall(SYS_capset, &header, none);
 }
 
+static int drop_cap_kill(void)
+{
+	struct __user_cap_header_struct header = { .version = _LINUX_CAPABILITY_VERSION_3 };
+	struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3];
+
+	if (syscall(SYS_capget, &header, sets) != 0)
+		return -1;
+	sets[CAP_TO_INDEX(CAP_KILL)].effective &= ~CAP_TO_MASK(CAP_KILL);
+	sets[CAP_TO_INDEX(CAP_KILL)].permitted &= ~CAP_TO_MASK(CAP_KILL);
+	return syscall(SYS_capset, &header, sets);
+}
+
 /* prctl=OPERATION,VALUE */
 static int call_prctl(void)
 {
@@ -265,6 +277,7 @@ static const struct {
 	{ "effective_user", change_effective_user },
 	{ "group", change_group },
 	{ "drop_capabilities", drop_capabilities },
+	{ "drop_cap_kill", drop_cap_kill },
 	{ "prctl", call_prctl },
 	{ "unshare", call_unshare },
 	{ "hide_shm", hide_shm },

@@ -2,10 +2,13 @@
  * A daemon that takes one hardening step at a chosen position among its calls of libsam. Its first instance fails, and
  * its second one shuts down. tests/drop_in/hardening runs it with libsam-rs and with corosync's libsam.
  *
- * Usage: hardened POSITION no|quorum|cmap crash|hang|callback ACTION...
+ * Usage: hardened POSITION no|quorum|cmap crash|hang|callback|stop [^ACTION...] ACTION...
  *
  * "callback" is "crash" for a daemon that has a health check callback. With the position "alone", the daemon only
  * performs the actions. The working directory contains the file "journal" and the directory "jail/dev/shm".
+ *
+ * With "stop", the first instance serves until the test stops the daemon. An action with a leading ^ is performed
+ * before anything else, as a service manager would.
  */
 #include <corosync/corotypes.h>
 #include <corosync/sam.h>
@@ -124,6 +127,16 @@ static void crash_once(unsigned int instance)
 	CALL(sam_stop());
 }
 
+/* With corosync's libsam, SIGTERM kills only the supervisor, and the next heartbeat fails. */
+static _Noreturn void serve_until_stopped(void)
+{
+	start();
+	record("serving");
+	while (sam_hc_send() == CS_OK)
+		usleep(20000);
+	_exit(EXIT_SUCCESS);
+}
+
 int main(int argc, char **argv)
 {
 	unsigned int instance;
@@ -139,6 +152,8 @@ int main(int argc, char **argv)
 	create_heap();
 	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 });
 	signal(SIGPIPE, SIG_IGN);
+	for (; *actions != NULL && **actions == '^'; actions++)
+		perform(*actions + 1);
 	if (is(position, "alone")) {
 		reach("alone");
 		_exit(EXIT_SUCCESS);
@@ -158,6 +173,8 @@ int main(int argc, char **argv)
 	reach("before-start");
 	if (is(scenario, "hang"))
 		hang_once(instance);
+	else if (is(scenario, "stop"))
+		serve_until_stopped();
 	else
 		crash_once(instance);
 

@@ -3,7 +3,15 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from drop_in.hardening.run import CLUSTERS, POSITIONS, SCENARIOS, SIGSYS, WAITS, Cell
+from drop_in.hardening.run import (
+    CLUSTERS,
+    POSITIONS,
+    RUNS_ON,
+    SCENARIOS,
+    SIGSYS,
+    WAITS,
+    Cell,
+)
 
 EARLY = ["before-register", "before-initialize"]
 BETWEEN = ["before-register"]
@@ -81,6 +89,9 @@ ROWS = [
     Row("setuid(2) between",
         [Failure(step, [WAITS], BETWEEN, QUORUM) for step in ["setuid", "seteuid"]],
         [Remedy("`uidgid`", ["setuid-admitted"])]),
+    Row("setuid(2) after `sam_register`, without `CAP_KILL`",
+        [Failure("setuid-without-cap-kill", [RUNS_ON], LATE, scenarios=["stop"])],
+        [Remedy("Keep `CAP_KILL`", ["setuid-with-cap-kill"], LATE)]),
     Row("chroot(2) or Landlock",
         [*(Failure(step, [WAITS], BETWEEN, QUORUM) for step in ["chroot", "landlock"]),
          *(Failure(step, NO_HELPER, EARLY, QUORUM_OR_CMAP) for step in ["chroot-with-shm", "landlock-with-shm"])],

@@ -67,9 +67,16 @@ def limit_tasks(count: int) -> Step:
 # More than the 64 KiB that sam_register sets aside.
 LARGE_DATA = f"will_store={100 * KIB}"
 
+# The steps after which the daemon is told to stop. Without CAP_KILL, neither library could recover from a hang.
+STEPS_BEFORE_A_STOP: dict[str, Step] = {
+    "setuid-without-cap-kill": ["^drop_cap_kill", f"user={ADMITTED}"],
+    "setuid-with-cap-kill": [f"user={ADMITTED}"],
+}
+
 STEPS: dict[str, Step] = {
     "nothing": [],
 
+    **STEPS_BEFORE_A_STOP,
     "setuid": [f"user={NOT_ADMITTED}"],
     "setuid-admitted": [f"user={ADMITTED}"],
     "seteuid": [f"effective_user={NOT_ADMITTED}"],

@@ -18,7 +18,7 @@ from drop_in.hardening.differences import (
     listed_outcomes,
 )
 from drop_in.hardening.run import WAITS, WORKS, Cell, Run, cells_of
-from drop_in.hardening.steps import STEPS
+from drop_in.hardening.steps import STEPS, STEPS_BEFORE_A_STOP
 
 IN_ALL_CELLS = os.environ.get("DROP_IN_CELLS") == "all"
 # The status of fail() in c-tests/habits/journal.c.
@@ -32,6 +32,9 @@ def compare(build, corosync, run_reference):
         with corosync.network() if corosync else contextlib.nullcontext():
             runs = [Run(build / "hardened", build / side, cell, preload) for cell in cells]
         try:
+            for run in runs:
+                if run.cell.scenario == "stop":
+                    run.stop()
             wait_for("the daemons to settle", lambda: all(run.has_settled() for run in runs))
         except AssertionError as timeout:
             unsettled = [run.report() for run in runs if not run.has_settled()]
@@ -97,7 +100,7 @@ def test_listed_difference_exists(compare, failure):
 @pytest.mark.parametrize(("remedy", "step"), [pytest.param(remedy, step, id=f"{step},{remedy.positions[0]}")
                                               for remedy in REMEDIES for step in remedy.steps])
 def test_remedy_works(compare, remedy, step):
-    if IN_ALL_CELLS:
+    if IN_ALL_CELLS or step in STEPS_BEFORE_A_STOP:
         cells = [cell for cell in cells_of(step) if cell.position in remedy.positions]
     else:
         cells = [Cell(step, remedy.positions[0], "quorum"), Cell(step, remedy.positions[0], scenario="callback"),
@@ -114,5 +117,5 @@ def test_migration_guide_has_the_same_rows():
         assert step.startswith(row.title)
         # An outcome begins with the name of a function or a signal.
         symptoms = {outcome.split()[0] for failure in row.failures for outcome in failure.outcomes}
-        assert set(re.findall(r"sam_\w+|SIGSYS|malloc|pclose", difference)) == symptoms
+        assert set(re.findall(r"sam_\w+|SIGSYS|SIGTERM|malloc|pclose", difference)) == symptoms
         assert all(remedy.words in remedies for remedy in row.remedies)

@@ -7,7 +7,7 @@ use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
-use crate::signal::{ExitStatus, Pid, Received, Signal};
+use crate::signal::{ExitStatus, Pid, Received, Signal, SignalSet};
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::MonotonicTime;
 
@@ -119,9 +119,8 @@ pub(super) struct WatchedInstance {
     /// The time at which the supervisor decided to kill the instance. Later signs of life do not
     /// count.
     pub(super) kill_decided_at: Option<MonotonicTime>,
-    /// `true` once the kernel has refused to send a signal to the instance. Only the first refusal
-    /// is logged.
-    pub(super) has_logged_refusal: bool,
+    /// The signals of which the log already says that the kernel has refused to send them.
+    pub(super) logged_refusals: SignalSet,
 }
 
 impl WatchedInstance {
@@ -321,11 +320,11 @@ impl Machine {
         self.evaluate(cx);
     }
 
-    /// Handles a signal that the kernel refused to send. Logs the first refusal, and schedules
-    /// another attempt if the signal was SIGKILL.
+    /// Handles a signal that the kernel refused to send. Logs the first refusal of each signal, and
+    /// schedules another attempt if the signal was SIGKILL.
     pub(super) fn handle_refusal(&mut self, signal: Signal, errno: i32, cx: &mut EventContext) {
-        if !self.watch.has_logged_refusal {
-            self.watch.has_logged_refusal = true;
+        if !self.watch.logged_refusals.contains(signal) {
+            self.watch.logged_refusals.insert(signal);
             self.log(LogKind::SignalRefused { signal, errno }, cx);
         }
         if signal == Signal::KILL {

@@ -71,6 +71,9 @@ impl Machine {
                 let delivery = self.forward(received, shared, cx);
                 if is_new_stop_request {
                     self.log_stop_request(received, delivery, cx);
+                    // A lost request needs its own line, even if the same signal has already been
+                    // refused as a warning.
+                    self.watch.logged_refusals.remove(received.signal);
                 }
             }
             State::Pausing => self.signal_between_instances(received, cx),

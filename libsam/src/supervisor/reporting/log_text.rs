@@ -194,7 +194,7 @@ impl LogEvent {
             // Signals.
             LogKind::SignalRefused { signal, errno } => {
                 let hint = match errno {
-                    libc::EPERM => " (usually it runs as another user)",
+                    libc::EPERM => " (the supervisor needs CAP_KILL to signal another user)",
                     libc::EAGAIN => " (too many signals are pending)",
                     _ => "",
                 };

@@ -288,26 +288,61 @@ fn constant_sigcont_extends_each_deadline_only_once() {
     assert_eq!(timeline, [(1110, SEND_TERM), (1211, SEND_KILL)]);
 }
 
+fn refused(signal: Signal) -> Event {
+    Event::Refused(signal, libc::EPERM)
+}
+
+fn log_refusal(signal: Signal) -> Effect {
+    let errno = libc::EPERM;
+    log(LogKind::SignalRefused { signal, errno })
+}
+
+#[test]
+fn first_refusal_of_each_signal_is_logged() {
+    let signals = || (1..).map_while(Signal::from_number);
+    let page = started(1000);
+    let mut machine = machine();
+
+    for signal in signals() {
+        let effects = machine.step(1010, refused(signal), &page);
+        assert_eq!(effects, [log_refusal(signal)]);
+    }
+    for signal in signals() {
+        assert_eq!(machine.step(1020, refused(signal), &page), []);
+    }
+}
+
+#[test]
+fn refused_stop_request_is_logged_once_even_after_a_refused_warning() {
+    let page = started(1000);
+    let mut machine = machine();
+    machine.tick(1100, &page);
+    machine.step(1100, refused(Signal::TERM), &page);
+
+    machine.step(1110, TERM, &page);
+    let effects = machine.step(1110, refused(Signal::TERM), &page);
+    assert_eq!(effects, [log_refusal(Signal::TERM)]);
+
+    machine.step(1120, TERM, &page);
+    assert_eq!(machine.step(1120, refused(Signal::TERM), &page), []);
+}
+
 #[test]
 fn refused_kill_is_retried_every_second_and_logged_once() {
-    let refused = |signal| Event::Refused(signal, libc::EPERM);
     let page = started(1000);
     let mut machine = machine();
 
     // A refused warning is logged, but not repeated.
     machine.tick(1100, &page);
     let effects = machine.step(1100, refused(Signal::TERM), &page);
-    let refusal = LogKind::SignalRefused {
-        signal: Signal::TERM,
-        errno: libc::EPERM,
-    };
-    assert_eq!(effects, [log(refusal)]);
+    assert_eq!(effects, [log_refusal(Signal::TERM)]);
     assert_eq!(machine.wake_at_ms(), Some(1200));
 
-    // SIGKILL is sent at 1200 ms. Each refusal is followed by a retry, but by no further log line.
+    // SIGKILL is sent at 1200 ms. Each refusal is followed by a retry, but only the first is logged.
     machine.tick(1200, &page);
-    for now in [1200, 2200, 3200] {
-        assert_eq!(machine.step(now, refused(Signal::KILL), &page), []);
+    let first = [log_refusal(Signal::KILL)];
+    for (now, logged) in [(1200, &first[..]), (2200, &[]), (3200, &[])] {
+        assert_eq!(machine.step(now, refused(Signal::KILL), &page), logged);
         assert_eq!(machine.tick(now + 999, &page), []);
         assert_eq!(machine.tick(now + 1000, &page), [SEND_KILL]);
     }
@@ -333,7 +368,7 @@ fn aborted_instance_gets_sigterm_once_and_sigkill_after_five_seconds() {
 
     // If the kill is refused, sam_stop does not prevent the next attempt.
     let stopped = view(Phase::Stopped, 6051, 6050);
-    machine.step(6052, Event::Refused(Signal::KILL, libc::EPERM), &stopped);
+    machine.step(6052, refused(Signal::KILL), &stopped);
     assert_eq!(machine.tick(7052, &stopped), [SEND_KILL]);
 }
 
