@@ -147,7 +147,7 @@ pub mod settings {
 
 /// Signals.
 pub mod signal {
-    pub use crate::signal::{Received, Signal};
+    pub use crate::signal::{Received, Signal, SignalSet};
     #[cfg(feature = "python")]
     pub use crate::sys::other_threads::block_signals_in_other_threads;
     pub use crate::sys::signals::is_ignored;

@@ -268,9 +268,9 @@ impl Agent {
             Effect::Postpone => channel.try_send(Request::Postpone),
             Effect::Show(condition) => channel.send(Request::Show(condition)),
             Effect::Report(report) => channel.send(Request::Report(self.complete(report))),
-            Effect::Send(signal) => self.main.send(signal),
+            Effect::Send(signal) => self.main.send(signal, &mut self.log),
             Effect::Continue => {
-                self.main.send(Signal::CONT);
+                self.main.send(Signal::CONT, &mut self.log);
                 // The main process may be waiting for its workers.
                 job_control::continue_group();
             }

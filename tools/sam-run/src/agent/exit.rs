@@ -144,7 +144,8 @@ impl Agent {
 
         if self.state.is_stop_requested() {
             // The stop signal went to the previous main process.
-            self.main.send(self.setup.wrapper.stop_signal);
+            let stop_signal = self.setup.wrapper.stop_signal;
+            self.main.send(stop_signal, &mut self.log);
         }
     }
 

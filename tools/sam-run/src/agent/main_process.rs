@@ -9,10 +9,12 @@ use std::time::{Duration, Instant};
 use libsam::engine::process::{ExitStatus, ProcessHandle, is_alive};
 use libsam::engine::procfs::{children, inspect};
 use libsam::engine::settings::Settings;
-use libsam::engine::signal::Signal;
+use libsam::engine::signal::{Signal, SignalSet};
+use nix::errno::Errno;
 use nix::unistd::{Pid, getpgid, getpgrp, getpid, getuid};
 
 use crate::cli::options::NotifyAccess;
+use crate::log::Log;
 use crate::state::{self, Hold, Time};
 use crate::sys::datagram::Sender;
 use crate::sys::process;
@@ -33,6 +35,8 @@ pub struct MainProcess {
     is_successor: bool,
     /// The time at which the process was first seen to be dying.
     dying_since: Option<Instant>,
+    /// The signals of which the log already says that the kernel has refused to send them.
+    logged_refusals: SignalSet,
 }
 
 impl MainProcess {
@@ -44,6 +48,7 @@ impl MainProcess {
             had_left_session: false,
             is_successor: false,
             dying_since: None,
+            logged_refusals: SignalSet::default(),
         }
     }
 
@@ -110,10 +115,21 @@ impl MainProcess {
         is_unwatched.then_some(now + EXIT_POLL)
     }
 
-    pub fn send(&self, signal: Signal) {
+    /// Sends a signal, and logs the first refusal of each. The supervisor cannot do that, because
+    /// it signals only the guard.
+    pub fn send(&mut self, signal: Signal, log: &mut Log) {
         // After the exit, the pid may belong to another process.
-        if self.status.is_none() {
-            let _ = self.handle.send(signal);
+        let Some(pid) = self.living_pid() else {
+            return;
+        };
+
+        let result = self.handle.send(signal);
+        if result == Err(Errno::EPERM) && !self.logged_refusals.contains(signal) {
+            self.logged_refusals.insert(signal);
+            log.warn(format_args!(
+                "program (pid {pid}) cannot be sent {signal}: Operation not permitted (sam-run \
+                 needs CAP_KILL to signal another user), the signal is lost"
+            ));
         }
     }
 
