@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, iter};
 
+use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
@@ -30,6 +31,9 @@ const STAT_TERMINAL: usize = 7;
 const STAT_FLAGS: usize = 9;
 const STAT_START_TIME: usize = 22;
 const STAT_EXIT_CODE: usize = 52;
+
+/// The size of the buffer for getdents64(2), which is on the stack.
+const DIRECTORY_BATCH_BYTES: usize = 256;
 
 /// Returns `true` if /proc belongs to this process's PID namespace. After `unshare --pid` without a
 /// new mount of /proc, the pids there refer to different processes.
@@ -346,6 +350,29 @@ pub fn descriptors() -> Vec<RawFd> {
     numeric_entries(c"/proc/self/fd")
 }
 
+/// Calls `visit` for each open descriptor of this process. `visit` may close the descriptor.
+///
+/// Unlike [`descriptors`], this allocates no memory, so a process that was forked from one with
+/// threads can call it.
+///
+/// # Errors
+/// /proc/self/fd cannot be read to its end. Some descriptors may have been visited.
+pub(super) fn for_each_descriptor(mut visit: impl FnMut(RawFd)) -> nix::Result<()> {
+    let directory = open(c"/proc/self/fd", OFlag::O_CLOEXEC, Mode::empty())?;
+    let mut buffer = [0; DIRECTORY_BATCH_BYTES];
+
+    // The position in this directory is a descriptor number, so closing one skips no other.
+    loop {
+        let entries = read_entries(&directory, &mut buffer)?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        for fd in entry_numbers(entries).filter(|&fd| fd != directory.as_raw_fd()) {
+            visit(fd);
+        }
+    }
+}
+
 /// Returns the numeric entries of a directory in /proc.
 ///
 /// This avoids opendir(3), which needs the application's heap, and that may be full or damaged. It
@@ -363,23 +390,29 @@ pub(super) fn iter_numeric_entries(directory: &CStr) -> impl Iterator<Item = i32
 /// Reads the next batch of entries from an open directory, and returns the numeric ones. Returns
 /// `None` at the end of the directory, or after an error.
 fn read_numeric_entries(directory: &OwnedFd) -> Option<Vec<i32>> {
-    let mut buffer = [0; 256];
+    let mut buffer = [0; DIRECTORY_BATCH_BYTES];
+    let entries = read_entries(directory, &mut buffer).ok()?;
+    (!entries.is_empty()).then(|| heap::gather(entry_numbers(entries)))
+}
+
+/// Reads the next batch of entries from an open directory, and returns the filled part of `buffer`,
+/// which is empty at the end of the directory.
+fn read_entries<'a>(directory: &OwnedFd, buffer: &'a mut [u8]) -> nix::Result<&'a [u8]> {
     // SAFETY: the kernel writes at most `buffer.len()` bytes to the buffer.
-    let length = unsafe {
+    let length = Errno::result(unsafe {
         libc::syscall(
             libc::SYS_getdents64,
             directory.as_raw_fd(),
             buffer.as_mut_ptr(),
             buffer.len(),
         )
-    };
-    if length <= 0 {
-        return None;
-    }
+    })?;
+    buffer.get(..length as usize).ok_or(Errno::EIO)
+}
 
-    let entries = buffer.get(..length as usize)?;
-    let numbers = entry_names(entries).filter_map(|name| name.to_str().ok()?.parse().ok());
-    Some(heap::gather(numbers))
+/// Returns the numeric file names in a buffer that getdents64(2) has filled.
+fn entry_numbers(entries: &[u8]) -> impl Iterator<Item = i32> {
+    entry_names(entries).filter_map(|name| name.to_str().ok()?.parse().ok())
 }
 
 /// Returns the file names in a buffer that getdents64(2) has filled.

@@ -20,7 +20,7 @@ use nix::unistd::write;
 
 use super::fork::fork_for_helper;
 pub use super::fork::{HelperNeeds, fork, own_pid, parent};
-use super::{clock, priority, signals, wait};
+use super::{clock, priority, proc, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::time::MonotonicTime;
 
@@ -330,14 +330,11 @@ pub fn shares_group_with(process: Pid) -> bool {
 
 /// Closes all descriptors but those in `kept`, and opens /dev/null in place of the standard ones.
 fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
-    // Close the ranges before, between and after the kept descriptors.
     kept.sort_unstable();
-    let mut first = 0;
-    for fd in kept {
-        close_range(first, fd - 1);
-        first = fd + 1;
+    // close_range(2) was added in Linux 5.9, and a seccomp filter may deny it.
+    if close_ranges_around(&kept).is_err() {
+        close_singly_except(&kept);
     }
-    close_range(first, RawFd::MAX);
 
     // open(2) returns the lowest free descriptor, so this fills the gaps up to standard error.
     loop {
@@ -350,23 +347,42 @@ fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
     }
 }
 
+/// Closes the descriptors before, between and after those in `kept`, which must be sorted.
+fn close_ranges_around(kept: &[RawFd]) -> nix::Result<()> {
+    let mut first = 0;
+    for fd in kept {
+        close_range(first, fd - 1)?;
+        first = fd + 1;
+    }
+    close_range(first, RawFd::MAX)
+}
+
 /// Closes the descriptors from `first` to `last`, inclusive.
-fn close_range(first: RawFd, last: RawFd) {
+fn close_range(first: RawFd, last: RawFd) -> nix::Result<()> {
     if first > last {
-        return;
+        return Ok(());
     }
 
     // SAFETY: only a helper gets here, which never returns to the owners of these descriptors, and
-    // whose body does not use them. The calls take no pointers.
-    unsafe {
-        let result = libc::syscall(libc::SYS_close_range, first, last, 0);
-        if result != 0 {
-            // close_range(2) was added in Linux 5.9.
-            let limit = libc::sysconf(libc::_SC_OPEN_MAX) as RawFd;
-            for fd in first..=last.min(limit) {
-                libc::close(fd);
-            }
+    // whose body does not use them. The call takes no pointers.
+    Errno::result(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) }).map(drop)
+}
+
+/// Closes all descriptors but those in `kept`, with one call of close(2) for each.
+fn close_singly_except(kept: &[RawFd]) {
+    let close_unless_kept = |fd| {
+        if !kept.contains(&fd) {
+            // SAFETY: only a helper gets here, which never returns to the owner of this descriptor,
+            // and whose body does not use it.
+            unsafe { libc::close(fd) };
         }
+    };
+
+    // Trying every number is the last resort, because the limit is a billion in some containers.
+    if proc::for_each_descriptor(close_unless_kept).is_err() {
+        // SAFETY: the call takes no pointers.
+        let limit = unsafe { libc::sysconf(libc::_SC_OPEN_MAX) } as RawFd;
+        (0..=limit).for_each(close_unless_kept);
     }
 }
 
