@@ -139,3 +139,13 @@ def test_locked_file_is_named_before_an_idle_pool() -> None:
 
     locked = rf'"[^"]+" blocked in flock on fd \d+ \("{re.escape(os.path.abspath("lock"))}"\)'
     diagnosed(run, rf"{locked}; main thread {re.escape(FUTEX)}; .* blocked in read on fd \d+ \(pipe\)")
+
+
+# With ten digits for each group, 340 of them put the end of the first 4096 bytes of `status` among the lines that matter.
+@pytest.mark.parametrize("count", [340, 400, 65536])
+def test_hang_of_an_account_with_many_groups_is_explained(stuck: str, count: int) -> None:
+    require_system_calls_in_proc()
+    first = 1_500_000_000
+    require(capture("setpriv", f"--groups={first}", "true").returncode == 0, "cannot set supplementary groups")
+    run = Run(None, [stuck, "pipe", "1000"], extra_groups=range(first, first + count))
+    run.logged("was stuck: main thread blocked in write on fd 20 (pipe)\n")

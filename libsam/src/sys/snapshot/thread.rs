@@ -11,11 +11,17 @@
 //! The program's files are not touched either, because they may be on a mount that hangs.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, BufRead, BufReader, Read};
 use std::time::Duration;
 
 use crate::signal::Pid;
 use crate::sys::{heap, proc};
+
+/// The size of one read. That is a whole file, unless it lists hundreds of groups or children.
+const READ_BYTES: usize = 4096;
+
+/// How much is kept of each line of `status`. The lines that matter here are much shorter.
+const MAX_LINE_BYTES: u64 = 128;
 
 #[derive(Debug, Clone, Default)]
 pub struct Thread {
@@ -77,7 +83,7 @@ pub(super) struct Reader {
 impl Reader {
     /// Reads the state of the thread `id`. Returns `None` if it has exited.
     pub(super) fn thread(&self, id: i32) -> Option<Thread> {
-        let status = self.read(id, "status")?;
+        let status = read_status(self.open(id, "status")?).ok()?;
         let value = |name| proc::values_of(&status, name).next();
 
         let mut thread = Thread {
@@ -119,10 +125,14 @@ impl Reader {
         parse_children(&self.read(id, "children").unwrap_or_default())
     }
 
+    fn open(&self, thread: i32, name: &str) -> Option<File> {
+        File::open(format!("/proc/{}/task/{thread}/{name}", self.process)).ok()
+    }
+
+    /// Returns the first [`READ_BYTES`] of a file.
     fn read(&self, thread: i32, name: &str) -> Option<String> {
-        let mut file = File::open(format!("/proc/{}/task/{thread}/{name}", self.process)).ok()?;
-        // One read returns the whole file, unless it lists hundreds of groups or children.
-        let mut bytes = vec![0; 4096];
+        let mut file = self.open(thread, name)?;
+        let mut bytes = vec![0; READ_BYTES];
         let length = file.read(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
     }
@@ -182,6 +192,26 @@ pub(super) fn has_exec_update_lock() -> bool {
 
     // Compare the version number by number, as in `6.12.1` >= `5.7`.
     numbers.ge([5, 7])
+}
+
+/// Reads a `status` file to its end, but cuts long lines short. The list of groups can take 700 KB,
+/// which the supervisor may be unable to allocate.
+fn read_status(file: impl Read) -> io::Result<String> {
+    let mut file = BufReader::with_capacity(READ_BYTES, file);
+    let mut text = Vec::with_capacity(READ_BYTES);
+
+    loop {
+        let mut line = file.by_ref().take(MAX_LINE_BYTES);
+        let length = line.read_until(b'\n', &mut text)?;
+        if length == 0 {
+            return Ok(String::from_utf8_lossy(&text).into_owned());
+        }
+
+        if !text.ends_with(b"\n") {
+            file.skip_until(b'\n')?;
+            text.push(b'\n');
+        }
+    }
 }
 
 /// Returns the pids in the text of a `children` file, in which a space follows each of them.
@@ -286,6 +316,20 @@ mod tests {
     fn thread_outside_a_system_call_has_none() {
         for text in ["running\n", "-1 0x7ffc00001000 0x401000\n", ""] {
             assert_eq!(parse_syscall(text), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn lines_after_a_list_of_groups_of_any_length_are_read() {
+        for length in (0..200).chain(4000..4200).chain([720_896]) {
+            let groups = "1".repeat(length);
+            let file = format!("Name:\tx\nGroups:\t{groups}\nThreads:\t12\n");
+
+            let status = read_status(file.as_bytes()).unwrap();
+
+            assert!(status.starts_with("Name:\tx\n"), "{length}");
+            assert!(status.ends_with("\nThreads:\t12\n"), "{length}");
+            assert!(status.len() < 200, "{length}");
         }
     }
 
