@@ -138,5 +138,9 @@ int main(int argc, char **argv)
         return EXIT_SUCCESS;
 
     execvp(argv[0], argv);
-    err(EXIT_FAILURE, "%s", argv[0]);
+
+    /* After sam_finalize, an exit would stop the service. This path works even if the file has been removed. */
+    warn("keeping the old version: %s", argv[0]);
+    execv("/proc/self/exe", argv);
+    err(EXIT_FAILURE, "/proc/self/exe");
 }
