@@ -4,6 +4,8 @@
  * sam_start blocks until the partition is quorate. When quorum is lost, the instance is warned at once and killed one
  * interval later. The next instance waits in sam_start. If corosync stops, that counts as quorum loss. If corosync does
  * not run at sam_initialize, the call fails.
+ *
+ * A frozen corosync reports no loss of quorum, so a program that must never run on two nodes also needs fencing.
  */
 #include <corosync/sam.h>
 

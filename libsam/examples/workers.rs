@@ -21,12 +21,13 @@ pub fn main() -> Result<()> {
     let listener = libsam::bind(address)?;
     println!("listening on {}", listener.local_addr()?);
 
+    let shutdown = Arc::default();
+    signal_hook::flag::register(signal_hook::consts::SIGTERM, Arc::clone(&shutdown))?;
+
     // This program handles SIGTERM, so it needs another warning signal.
     let instance = Supervisor::new(Duration::from_secs(2))
         .warn_signal(Signal::USR1)
         .register()?;
-    let shutdown = Arc::default();
-    signal_hook::flag::register(signal_hook::consts::SIGTERM, Arc::clone(&shutdown))?;
 
     let stored = instance.restore()?.unwrap_or_default();
     let visitors = stored.try_into().map_or(0, u64::from_le_bytes);

@@ -204,7 +204,7 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
 }
 
 /// Kills the current instance, as docs/operations.md recommends for a restart.
-fn kill_instance(supervisor: &Running) {
+pub fn kill_instance(supervisor: &Running) {
     let sam_status = prefix().join("bin/sam-status");
     let instance: u32 = eventually("the pid of the instance", || {
         let (_, printed) = run(cmd!(sam_status, "--pid", supervisor.pid().to_string()));

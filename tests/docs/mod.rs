@@ -1,5 +1,6 @@
 //! The documentation is true: its commands work as printed, and its examples compile and run.
 
+mod advice;
 mod examples;
 mod log_guide;
 mod man;
@@ -12,6 +13,7 @@ use crate::common::runner::Module;
 
 pub fn modules() -> Vec<Module> {
     vec![
+        advice::tests(),
         examples::tests(),
         log_guide::tests(),
         man::tests(),

@@ -1,0 +1,215 @@
+//! A program that follows the manual survives an outage of its database, a crash in the middle of
+//! a request, and a reload during a slow restart.
+
+use std::io::{Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fs, thread};
+
+use nix::sys::signal::Signal::SIGHUP;
+
+use super::examples::kill_instance;
+use super::reader::blocks;
+use crate::common::shell::read;
+use crate::common::tools::{Scratch, build_example, command};
+use crate::common::{Running, Status::Exit, TEST_TIMEOUT, eventually, signal};
+
+const OUTAGE: Duration = Duration::from_secs(3);
+
+/// The files that recommend a restart limit as `SAM_RESTART_LIMIT=VALUE`.
+const PAGES_WITH_LIMITS: [&str; 5] = [
+    "SECURITY.md",
+    "docs/operations.md",
+    "examples/supervised.service",
+    "man/sam_environment.7",
+    "man/sam_overview.3",
+];
+
+/// The values of `SAM_RESTART_LIMIT` and `SAM_RESTART_DELAY`.
+struct Restarts {
+    limit: String,
+    delay: String,
+}
+
+/// Returns the C code in docs/writing.md that contains `text`.
+fn guide_code(text: &str) -> String {
+    blocks(&read("docs/writing.md"), "c")
+        .into_iter()
+        .find(|block| block.contains(text))
+        .expect(text)
+}
+
+/// Compiles the guide's outline, with the statements of `setup` in front of it.
+fn build_outline(scratch: &Scratch, setup: &str) -> PathBuf {
+    let functions = read("tests/docs/outline.c");
+    let outline = guide_code("main_loop");
+    let program = format!("{functions}int main(void) {{\n{setup}{outline}}}\n");
+
+    let source = scratch.path("outline.c");
+    fs::write(&source, program).unwrap();
+    build_example(scratch, &["cc"], source.to_str().unwrap())
+}
+
+/// A running outline, for which the test acts as the database.
+struct Service {
+    program: Running,
+    database: UnixListener,
+    directory: Scratch,
+}
+
+impl Service {
+    fn start(binary: &Path, variables: &[(&str, &str)]) -> Service {
+        let directory = Scratch::new("outline");
+        let database = UnixListener::bind(directory.path("database")).unwrap();
+        database.set_nonblocking(true).unwrap();
+
+        let mut program = command(binary);
+        program
+            .current_dir(&directory.0)
+            .env("SAM_LOG", "stderr")
+            .envs(variables.iter().copied())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        Service {
+            program: Running::start(program),
+            database,
+            directory,
+        }
+    }
+
+    fn accept(&self) -> UnixStream {
+        let (connection, _) = eventually("a new connection", || self.database.accept().ok());
+        connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        connection
+    }
+
+    /// Renames the database's socket, which takes the database away or brings it back.
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.directory.path(from), self.directory.path(to)).unwrap();
+    }
+
+    /// Answers a request, after which the program must exit with `lines` as its output.
+    fn finish(self, mut connection: UnixStream, lines: &[&str]) {
+        let request = receive_request(&mut connection);
+        connection.write_all(&request).unwrap();
+        self.program.finish(TEST_TIMEOUT).expect(Exit(0), lines);
+    }
+}
+
+fn receive_request(connection: &mut UnixStream) -> [u8; 1] {
+    let mut request = [0];
+    connection.write_all(b"+").unwrap();
+    connection.read_exact(&mut request).unwrap();
+    request
+}
+
+/// Returns the word that follows each occurrence of `start` in `text`.
+fn words_after<'a>(text: &'a str, start: &str) -> Vec<&'a str> {
+    text.split(start)
+        .skip(1)
+        .filter_map(|rest| rest.split([' ', '\n', '`']).next())
+        .collect()
+}
+
+fn restarts_in(page: &str) -> Vec<Restarts> {
+    let text = read(page);
+    let limits = words_after(&text, "SAM_RESTART_LIMIT=");
+    let delays = words_after(&text, "SAM_RESTART_DELAY=");
+    assert!(!limits.is_empty(), "{page} recommends no limit");
+    assert_eq!(limits.len(), delays.len(), "a delay is missing in {page}");
+
+    std::iter::zip(limits, delays)
+        .map(|(limit, delay)| Restarts {
+            limit: limit.into(),
+            delay: delay.into(),
+        })
+        .collect()
+}
+
+/// Translates the example of the Rust builder into the variables that its methods stand for.
+fn restarts_in_rust_example() -> Restarts {
+    let source = read("libsam/src/api/supervisor.rs");
+    let arguments = |method: &str, separator: &str| {
+        let (_, rest) = source
+            .split_once(&format!("///     .{method}("))
+            .expect(method);
+        let (list, _) = rest.split_once(")\n").unwrap();
+        let values: Vec<String> = list.split(", ").map(value_of_argument).collect();
+        values.join(separator)
+    };
+
+    Restarts {
+        limit: arguments("restart_limit", "/"),
+        delay: arguments("restart_delay", ".."),
+    }
+}
+
+fn value_of_argument(argument: &str) -> String {
+    match argument.trim_end_matches(')').split_once('(') {
+        Some(("Duration::from_secs", number)) => format!("{number}s"),
+        Some(("Duration::from_millis", number)) => format!("{number}ms"),
+        _ => argument.to_owned(),
+    }
+}
+
+fn recommended_limits_outlast_an_outage_and_can_be_reached() {
+    let (plain, with_defaults) = (Scratch::new("plain"), Scratch::new("defaults"));
+    let binary = build_outline(&with_defaults, &guide_code("setenv"));
+    let mut services = vec![Service::start(&binary, &[])];
+
+    let binary = build_outline(&plain, "");
+    let recommended = PAGES_WITH_LIMITS.into_iter().flat_map(restarts_in);
+    for restarts in recommended.chain([restarts_in_rust_example()]) {
+        let variables = [
+            ("SAM_RESTART_EARLY", "1"),
+            ("SAM_RESTART_LIMIT", &restarts.limit),
+            ("SAM_RESTART_DELAY", &restarts.delay),
+        ];
+        services.push(Service::start(&binary, &variables));
+    }
+    for service in &services {
+        let line = service.program.wait_for_log_event("started");
+        assert!(!line.contains("too long to ever reach the limit"), "{line}");
+    }
+
+    for service in &services {
+        let mut connection = service.accept();
+        receive_request(&mut connection);
+        service.rename("database", "away");
+    }
+    thread::sleep(OUTAGE);
+    for service in &services {
+        service.rename("away", "database");
+    }
+
+    for service in services {
+        let connection = service.accept();
+        service.finish(connection, &["right answer"]);
+    }
+}
+
+fn outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart() {
+    let scratch = Scratch::new("crash");
+    let service = Service::start(&build_outline(&scratch, ""), &[]);
+    let mut first = service.accept();
+    let request = receive_request(&mut first);
+
+    kill_instance(&service.program);
+    service.program.wait_for_log_event("restarted");
+    let late_answer = first.write_all(&request);
+    assert!(late_answer.is_err(), "the instances share a connection");
+
+    // Until the database has greeted it, the next instance does not get to sam_start.
+    let second = service.accept();
+    signal(service.program.pid(), SIGHUP);
+    service.program.wait_for_stdout("reload");
+
+    service.finish(second, &["reload", "right answer"]);
+}
+
+crate::common::runner::tests![
+    recommended_limits_outlast_an_outage_and_can_be_reached,
+    outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart,
+];
