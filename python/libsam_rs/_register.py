@@ -74,6 +74,9 @@ def register(
     data and bind sockets before the call. Start threads and event loops after it. The call never returns in the
     supervisor, which exits with the exit code or signal of its last instance.
 
+    Close connections to other servers before the call, including those that an HTTP client or a pool keeps. Otherwise
+    an instance can get the answer to its predecessor's request.
+
     `interval` is the time within which each heartbeat is due. With None, only a crash leads to a restart. Times are
     numbers of seconds or timedeltas.
 
@@ -81,6 +84,9 @@ def register(
     `cmap` publishes its state there. Each other argument sets the default of the SAM_* variable of the same name,
     which sam_environment(7) describes. `warn_signal=None` turns the warning off. `start_timeout` limits the time from
     this call to `with instance:` in each instance.
+
+    `restart_limit` turns the default delay off, so always pass a delay with it, such as `restart_delay=(0.1, 5)`.
+    A frozen corosync reports no loss of quorum, so `quorum` does not replace fencing.
 
     Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error
     if the process has a running event loop or other threads that are not daemons, if it has already registered, if a

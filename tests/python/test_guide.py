@@ -1,10 +1,15 @@
 """The programs in docs/python.md that need only the standard library. check_libraries.py runs the others."""
 
+import http.server
 import os
 import signal
 import socket
+import socketserver
+import textwrap
+import threading
+import time
 
-from harness.basics import wait_for
+from harness.basics import PATIENCE, cleanup, wait_for
 from harness.network import free_port
 from harness.python_package import guide_program, run_python
 
@@ -23,6 +28,8 @@ def test_queue_worker_keeps_its_count_across_a_crash():
         run.shown(instance=2)
         client.sendto(b"second", ("127.0.0.1", port))
         run.says("job 2 second")
+        client.sendto(b"", ("127.0.0.1", port))
+        run.says("job 3 ")
 
     assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
 
@@ -37,6 +44,87 @@ def test_program_with_settings_finishes_without_a_restart():
 
     assert run.output() == "instance 1 is done\n"
     run.ends(0)
+
+
+def test_limit_of_the_settings_outlasts_an_outage_and_can_be_reached():
+    outage = """
+        if not os.path.exists("database"):
+            sys.exit("no database")
+    """
+    run = run_python(guide_program("restart_limit") + textwrap.indent(textwrap.dedent(outage), "    "))
+    run.logged("no database")
+
+    time.sleep(3)
+    os.mkdir("database")
+
+    run.ends(0, "stopped")
+    assert "too long to ever reach the limit" not in run.log()
+
+
+HTTP_CLIENT = """
+import gc, http.client
+
+def make_client():
+    if os.path.exists("outage"):
+        sys.exit("cannot connect")
+    return http.client.HTTPConnection("127.0.0.1", {port})
+
+def get(client, path):
+    client.request("GET", path)
+    return client.getresponse().read().decode()
+
+def warm_up(client):
+    get(client, "/warm-up")
+
+{advice}
+with instance, instance.suspended():
+    say(get(client, "/first" if instance.id == 1 else "/second"))
+"""
+
+
+def start_warmed_up_client():
+    """Runs the guide's warm-up until /first awaits its answer. Returns the run, and an event that releases the answer."""
+    has_asked, may_answer = threading.Event(), threading.Event()
+
+    class Echo(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            if self.path == "/first":
+                has_asked.set()
+                may_answer.wait()
+            self.wfile.write(f"HTTP/1.1 200 OK\r\nContent-Length: {len(self.path)}\r\n\r\n{self.path}".encode())
+
+    server = cleanup.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Echo))
+    threading.Thread(target=server.serve_forever, args=[0.05]).start()
+    cleanup.callback(server.shutdown)
+    cleanup.callback(may_answer.set)
+
+    run = run_python(HTTP_CLIENT.format(port=server.server_address[1], advice=guide_program("warm_up")))
+    assert has_asked.wait(PATIENCE)
+    run.shown(state="running")
+    return run, may_answer
+
+
+def test_instance_gets_its_own_answer_after_a_warm_up_and_a_crash():
+    run, may_answer = start_warmed_up_client()
+
+    os.kill(run.status()["pid"], signal.SIGKILL)
+    run.logged("died of SIGKILL")
+    may_answer.set()
+
+    assert run.output() == "/second\n"
+
+
+def test_restart_is_repeated_until_the_client_can_connect():
+    run, _ = start_warmed_up_client()
+
+    os.mkdir("outage")
+    os.kill(run.status()["pid"], signal.SIGKILL)
+    run.logged("cannot connect")
+    os.rmdir("outage")
+
+    assert run.output() == "/second\n"
 
 
 def test_pdb_works_in_an_instance_without_an_interval():
