@@ -1,13 +1,14 @@
 """--pid-file: following a program to the process that the file names, and files that name no such process."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 from signal import SIGCONT, SIGHUP, SIGKILL, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import cleanup, read, sh, wait_for
-from harness.paths import PYTHON
+from harness.basics import capture, cleanup, read, require, sh, wait_for
+from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, is_alive, parent_of, stop, wait_for_end
 from harness.run import IDLE, Run, trapping
 from harness.servers import write
@@ -49,6 +50,19 @@ def test_program_in_the_foreground_is_followed_to_its_successor() -> None:
     assert run.shown(pid=int(run.line()), state="running", instance=1) == 0
 
 
+def test_daemon_takes_over_while_orphans_keep_exiting() -> None:
+    require(shutil.which("strace"), "strace is not installed")
+    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")
+    # Each read of the file is slowed down, so that an orphan exits during every one.
+    strace = ["strace", "--daemonize", "--follow-forks", "--output=trace", "--trace-path=pid", "--inject=/^open:delay_exit=300ms"]
+    script = "while :; do (sleep 0.02 &); sleep 0.02; done & echo $! | tee pid"
+
+    run = Run("--pid-file pid --restart never", sh(script), sam_run=[*strace, SAM_RUN])
+
+    assert run.shown(pid=int(run.line()), state="running") == 0
+    assert "DELAYED" in read("trace")
+
+
 def test_process_of_a_client_is_not_taken_for_the_daemon() -> None:
     # The guess would adopt the subshell, which has the program's name.
     serve = f"setsid sh -c '{IDLE}' &"
@@ -85,11 +99,12 @@ def test_daemon_that_dies_before_it_writes_the_file_is_restarted_at_once() -> No
 ], ids=["living", "zombie", "reaped"])
 def test_daemon_that_exits_before_it_writes_the_file_is_a_failed_start(script: str) -> None:
     Run("--pid-file pid --restart never", sh(script)).ends(124, "exited during its start: the pid file pid cannot be read")
-    Run("--pid-file pid --restart on-failure", sh(script)).logged("restarted as instance 2")
+    Run("--pid-file pid --restart on-failure --no-restart-on 1", sh(script)).logged("restarted as instance 2")
 
 
-def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_start() -> None:
-    script = """(sh -c 'echo $$ >pid; until [ -e go ]; do sleep 0.05; done; exit 1' &)
+@pytest.mark.parametrize("failure", ["exit 1", "kill -KILL $$"])
+def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_start(failure: str) -> None:
+    script = f"""(sh -c 'echo $$ >pid; until [ -e go ]; do sleep 0.05; done; {failure}' &)
         until [ -e go ]; do sleep 0.05; done
         while [ -e /proc/$(cat pid) ]; do sleep 0.05; done"""
     run = Run("--pid-file pid --restart never", sh(script))
@@ -98,6 +113,16 @@ def test_daemon_that_is_named_and_fails_before_its_parent_exits_is_a_failed_star
     write("go", "")
 
     run.ends(124, "exited during its start")
+
+
+def test_job_whose_named_process_was_reaped_by_its_parent_is_a_failed_start() -> None:
+    script = "sh -c 'echo $$ >reaped'; mv reaped pid; while [ -e /proc/$$ ]; do sleep 0.05; done &"
+    Run("--pid-file pid --restart never", sh(script)).ends(124, "which is not a running process of the program")
+
+
+def test_launcher_that_names_itself_hides_the_failure_of_its_daemon() -> None:
+    script = "echo $$ >pid; (while [ -e /proc/$$ ]; do sleep 0.05; done; exit 1) &"
+    Run("--pid-file pid --restart never", sh(script)).ends(0)
 
 
 @pytest.mark.parametrize(("options", "script"), [
