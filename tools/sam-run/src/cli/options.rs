@@ -167,7 +167,7 @@ pub struct Options {
     pub ready: bool,
 
     /// Time that a starting program has to send READY=1 and to write its pid file [default: 90s]
-    /// or, without --ready, to pass its first check
+    /// or, without --ready and if above 30s, to pass its first check
     #[arg(long, value_name = "TIME", value_parser = time, help_heading = HANGS)]
     pub start_timeout: Option<Duration>,
 
