@@ -10,9 +10,9 @@ import time
 from signal import SIGKILL, SIGUSR1, SIGUSR2
 
 import pytest
-from harness.basics import require, sh, wait_for
+from harness.basics import read, require, sh, wait_for
 from harness.network import free_port
-from harness.paths import PYTHON, SAM_RUN
+from harness.paths import PYTHON, REPOSITORY, SAM_RUN
 from harness.processes import wait_for_end
 from harness.run import GUARD, IDLE, PROGRAM, SLEEP, Run, Served, public_copy, run_as
 from harness.servers import NOBODY, write
@@ -212,3 +212,19 @@ def test_value_after_a_switch_is_refused_and_an_unquoted_check_gets_a_warning() 
     Run("--restart no --check test true").ends(0, "in quotes")
     run = Run(None, [SAM_RUN, "--restart=no", "echo", "log", "--", "file"], {"SAM_LOG": "off"})
     assert run.output() == "log -- file\n" and not run.log()
+
+
+def test_restart_limits_of_the_container_guide_ride_out_an_outage_of_three_seconds() -> None:
+    guide = read(f"{REPOSITORY}/docs/containers.md")
+    options = re.search(r"`(--restart-limit .*?)`", guide)[1]
+    variables = dict(word.split("=") for word in re.search(r"`(SAM_RESTART_LIMIT=.*?)`", guide)[1].split())
+    program = sh(f"echo tried >&2; [ -e database ] || exit 1; {IDLE}")
+    runs = [Run(options, program), Run("", program, variables)]
+    for run in runs:
+        run.logged("tried")
+
+    time.sleep(3)
+    write("database", "")
+
+    for run in runs:
+        run.says("ready")
