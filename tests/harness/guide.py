@@ -8,7 +8,7 @@ import signal
 from harness.basics import require
 from harness.packages import unpacked
 from harness.paths import REPOSITORY, ROOT
-from harness.servers import Server
+from harness.servers import Server, write
 
 TEXT = (REPOSITORY / "docs/sam-run.md").read_text()
 
@@ -16,6 +16,14 @@ TEXT = (REPOSITORY / "docs/sam-run.md").read_text()
 def block(word: str) -> str:
     """Returns the first block of shell commands that contains `word`."""
     return next(block for block in re.findall(r"```sh\n(.*?)```", TEXT, re.DOTALL) if word in block)
+
+
+def haproxy_before(port: int) -> list[str]:
+    """Returns the command of an HAProxy whose clients wait until the server at `port` answers."""
+    # As in Debian's haproxy.cfg, to which a user adds the section.
+    defaults = "defaults\n mode http\n timeout client 50s\n timeout server 50s\n"
+    section = re.search(r"^listen server\n[^`]*", TEXT, re.MULTILINE)[0].replace("6380", str(port))
+    return [unpacked("usr/sbin/haproxy"), "-db", "-f", write("before.cfg", defaults + section)]
 
 
 def row(server: Server) -> re.Match[str]:

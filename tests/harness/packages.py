@@ -14,7 +14,7 @@ from harness.basics import capture, require
 from harness.paths import COROSYNC_LIBSAM_PREFIX, HERE, REPOSITORY, ROOT, STATIC_SERVER
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
-            "prometheus", "busybox-static", "apache2-bin", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
+            "prometheus", "busybox-static", "apache2", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
             "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync", "libfcgi-bin", "mariadb-client-core"]
 is_merged = False
 

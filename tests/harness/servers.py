@@ -69,14 +69,6 @@ def haproxy(find: Find, folder: str, port: int) -> list[str]:
     return [find("usr/sbin/haproxy"), "-W", "-db", "-f", config]
 
 
-def haproxy_before(find: Find, folder: str, port: int) -> list[str]:
-    """Returns the command of an HAProxy whose clients wait until the server at `port` answers."""
-    config = write(f"{folder}/before.cfg",
-                   "defaults\n mode tcp\n timeout client 60s\n timeout server 60s\n timeout connect 100ms\n retries 600\n"
-                   f"listen server\n bind fd@3\n server server 127.0.0.1:{port}\n")
-    return [find("usr/sbin/haproxy"), "-db", "-f", config]
-
-
 def lighttpd(find: Find, folder: str, port: int) -> list[str]:
     write(f"{folder}/index.html", "here")
     config = write(f"{folder}/lighttpd.conf",

@@ -21,7 +21,7 @@ def test_refuses_no_client(server: Server) -> None:
     listen, own = f"--listen 127.0.0.1:{port}", port
     if server.is_behind_haproxy:
         own = free_port()
-        Run(listen, servers.haproxy_before(unpacked, folder, own))
+        Run(listen, guide.haproxy_before(own))
         listen = ""
     options, reload = guide.options(server, own), guide.reload_signal(server)
     run = Run(f"{listen} {server.options} {options} -i3s", server.command(unpacked, folder, own), guide.environment(server))

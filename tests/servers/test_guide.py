@@ -4,14 +4,32 @@ import os
 import pty
 import re
 import signal
+import socket
 import subprocess
 from pathlib import Path
 
-from harness import guide
-from harness.basics import PATIENCE, capture, read, require, wait_for
-from harness.network import free_port
+import pytest
+from harness import guide, servers
+from harness.basics import PATIENCE, capture, read, require, sh, wait_for
+from harness.network import ask, free_port
 from harness.packages import unpacked
 from harness.paths import LIBRARIES, PREFIX
+from harness.run import Run
+from harness.servers import HTTP, write
+
+OK = b"HTTP/1.1 200"
+
+
+def paste(command: str, **variables: str) -> Run:
+    """Runs a command line that begins with sam-run. It finds its programs in the working directory too."""
+    return Run(None, sh(f"exec {command}"), {"PATH": f"{PREFIX}/bin:{os.getcwd()}:{os.environ['PATH']}", **variables})
+
+
+def main_process(run: Run, instance: int) -> int:
+    """Waits until the process that the pid file names has taken over, and returns its pid."""
+    run.shown(state="running", instance=instance)
+    wait_for("the handover", lambda: read("pid").strip() == str(run.status()["pid"]))
+    return int(read("pid"))
 
 
 def test_redis_is_started_restarted_and_stopped():
@@ -54,3 +72,59 @@ def test_program_keeps_printing_after_its_terminal_is_closed_and_sighup_restarts
     supervisor = int(re.search(r"sam\[(\d+)\]: supervising", read("server.log"))[1])
     os.kill(supervisor, signal.SIGHUP)
     wait_for("the next instance", lambda: read("server.log").count("after\n") == 2)
+
+
+def test_daemon_that_refuses_a_stale_pid_file_is_back_after_a_crash():
+    write("server", "#!/bin/sh -e\ntest ! -e pid\nsetsid sleep 1000 &\necho $! >pid\n")
+    os.chmod("server", 0o755)
+    run = paste(guide.block("/run/server.pid").replace("/run/server.pid", "pid"))
+    first = main_process(run, instance=1)
+
+    os.kill(first, signal.SIGKILL)
+
+    assert main_process(run, instance=2) != first
+
+
+@pytest.fixture
+def apache_port(working_directory: str) -> int:
+    """Configures Debian's apachectl in the working directory, and returns the port of its server."""
+    script, port = unpacked("usr/sbin/apache2ctl"), free_port()
+    require(os.path.exists(script), "Debian's apachectl is not installed")
+    os.symlink(script, "apachectl")
+
+    program, *_, config = servers.apache(unpacked, working_directory, port)
+    write("apache2.conf", read(config).replace("/dev/stderr", "error.log"))
+    # The functions make the script believe that process 1 is systemd, and keep it away from the host's services.
+    write("envvars", f"""APACHE_HTTPD={program} APACHE_RUN_DIR=$PWD APACHE_LOCK_DIR=$PWD APACHE_ULIMIT_MAX_FILES=:
+        readlink() {{ echo /usr/lib/systemd/systemd; }}
+        systemctl() {{ false; }}
+        """)
+    os.mkdir("socks")
+    return port
+
+
+def test_apache_under_apachectl_reloads_recovers_and_finishes_a_download_when_it_stops(apache_port: int):
+    command = guide.block("apachectl").replace("/run/apache2/apache2.pid", "pid").replace("127.0.0.1", f"127.0.0.1:{apache_port}")
+    run = paste(command, APACHE_CONFDIR=os.getcwd())
+    first = main_process(run, instance=1)
+    wait_for("its signal handlers", lambda: "resuming normal operations" in read("error.log"))
+
+    write("other.html", "reloaded")
+    write("apache2.conf", read("apache2.conf") + "FallbackResource /other.html\n")
+    os.kill(run.pid, guide.reload_signal(servers.Server("Apache", servers.apache)))
+    wait_for("the new configuration", lambda: ask(apache_port, b"GET /missing HTTP/1.0\r\n\r\n", OK))
+    assert main_process(run, instance=1) == first
+
+    os.kill(first, signal.SIGKILL)
+    assert main_process(run, instance=2) != first
+
+    size = 64 << 20
+    os.truncate(write("large", ""), size)
+    with socket.create_connection(("127.0.0.1", apache_port), PATIENCE) as client, client.makefile("rb") as response:
+        client.sendall(b"GET /large HTTP/1.0\r\n\r\n")
+        wait_for("the end of the header", lambda: response.readline() == b"\r\n")
+        os.kill(run.pid, signal.SIGTERM)
+        wait_for("the shutdown", lambda: "shutting down" in read("error.log"))
+        assert len(response.read()) == size
+    run.ends(0)
+    assert not ask(apache_port, HTTP)
