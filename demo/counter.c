@@ -5,6 +5,7 @@
 #include <corosync/sam.h>
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,7 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-static volatile sig_atomic_t end_wanted, warned;
+static volatile sig_atomic_t end_wanted;
 
 static void on_term(int number)
 {
@@ -25,7 +26,6 @@ static void on_warning(int number)
 {
     static const char text[] = "warned\n";
     (void)number;
-    warned = 1;
     if (write(STDOUT_FILENO, text, sizeof text - 1) < 0)
         end_wanted = 1;
 }
@@ -55,6 +55,18 @@ static int listen_on_loopback(void)
     return listener;
 }
 
+/* Reads from a pipe to which nobody writes, until a signal interrupts the call. */
+static void block_on_pipe(void)
+{
+    int ends[2];
+    char byte;
+
+    must(pipe(ends) == 0, "pipe");
+    must(read(ends[0], &byte, 1) < 0 && errno == EINTR, "read");
+    close(ends[0]);
+    close(ends[1]);
+}
+
 static void serve(int client, unsigned int instance)
 {
     char request[16] = "", answer[64];
@@ -72,11 +84,9 @@ static void serve(int client, unsigned int instance)
         raise(SIGSEGV);
     } else if (strcmp(request, "hang") == 0) {
         for (;;)
-            pause();
+            block_on_pipe();
     } else if (strcmp(request, "doze") == 0) {
-        warned = 0;
-        while (!warned)
-            usleep(1000);
+        block_on_pipe();
         sam_hc_send();
     }
     length = snprintf(answer, sizeof answer, "%lu %u %d\n", count, instance, (int)getpid());
@@ -88,8 +98,11 @@ int main(void)
 {
     unsigned int instance;
     struct pollfd wait;
+    struct sigaction warning = {.sa_handler = on_warning}; /* without SA_RESTART, so it interrupts read */
 
     setvbuf(stdout, NULL, _IOLBF, 0);
+    signal(SIGTERM, on_term);
+    sigaction(SIGUSR1, &warning, NULL);
     must(sam_initialize(500, SAM_RECOVERY_POLICY_RESTART) == CS_OK, "sam_initialize");
     must(sam_warn_signal_set(SIGUSR1) == CS_OK, "sam_warn_signal_set");
     wait.fd = listen_on_loopback(); /* before the fork, so the supervisor keeps it open */
@@ -97,8 +110,6 @@ int main(void)
     must(sam_register(&instance) == CS_OK, "sam_register");
 
     /* From here on this process is an instance, the first or a later one. */
-    signal(SIGTERM, on_term);
-    signal(SIGUSR1, on_warning);
     must(sam_start() == CS_OK, "sam_start");
     while (!end_wanted) {
         sam_hc_send();

@@ -134,6 +134,8 @@ impl Demo {
     fn hang_and_recover(&self, instance: Reply) -> Result<()> {
         let hang = self.hang_until_warned(instance, "doze")?;
         expect(read_reply(hang.connection)?, instance)?;
+        // Until the supervisor has noticed the recovery, it prepares no diagnosis of the next hang.
+        self.wait_for_log(" recovered ");
 
         let reply = self.count()?;
         let event = format!(
@@ -231,12 +233,19 @@ impl Demo {
 
     /// Prints the supervisor's diagnosis of the latest hang. There is none without /proc.
     fn print_diagnosis(&self, instance: Reply) {
-        let Some(log) = &self.log else { return };
+        if let Some(diagnosis) = self.wait_for_log(" was stuck: ") {
+            self.print(instance, &format!("diagnosis: {diagnosis}"));
+        }
+    }
 
-        while let Ok(line) = log.recv_timeout(LOG_TIMEOUT) {
-            if let Some((_, diagnosis)) = line.text.split_once(" was stuck: ") {
-                self.print(instance, &format!("diagnosis: {diagnosis}"));
-                return;
+    /// Waits for a log line with these words, and returns the text after them. Returns `None` if
+    /// the log is not captured, or the line does not come.
+    fn wait_for_log(&self, words: &str) -> Option<String> {
+        let log = self.log.as_ref()?;
+        loop {
+            let line = log.recv_timeout(LOG_TIMEOUT).ok()?;
+            if let Some((_, rest)) = line.text.split_once(words) {
+                return Some(rest.to_owned());
             }
         }
     }
