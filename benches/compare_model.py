@@ -22,6 +22,7 @@ from compare_python import (
     REPOSITORY,
     Server,
     Service,
+    describe_host,
     describe_versions,
     install_packages,
     write_service,
@@ -120,9 +121,10 @@ def main() -> None:
                 service.reply_timeout_s = HANG_S
                 results.append([measure(service, path, crashes) for path in COLUMNS])
 
+    print(describe_host())
     print_table(results)
     versions = describe_versions(python, ["torch", "sentence-transformers", "fastapi", "uvicorn", "gunicorn"])
-    print(f"\nThe median and the range of {crashes} crashes, on {os.cpu_count()} CPUs. Measured with {versions}.")
+    print(f"\nThe median and the range of {crashes} crashes. Measured with {versions}.")
 
 
 if __name__ == "__main__":

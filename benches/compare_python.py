@@ -161,6 +161,10 @@ def write_service(directory: Path, prefix: Path, source: str) -> None:
     (directory / "service.py").write_text(source)
 
 
+def describe_host() -> str:
+    return subprocess.check_output([REPOSITORY / "benches/describe-host"], text=True)
+
+
 def describe_versions(python: Path, packages: list[str]) -> str:
     program = (
         "import importlib.metadata as m, platform, sys;"
@@ -197,6 +201,7 @@ def main() -> None:
         output = subprocess.check_output([python, "-c", CALLS], cwd=directory, env={})
     heartbeat_ns, deadline_ns = map(float, output.split())
 
+    print(describe_host())
     print_table(times_ms)
     print(f"\nA heartbeat takes {heartbeat_ns:.0f} ns, and a deadline {deadline_ns / 1000:.1f} µs.")
     print(f"Measured with {describe_versions(python, PACKAGES)}.")

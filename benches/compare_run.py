@@ -164,6 +164,7 @@ def main() -> None:
     }
     with tempfile.TemporaryDirectory(prefix="compare-run.", dir=parent) as directory:
         file_system = subprocess.check_output(["findmnt", "-no", "FSTYPE", "-T", directory], text=True)
+        subprocess.check_call([Path(__file__).resolve().with_name("describe-host")])
         print(f"Medians of {ROUNDS * COPIES} restarts each, on {file_system.split()[-1]}:\n", flush=True)
         compare(commands, build_program(Path(directory)))
 

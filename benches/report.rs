@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 use std::process::Command;
-use std::{fs, thread};
 
 use crate::Result;
 use crate::measurements::{Goal, Unit};
@@ -148,23 +147,9 @@ pub fn table(rows: &[Row]) -> Result<String> {
 }
 
 fn describe_host() -> Result<String> {
-    let date = Command::new("date").args(["-u", "+%F"]).output()?.stdout;
-    let date = String::from_utf8(date)?;
-
-    let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
-    let model = cpuinfo
-        .lines()
-        .find_map(|line| line.strip_prefix("model name\t: "))
-        .unwrap_or("unknown");
-
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease")?;
-    let version = release.split(['-', '\n']).next().unwrap_or_default();
-
-    Ok(format!(
-        "Measured on {} with {} CPUs ({model}) and Linux {version}.",
-        date.trim(),
-        thread::available_parallelism()?,
-    ))
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/describe-host");
+    let line = String::from_utf8(Command::new(script).output()?.stdout)?;
+    Ok(line.trim_end().to_owned())
 }
 
 /// Draws a pair of bars for each comparison with corosync's libsam in which less is better.

@@ -1,6 +1,7 @@
 //! `make compare-pacemaker`: how long a service is down with this agent and with
 //! ocf:heartbeat:anything.
 
+use std::process::Command;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
@@ -8,6 +9,7 @@ use nix::time::{ClockId, clock_gettime};
 use super::cluster::Pacemaker;
 use super::service::Service;
 use crate::cluster::timing::observe_for;
+use crate::common::shell::{output, source_dir};
 
 const MONITOR_INTERVAL_MS: u64 = 10_000;
 const SAMPLES: u64 = 9;
@@ -94,7 +96,9 @@ fn downtime_after_a_crash_and_a_hang() {
 
         pacemaker.shell("pcs resource delete program");
     }
-    println!("\n{table}");
+
+    let host = output(Command::new(source_dir().join("benches/describe-host")));
+    println!("\n{}\n\n{table}", host.trim_end());
 }
 
 pub fn tests() -> crate::common::runner::Module {
