@@ -209,7 +209,7 @@ pytest_suites = sam_run sam_status diagnosis drop_in python
 check: export PROPTEST_CASES ?= 10000
 check: need-rust try-test-packages ## run the tests
 	@command -v python3 >/dev/null || { echo 'make check needs python3. make test runs the Rust tests without it.' >&2; exit 1; }
-	@echo 'After the build, which needs 2 GB of disk, the tests take about 5 minutes on 2 CPUs.'
+	@echo 'After the build, which needs 2 GB of disk, the tests take 5 to 10 minutes on 2 CPUs.'
 	@$(MAKE) -s --no-print-directory stage
 	@SAM_PREFIX='$(stage)' scripts/ci/run-tests $(target)/check.log '$(CARGO) test --workspace' "$(models)" \
 	    '$(CARGO) test --workspace --doc' $(patsubst %,'pytest %',$(wildcard $(pytest_suites:%=tests/%)))
@@ -353,7 +353,7 @@ check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
 # The commits that count as releases. Version 0.2.0 has a different status page.
-OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3 af24fef 5e5e58a ed0d4d6
+OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3 af24fef 5e5e58a ed0d4d6 ba1d486
 version_0_2 = ccf7286
 check-upgrade: stage ## test together with earlier releases
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'
