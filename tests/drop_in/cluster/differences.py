@@ -71,7 +71,7 @@ def exit_status(moment: Moment, _theirs: Reference, expected: State) -> State:
 
 # An entry without a rule excuses nothing here: the members cannot observe it, and tests/cluster covers it.
 DIFFERENCES: dict[str, Rule | None] = {
-    "No instance outlives quorum.": None,
+    "An instance cannot ignore a loss of quorum.": None,
     "An instance that dies while it waits for quorum is restarted under CMAP too.": death_while_waiting,
     "The program survives a restart of corosync.": keys_after_restart_of_corosync,
     "A hung corosync does not delay a restart.": None,
