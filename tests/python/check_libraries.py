@@ -16,6 +16,8 @@ from harness.basics import PATIENCE, cleanup, read, wait_for
 from harness.network import free_port
 from harness.python_package import guide_program, run_python
 
+from .stacks import TAKE_WARNING_WITH_GIL
+
 MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 
 
@@ -77,6 +79,7 @@ def index():
 def hanging_view():
     threading.Event().wait()
 
+{TAKE_WARNING_WITH_GIL}
 {guide_program("waitress").replace("8000", str(port)).replace("(30)", "(3)")}""")
     assert wait_for("the server", lambda: get(port, "/")) == b"1"
 

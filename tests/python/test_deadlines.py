@@ -5,6 +5,8 @@ import textwrap
 import pytest
 from harness.python_package import run_python
 
+from .stacks import TAKE_WARNING_WITH_GIL
+
 JOBS = """
 @sam.deadline(0.2)
 def hanging_job():
@@ -37,9 +39,13 @@ with sam.register(1) as instance:
 """, env)
 
 
+# No other thread can run beside this job.
+JOB_THAT_HOLDS_THE_GIL = "with instance.suspended(), sam.deadline(0.2): sum(range(10**15))"
+
+
 @pytest.mark.parametrize(("body", "logged"), [
     ("with instance.suspended(): hanging_job()", "in hanging_job"),
-    ("with instance.suspended(), sam.deadline(0.2): sum(range(10**15))", "in <module>"),
+    (JOB_THAT_HOLDS_THE_GIL, "in <module>"),
     ("with instance.suspended(): asyncio.run(hanging_request())", "in hanging_query"),
     ("with instance.suspended(): asyncio.run(returns_coroutine())", "in hanging_query"),
     ("""
@@ -63,7 +69,7 @@ with sam.register(1) as instance:
 ], ids=["suspended", "GIL held", "task while suspended", "returned coroutine", "heartbeats", "other jobs finish",
         "event loop"])
 def test_overdue_deadline_is_a_hang(body, logged):
-    run = first_instance(body)
+    run = first_instance(body, before="" if body == JOB_THAT_HOLDS_THE_GIL else TAKE_WARNING_WITH_GIL)
 
     assert run.output() == "instance 2\n"
     run.ends(0, logged, "SIGUSR1")
