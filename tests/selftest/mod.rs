@@ -1,9 +1,10 @@
-//! Tests of the test support code in `tests/common`, `c-tests/steps` and `scripts`.
+//! Tests of the test support code in `tests/common`, `tests/systemd`, `c-tests/steps` and `scripts`.
 
 mod driver;
 mod repetition;
 mod scripts;
 mod steps;
+mod systemd;
 
 use crate::common::runner::Module;
 
@@ -13,5 +14,6 @@ pub fn modules() -> Vec<Module> {
         repetition::tests(),
         scripts::tests(),
         steps::tests(),
+        systemd::tests(),
     ]
 }
