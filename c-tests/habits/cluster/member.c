@@ -1,5 +1,5 @@
 /*
- * A cluster service whose first instance stays in a chosen phase, so that tests/drop_in/test_cluster.py can inject a
+ * A cluster service whose first instance stays in a chosen phase, so that tests/drop_in/cluster/node.py can inject a
  * fault there. Later instances call sam_start at once.
  *
  * Usage: member INTERVAL_MS POLICY registered|waiting|started|stopped [flag]
