@@ -8,6 +8,7 @@ mod machine;
 mod resource;
 mod service;
 
+mod advice;
 pub mod benchmark;
 pub mod clients;
 mod failover;
@@ -21,6 +22,8 @@ mod stop;
 crate::common::runner::tests![
     threads: Some(3), // one for the cluster, and two for all other tests
     failover::documented_resources_recover_locally_and_then_move,
+    advice::server_starts_only_with_its_password,
+    advice::restart_delay_rides_out_a_short_outage,
     monitor::monitor_succeeds_during_a_restart,
     monitor::monitor_fails_while_the_supervisor_is_stopped,
     monitor::monitor_fails_while_the_supervisor_is_frozen,
@@ -53,6 +56,7 @@ crate::common::runner::tests![
     start::error_is_within_the_part_of_the_reason_that_pacemaker_shows,
     start::failed_start_gives_the_last_error_despite_earlier_ones,
     start::failed_start_gives_an_error_that_is_also_the_first_line,
+    start::failed_start_gives_the_error_if_the_supervisor_gives_up_during_the_read,
     start::start_that_the_supervisor_cuts_short_names_the_limit,
     start::start_fails_and_cleans_up_if_the_program_is_not_supervised,
     start::start_replaces_leftovers_but_not_a_working_service,

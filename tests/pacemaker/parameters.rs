@@ -140,6 +140,7 @@ pub fn environment_may_be_any_list_of_words() {
         (r#"A='1&2;3' B="<4>|"\("#, "1&2;3,<4>|("),
         ("A='one\ntwo' \\\n B=2\n", "one\ntwo,2"),
         ("A=1#2 # it's no B=3 & more\n\n# nor this", "1#2,"),
+        ("A='1$x' B=$A", "1$x,"),
         ("A=€ B=2;", "€,2"),
         ("A=$(cat /run/value) B=`echo x | tr x y`", "a & b,y"),
         ("$(cat /run/variables)", "1&2,3;4"),

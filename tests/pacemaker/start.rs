@@ -170,6 +170,42 @@ pub fn failed_start_gives_an_error_that_is_also_the_first_line() {
     }
 }
 
+pub fn failed_start_gives_the_error_if_the_supervisor_gives_up_during_the_read() {
+    let machine = Machine::new();
+    // The second and last attempt waits between its two lines.
+    let server = "
+        echo starting
+        if [ -e /run/tried ]; then
+            touch /run/waiting
+            until [ -e /run/read ]; do sleep 0.05; done
+        fi
+        touch /run/tried
+        echo 'no database'
+        exit 1";
+    install_script(&machine.namespace, "server", server);
+
+    // The agent reads the log with tail(1). This one reads in the middle of that attempt, and
+    // returns only after the supervisor has exited.
+    let tail = format!(
+        r#"
+        [ "$3" = {LOG_FILE} ] || exec /usr/libexec/tail "$@"
+        timeout 60 sh -c 'until [ -e /run/waiting ]; do sleep 0.05; done'
+        /usr/libexec/tail "$@"
+        touch /run/read
+        timeout 60 sh -c 'while pgrep -x sam-run; do sleep 0.05; done' >/dev/null"#
+    );
+    machine.shell("cp /usr/bin/tail /usr/libexec; rm /usr/bin/tail");
+    install_script(&machine.namespace, "tail", &tail);
+    let command = "SAM_LOG=off sam-run --interval 1h --check false server";
+    let resource = machine
+        .resource("web", command)
+        .with("restart_limit", "1/1h");
+
+    resource.expect_reason("start", ERR_GENERIC, "exited with status 1: no database");
+
+    assert_eq!(machine.log(), "starting\nno database\n".repeat(2));
+}
+
 pub fn error_is_within_the_part_of_the_reason_that_pacemaker_shows() {
     const SHOWN_CHARACTERS: usize = 128;
     let machine = Machine::new();
