@@ -40,7 +40,7 @@ pub fn server_starts_only_with_its_password() {
     for preparation in [
         "install -d /etc/store",
         "install -m 644 /dev/null /etc/store/password",
-        "echo 'a $ecret' >/etc/store/password; chmod 600 /etc/store/password",
+        "echo 'a $secret' >/etc/store/password; chmod 600 /etc/store/password",
     ] {
         machine.shell(preparation);
 
@@ -50,7 +50,7 @@ pub fn server_starts_only_with_its_password() {
 
     machine.shell("chown daemon /etc/store/password");
     resource.expect("start", SUCCESS);
-    machine.wait_for_log("serving with [a $ecret]");
+    machine.wait_for_log("serving with [a $secret]");
     resource.expect_complete_stop();
 }
 
