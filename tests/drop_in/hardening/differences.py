@@ -95,7 +95,7 @@ ROWS = [
     Row("chroot(2) or Landlock",
         [*(Failure(step, [WAITS], BETWEEN, QUORUM) for step in ["chroot", "landlock"]),
          *(Failure(step, NO_HELPER, EARLY, QUORUM_OR_CMAP) for step in ["chroot-with-shm", "landlock-with-shm"])],
-        [Remedy(f"`LD_PRELOAD={CLIENT_LIBRARIES}`", ["chroot-with-shm", "landlock-with-shm"], preload=CLIENT_LIBRARIES),
+        [Remedy(f"`{CLIENT_LIBRARIES}` to `LD_PRELOAD`", ["chroot-with-shm", "landlock-with-shm"], preload=CLIENT_LIBRARIES),
          Remedy("after `sam_register`", ["chroot", "landlock"], LATE)]),
     Row("a private `/dev/shm` or a new network namespace",
         [Failure(step, [WAITS], BETWEEN, QUORUM) for step in ["private-shm", "network-namespace"]],
