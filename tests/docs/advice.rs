@@ -79,6 +79,11 @@ impl Service {
         }
     }
 
+    fn can_reach_its_limit(&self) -> bool {
+        let line = self.program.wait_for_log_event("started");
+        !line.contains("too long to ever reach the limit")
+    }
+
     fn accept(&self) -> UnixStream {
         let (connection, _) = eventually("a new connection", || self.database.accept().ok());
         connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
@@ -154,14 +159,38 @@ fn value_of_argument(argument: &str) -> String {
     }
 }
 
+fn recommended_restarts() -> impl Iterator<Item = Restarts> {
+    let in_pages = PAGES_WITH_LIMITS.into_iter().flat_map(restarts_in);
+    in_pages.chain([restarts_in_rust_example()])
+}
+
+fn recommended_limits_leave_time_for_hangs() {
+    let scratch = Scratch::new("hangs");
+    let binary = build_outline(&scratch, "");
+    let can_be_reached = |limit: &str| {
+        // This stands for the longest recommended delay, plus two of the outline's intervals.
+        let variables = [("SAM_RESTART_LIMIT", limit), ("SAM_RESTART_DELAY", "9s")];
+        let service = Service::start(&binary, &variables);
+        let result = service.can_reach_its_limit();
+
+        let connection = service.accept();
+        service.finish(connection, &["right answer"]);
+        result
+    };
+
+    assert!(!can_be_reached("10/1min"));
+    for Restarts { limit, .. } in recommended_restarts() {
+        assert!(can_be_reached(&limit), "{limit}");
+    }
+}
+
 fn recommended_limits_outlast_an_outage_and_can_be_reached() {
     let (plain, with_defaults) = (Scratch::new("plain"), Scratch::new("defaults"));
     let binary = build_outline(&with_defaults, &guide_code("setenv"));
     let mut services = vec![Service::start(&binary, &[])];
 
     let binary = build_outline(&plain, "");
-    let recommended = PAGES_WITH_LIMITS.into_iter().flat_map(restarts_in);
-    for restarts in recommended.chain([restarts_in_rust_example()]) {
+    for restarts in recommended_restarts() {
         let variables = [
             ("SAM_RESTART_EARLY", "1"),
             ("SAM_RESTART_LIMIT", &restarts.limit),
@@ -170,8 +199,7 @@ fn recommended_limits_outlast_an_outage_and_can_be_reached() {
         services.push(Service::start(&binary, &variables));
     }
     for service in &services {
-        let line = service.program.wait_for_log_event("started");
-        assert!(!line.contains("too long to ever reach the limit"), "{line}");
+        assert!(service.can_reach_its_limit());
     }
 
     for service in &services {
@@ -210,6 +238,7 @@ fn outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart() {
 }
 
 crate::common::runner::tests![
+    recommended_limits_leave_time_for_hangs,
     recommended_limits_outlast_an_outage_and_can_be_reached,
     outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart,
 ];

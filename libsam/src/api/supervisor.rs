@@ -27,7 +27,7 @@ use crate::sys::{application, program};
 /// let instance = libsam::Supervisor::new(Duration::from_secs(2))
 ///     .name("shop")
 ///     .log(libsam::LogTarget::Stderr)
-///     .restart_limit(10, Duration::from_secs(60))
+///     .restart_limit(10, Duration::from_secs(600))
 ///     .restart_delay(Duration::from_millis(100), Duration::from_secs(5))
 ///     .register()?;
 /// # libsam::Result::<()>::Ok(())
@@ -119,8 +119,8 @@ impl Supervisor {
     ///
     /// A limit turns the default delay off, so always set [`restart_delay`](Self::restart_delay)
     /// too, as in [the example](Self#examples). Otherwise a short outage of a database can use up
-    /// all restarts within milliseconds. The delays of all `restarts` must add up to less than
-    /// `window`, or the limit is never reached.
+    /// all restarts within milliseconds. The delays of all `restarts`, plus up to two intervals for
+    /// each hang, must add up to less than `window`, or the limit is never reached.
     pub fn restart_limit(mut self, restarts: u32, window: Duration) -> Self {
         self.choices.simple.restart_limit = Some(RestartLimit {
             restarts: restarts as usize,
