@@ -3,6 +3,7 @@
 import os
 import pty
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -90,6 +91,7 @@ def apache_port(working_directory: str) -> int:
     """Configures Debian's apachectl in the working directory, and returns the port of its server."""
     script, port = unpacked("usr/sbin/apache2ctl"), free_port()
     require(os.path.exists(script), "Debian's apachectl is not installed")
+    require(shutil.which("pkill"), "procps is not installed")
     os.symlink(script, "apachectl")
 
     program, *_, config = servers.apache(unpacked, working_directory, port)
@@ -113,6 +115,12 @@ def test_apache_under_apachectl_reloads_recovers_and_finishes_a_download_when_it
     write("apache2.conf", read("apache2.conf") + "FallbackResource /other.html\n")
     os.kill(run.pid, guide.reload_signal(servers.Server("Apache", servers.apache)))
     wait_for("the new configuration", lambda: ask(apache_port, b"GET /missing HTTP/1.0\r\n\r\n", OK))
+    assert main_process(run, instance=1) == first
+
+    wait_for("the end of the reload", lambda: read("error.log").count("resuming normal operations") == 2)
+    os.rename("error.log", "error.log.1")
+    subprocess.check_call(sh(guide.block("pkill").replace("/run/apache2/apache2.pid", "pid")))
+    wait_for("a new log", lambda: "resuming normal operations" in read("error.log"))
     assert main_process(run, instance=1) == first
 
     os.kill(first, signal.SIGKILL)
