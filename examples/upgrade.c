@@ -139,7 +139,8 @@ int main(int argc, char **argv)
 
     execvp(argv[0], argv);
 
-    /* After sam_finalize, an exit would stop the service. This path works even if the file has been removed. */
+    /* After sam_finalize, an exit would stop the service. This path works even if the file has been removed,
+     * but ps(1) then shows the name "exe". */
     warn("keeping the old version: %s", argv[0]);
     execv("/proc/self/exe", argv);
     err(EXIT_FAILURE, "/proc/self/exe");

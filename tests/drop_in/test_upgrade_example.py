@@ -36,10 +36,13 @@ def test_upgrade_keeps_the_pid_file_and_refuses_no_client():
     server = subprocess.Popen(command, start_new_session=True)
     wait_for("the server", lambda: is_listening(port))
 
-    for _ in range(3):
+    # The last upgrade finds no file, and has to continue with the old version.
+    for name in ["upgrade", "upgrade", "upgrade", "missing"]:
+        os.rename("upgrade", name)
         before, _ = ask(port)
         server.send_signal(signal.SIGHUP)
         wait_for("the next version", lambda before=before: ask(port)[0] != before)
+        os.rename(name, "upgrade")
 
     instance, uid = ask(port)
     assert uid != 0
