@@ -37,5 +37,5 @@ def test_refused_kill_after_a_timeout_is_logged():
     start("--ready --start-timeout 2s").logged("cannot be sent SIGKILL", "CAP_KILL")
 
 
-def test_hung_program_that_cannot_be_killed_is_logged():
-    start("--watchdog -i 1s").logged("CAP_KILL", "1 process could not be ended")
+def test_refused_warning_and_surviving_program_are_logged():
+    start("--watchdog -i 1s").logged("cannot be sent SIGTERM", "1 process could not be ended")
