@@ -115,6 +115,9 @@ def is_open(client: socket.socket, seconds: float) -> bool:
 def test_status_line_decides_at_once_and_a_slow_body_is_still_read(status: int) -> None:
     run = Checked(f"{ONE_CHECK} --check-start 1ms")
     client = run.accept()
+    # A failure within --check-start is not logged, and no other check follows while this one is open.
+    # That time began before the request was sent, so this sleep outlasts it on any machine.
+    time.sleep(0.002)
 
     client.sendall(f"HTTP/1.0 {status} X\r\n\r\n".encode())
     if status == 200:
