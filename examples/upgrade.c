@@ -24,12 +24,14 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/auxv.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #define INTERVAL_MS 10000
 #define LISTENER_VARIABLE "UPGRADE_LISTENER"
+#define PROGRAM_VARIABLE "UPGRADE_PROGRAM"
 
 /* Instances do not inherit a lock of lockf(3), so one that is left behind cannot prevent the next start. */
 static void lock_pid_file(const char *path)
@@ -118,6 +120,11 @@ int main(int argc, char **argv)
     sigaddset(&signals, SIGTERM);
     sigprocmask(SIG_BLOCK, &signals, NULL);
 
+    /* AT_EXECFN is the path that was given to execve(2): after the search of PATH, and with its symbolic links.
+     * Later versions keep the first value, because after a failed upgrade theirs is /proc/self/exe. */
+    setenv(PROGRAM_VARIABLE, (const char *)getauxval(AT_EXECFN), 0);
+    const char *program = getenv(PROGRAM_VARIABLE);
+
     if (inherited != NULL) {
         listener = atoi(inherited);
     } else {
@@ -137,11 +144,12 @@ int main(int argc, char **argv)
     if (received == SIGTERM)
         return EXIT_SUCCESS;
 
-    execvp(argv[0], argv);
+    /* execvp(3) would not fail on an empty file or one for another architecture, but run it as a shell script. */
+    execv(program, argv);
 
     /* After sam_finalize, an exit would stop the service. This path works even if the file has been removed,
      * but ps(1) then shows the name "exe". */
-    warn("keeping the old version: %s", argv[0]);
+    warn("keeping the old version: %s", program);
     execv("/proc/self/exe", argv);
     err(EXIT_FAILURE, "/proc/self/exe");
 }
