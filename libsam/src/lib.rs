@@ -99,6 +99,11 @@
 //!   supervisor warns a stalled instance with SIGTERM by default. A server takes that for a request
 //!   to shut down and stops accepting, but its heartbeats resume, so the restart has to wait for
 //!   its longest request. An unhandled SIGUSR1 terminates the instance immediately.
+//! - **A reload during a restart can stop the program for good**, because SIGHUP kills an instance
+//!   that has no handler yet. Install the handler before `register`, for example with
+//!   `signal_hook::flag::register`. `tokio::signal` needs a runtime and comes too late, so with it,
+//!   set [`.restart_early(true)`](Supervisor::restart_early). If you also handle SIGTERM before
+//!   `register`, set [`Supervisor::start_timeout`], or a start that hangs cannot be stopped.
 //! - **A `main` that returns is restarted**, even with `Ok`, unless it has called
 //!   [`Instance::end`]. To stop the program from outside, press Ctrl-C or send SIGTERM to the
 //!   process that you started.

@@ -85,7 +85,7 @@ def register(
     which sam_environment(7) describes. `warn_signal=None` turns the warning off. `start_timeout` limits the time from
     this call to `with instance:` in each instance.
 
-    `restart_limit` turns the default delay off, so always pass a delay with it, such as `restart_delay=(0.1, 5)`.
+    `restart_limit` turns the default delay off, so pass a delay with it, such as `restart_delay=(0.1, 5)`.
     A frozen corosync reports no loss of quorum, so `quorum` does not replace fencing.
 
     Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error

@@ -1,5 +1,5 @@
 //! A program that follows the manual survives an outage of its database, a crash in the middle of
-//! a request, and a reload during a slow restart.
+//! a request, and a reload during a slow restart. It can be stopped while its start hangs.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -8,13 +8,15 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, thread};
 
-use nix::sys::signal::Signal::SIGHUP;
+use nix::sys::signal::Signal::{SIGHUP, SIGTERM, SIGUSR1};
 
-use super::examples::kill_instance;
+use super::examples::{instance_of, kill_instance};
 use super::reader::blocks;
+use crate::common::Status::{Exit, KilledBy};
+use crate::common::runner::allow_lateness;
 use crate::common::shell::read;
 use crate::common::tools::{Scratch, build_example, command};
-use crate::common::{Running, Status::Exit, TEST_TIMEOUT, eventually, signal};
+use crate::common::{Process, Running, TEST_TIMEOUT, eventually, signal, wait_until};
 
 const OUTAGE: Duration = Duration::from_secs(3);
 
@@ -43,9 +45,20 @@ fn guide_code(text: &str) -> String {
 
 /// Compiles the guide's outline, with the statements of `setup` in front of it.
 fn build_outline(scratch: &Scratch, setup: &str) -> PathBuf {
-    let functions = read("tests/docs/outline.c");
+    build_main(scratch, &format!("{setup}{}", guide_code("main_loop")))
+}
+
+/// Compiles the guide's outline with other statements in place of the one that blocks signals.
+fn build_outline_without_blocking(scratch: &Scratch, statements: &str) -> PathBuf {
     let outline = guide_code("main_loop");
-    let program = format!("{functions}int main(void) {{\n{setup}{outline}}}\n");
+    let changed = outline.replacen("block_handled_signals();", statements, 1);
+    assert_ne!(changed, outline);
+    build_main(scratch, &changed)
+}
+
+fn build_main(scratch: &Scratch, body: &str) -> PathBuf {
+    let functions = read("tests/docs/outline.c");
+    let program = format!("{functions}int main(void) {{\n{body}}}\n");
 
     let source = scratch.path("outline.c");
     fs::write(&source, program).unwrap();
@@ -88,6 +101,20 @@ impl Service {
         let (connection, _) = eventually("a new connection", || self.database.accept().ok());
         connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         connection
+    }
+
+    /// Crashes the first instance, and returns the connection of the second. Until the database has
+    /// greeted it, that instance does not get to `sam_start`.
+    fn begin_slow_restart(&self) -> UnixStream {
+        let mut first = self.accept();
+        let request = receive_request(&mut first);
+
+        kill_instance(&self.program);
+        self.program.wait_for_log_event("restarted");
+        let late_answer = first.write_all(&request);
+        assert!(late_answer.is_err(), "the instances share a connection");
+
+        self.accept()
     }
 
     /// Renames the database's socket, which takes the database away or brings it back.
@@ -221,24 +248,59 @@ fn recommended_limits_outlast_an_outage_and_can_be_reached() {
 fn outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart() {
     let scratch = Scratch::new("crash");
     let service = Service::start(&build_outline(&scratch, ""), &[]);
-    let mut first = service.accept();
-    let request = receive_request(&mut first);
+    let second = service.begin_slow_restart();
 
-    kill_instance(&service.program);
-    service.program.wait_for_log_event("restarted");
-    let late_answer = first.write_all(&request);
-    assert!(late_answer.is_err(), "the instances share a connection");
-
-    // Until the database has greeted it, the next instance does not get to sam_start.
-    let second = service.accept();
     signal(service.program.pid(), SIGHUP);
-    service.program.wait_for_stdout("reload");
+    let instance = Process::of(instance_of(&service.program));
+    wait_until("the signal is pending in the instance", || {
+        instance.status("ShdPnd").ends_with('1')
+    });
 
     service.finish(second, &["reload", "right answer"]);
+}
+
+fn outline_can_be_stopped_while_its_start_hangs() {
+    let scratch = Scratch::new("stop");
+    let service = Service::start(&build_outline(&scratch, ""), &[]);
+    let _second = service.begin_slow_restart();
+
+    signal(service.program.pid(), SIGTERM);
+
+    let outcome = service.program.finish(TEST_TIMEOUT);
+    outcome.expect(KilledBy(SIGTERM), &[]);
+}
+
+fn start_timeout_stops_a_hung_start_that_handles_sigterm() {
+    allow_lateness(Duration::from_secs(1));
+    let scratch = Scratch::new("handlers");
+    let binary = build_outline_without_blocking(&scratch, "install_signal_handlers();");
+    let service = Service::start(&binary, &[("SAM_START_TIMEOUT", "3s")]);
+    let _second = service.begin_slow_restart();
+
+    signal(service.program.pid(), SIGTERM);
+
+    // The outline has one handler for both signals.
+    let outcome = service.program.finish(TEST_TIMEOUT);
+    outcome.expect(KilledBy(SIGUSR1), &["reload"]);
+}
+
+fn restart_early_survives_a_reload_that_kills_a_starting_instance() {
+    let scratch = Scratch::new("unblocked");
+    let binary = build_outline_without_blocking(&scratch, "");
+    let service = Service::start(&binary, &[("SAM_RESTART_EARLY", "1")]);
+    let _second = service.begin_slow_restart();
+
+    signal(service.program.pid(), SIGHUP);
+
+    let third = service.accept();
+    service.finish(third, &["right answer"]);
 }
 
 crate::common::runner::tests![
     recommended_limits_leave_time_for_hangs,
     recommended_limits_outlast_an_outage_and_can_be_reached,
     outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart,
+    outline_can_be_stopped_while_its_start_hangs,
+    start_timeout_stops_a_hung_start_that_handles_sigterm,
+    restart_early_survives_a_reload_that_kills_a_starting_instance,
 ];

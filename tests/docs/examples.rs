@@ -203,14 +203,17 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     server.finish(TEST_TIMEOUT).expect(Exit(0), &expected);
 }
 
-/// Kills the current instance, as docs/operations.md recommends for a restart.
-pub fn kill_instance(supervisor: &Running) {
+pub fn instance_of(supervisor: &Running) -> u32 {
     let sam_status = prefix().join("bin/sam-status");
-    let instance: u32 = eventually("the pid of the instance", || {
+    eventually("the pid of the instance", || {
         let (_, printed) = run(cmd!(sam_status, "--pid", supervisor.pid().to_string()));
         printed.trim().parse().ok()
-    });
-    signal(instance, SIGKILL);
+    })
+}
+
+/// Kills the current instance, as docs/operations.md recommends for a restart.
+pub fn kill_instance(supervisor: &Running) {
+    signal(instance_of(supervisor), SIGKILL);
 }
 
 fn reloaded_configuration_survives_a_crash() {

@@ -32,11 +32,24 @@ static void reload(int number)
     (void)!write(STDOUT_FILENO, text, sizeof(text) - 1);
 }
 
+static void mask_reload(int how)
+{
+    sigset_t signals;
+
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGHUP);
+    sigprocmask(how, &signals, NULL);
+}
+
+void block_handled_signals(void) { mask_reload(SIG_BLOCK); }
+void unblock_handled_signals(void) { mask_reload(SIG_UNBLOCK); }
+
 static void install_signal_handlers(void)
 {
     const struct sigaction action = { .sa_handler = reload, .sa_flags = SA_RESTART };
 
     sigaction(SIGHUP, &action, NULL);
+    sigaction(SIGTERM, &action, NULL);
 }
 
 static void connect_to_database(void)

@@ -11,6 +11,7 @@ use crate::common::corosync_libsam_options;
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, files, read};
+use crate::common::wait_until;
 
 /// Builds the program that the guides call `./daemon`, and enters its directory.
 const BUILD_DAEMON: &str =
@@ -196,16 +197,18 @@ fn server_of_the_writing_guide_keeps_its_sum() {
 fn commands_of_the_operations_guide_work() {
     require_programs(&["pkg-config"]);
     let reader = Reader::new();
-    // Write the metrics to the home directory, dump no core, and let the daemon exit after it has
-    // worked three times.
+    // Write the metrics to the home directory, and let the daemon exit after it has worked three
+    // times.
     let commands = commands_in("docs/operations.md")
         .replace("/var/lib/prometheus/node-exporter", "~")
-        .replace("ulimit -c unlimited", "ulimit -c 0")
         .replace("./daemon", "./daemon 3");
 
     let printed = reader.paste_after_quick_start("daemon", &format!("{BUILD_DAEMON}{commands}"));
 
     assert_contains(&printed, &["daemon needs attention", "instance 2 is done"]);
+    wait_until("the detached daemon has stopped", || {
+        read(reader.home.path("daemon.log")).contains("instance 2 is done")
+    });
     assert_contains(&read(reader.home.path("sam.prom")), &["sam_failing"]);
 }
 
@@ -213,13 +216,16 @@ fn commands_of_the_troubleshooting_guide_work() {
     const START_DAEMON: &str = "./daemon & sam-status --wait 10s daemon\n";
     require_programs(&["journalctl", "pkg-config"]);
     // Without a name, sam-status would also report the failing programs of other tests.
-    let commands =
-        commands_in("docs/troubleshooting.md").replace("sam-status\n", "sam-status daemon\n");
+    // Dump no core, and let the daemon of the last command exit after it has worked three times.
+    let commands = commands_in("docs/troubleshooting.md")
+        .replace("sam-status\n", "sam-status daemon\n")
+        .replace("ulimit -c unlimited", "ulimit -c 0")
+        .replace("./daemon", "./daemon 3");
 
     let script = format!("{BUILD_DAEMON}{START_DAEMON}{commands}kill $!");
     let printed = Reader::new().paste_after_quick_start("daemon", &script);
 
-    assert_contains(&printed, &["PROGRAM"]);
+    assert_contains(&printed, &["PROGRAM", "instance 2 is done"]);
 }
 
 crate::common::runner::tests![

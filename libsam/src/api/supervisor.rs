@@ -117,9 +117,9 @@ impl Supervisor {
     ///
     /// After one more failure, the supervisor exits. By default there is no limit.
     ///
-    /// A limit turns the default delay off, so always set [`restart_delay`](Self::restart_delay)
-    /// too, as in [the example](Self#examples). Otherwise a short outage of a database can use up
-    /// all restarts within milliseconds. The delays of all `restarts`, plus up to two intervals for
+    /// A limit turns the default delay off, so set [`restart_delay`](Self::restart_delay) too, as
+    /// in [the example](Self#examples). Otherwise a short outage of a database can use up all
+    /// restarts within milliseconds. The delays of all `restarts`, plus up to two intervals for
     /// each hang, must add up to less than `window`, or the limit is never reached.
     pub fn restart_limit(mut self, restarts: u32, window: Duration) -> Self {
         self.choices.simple.restart_limit = Some(RestartLimit {
