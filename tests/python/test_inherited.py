@@ -163,3 +163,55 @@ def test_remedy_for_a_socket_file_works():
 
     assert output == "True\n"
     assert "RuntimeWarning" not in log
+
+
+def semaphores_left_by_pools(method, setup=""):
+    """Lets two instances die with a process pool, and returns the semaphores that outlive the service."""
+    run = run_python(f"""
+        import gc
+        from concurrent.futures import ProcessPoolExecutor
+        from multiprocessing import get_context, resource_tracker, synchronize
+
+        if __name__ == "__main__":
+            {setup}
+            with sam.register(None, kill_group=True, restart_limit=(2, 600)) as instance:
+                with ProcessPoolExecutor(1, get_context("{method}")) as pool:
+                    assert pool.submit(abs, -1).result() == 1
+                    say(*[lock._semlock.name for lock in gc.get_objects() if isinstance(lock, synchronize.SemLock)])
+                    if instance.id < 3:
+                        os.kill(os.getpid(), signal.SIGKILL)
+    """)
+
+    # Resource trackers inherit standard output, so they have finished when it is closed. A semaphore whose file was
+    # removed at once has the name None.
+    names = run.output().split()
+    files = [Path(f"/dev/shm/sem.{name.lstrip('/')}") for name in names]
+    left = [path for path in files if path.exists()]
+    for path in left:
+        path.unlink()
+
+    run.ends(0)
+    assert names
+    return left
+
+
+def fork_keeps_resource_tracker():
+    """Returns whether the interpreter lacks the fix for CPython's gh-146313, which closes the tracker's pipe at a fork."""
+    run = run_python("""
+        from multiprocessing.resource_tracker import ResourceTracker
+
+        say(hasattr(ResourceTracker, "_after_fork_in_child"))
+    """)
+    return run.output() == "False\n"
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver"])
+def test_process_pool_leaks_semaphores_unless_the_instances_share_a_resource_tracker(method):
+    assert semaphores_left_by_pools(method)
+
+    left = semaphores_left_by_pools(method, setup="resource_tracker.ensure_running()")
+    assert (left == []) == fork_keeps_resource_tracker()
+
+
+def test_process_pool_that_forks_leaks_no_semaphores():
+    assert semaphores_left_by_pools("fork") == []
