@@ -195,6 +195,24 @@ def test_library_that_hangs_gets_a_warning(setup, work, env):
     use_twice(setup, work, env).logged("RuntimeWarning: native threads", "SIGUSR1")
 
 
+@pytest.mark.parametrize("is_closed", [False, True], ids=["open", "closed"])
+@pytest.mark.parametrize("connection", ["duckdb", "duckdb.connect()"], ids=["default connection", "explicit connection"])
+def test_duckdb_lets_the_program_exit_only_if_it_was_closed_before_register(connection, is_closed):
+    query = "connection.sql('select sum(range) from range(1000000)').fetchall()"
+    reconnect = f"connection = {connection}; " if is_closed else ""
+    run = use_twice(f"""
+import duckdb
+
+connection = {connection}
+{query}
+{"connection.close()" if is_closed else ""}
+""", f"{reconnect}say({query})")
+
+    run.says("[(499999500000,)]", "[(499999500000,)]")
+    run.ends(0 if is_closed else -signal.SIGSEGV)
+    assert ("RuntimeWarning: native threads" in run.program_log()) != is_closed
+
+
 def test_pytorch_repeats_its_random_numbers_unless_it_is_seeded_again():
     run = use_twice("import torch", "say(torch.rand(1).item()); torch.seed(); say(torch.rand(1).item())")
 
