@@ -263,6 +263,8 @@ impl Agent {
             Effect::Stop => {
                 channel.send(Request::Stop);
                 self.setup.sockets.release();
+                // A lost request to stop needs its own line, whatever was refused before.
+                self.main.forget_refusals();
             }
             Effect::Heartbeat => channel.try_send(Request::Heartbeat),
             Effect::Postpone => channel.try_send(Request::Postpone),
@@ -303,7 +305,11 @@ impl Agent {
     fn read_channel(&mut self) {
         loop {
             match self.link.channel.receive() {
-                Ok(Some(Notice::Warning)) => self.handle(Event::Warned),
+                Ok(Some(Notice::Warning)) => {
+                    self.handle(Event::Warned);
+                    // A refused warning must not hide the loss of the same signal later on.
+                    self.main.forget_refusals();
+                }
                 Ok(Some(Notice::Signal(Signal::CONT))) => self.job_continued(),
                 Ok(Some(Notice::Signal(Signal::HUP))) => {
                     // The supervisor knows who has sent this one.

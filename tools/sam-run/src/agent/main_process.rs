@@ -133,6 +133,11 @@ impl MainProcess {
         }
     }
 
+    /// Lets the next refusal of each signal be logged again.
+    pub fn forget_refusals(&mut self) {
+        self.logged_refusals = SignalSet::default();
+    }
+
     /// Returns what keeps the process from running, if anything.
     pub fn hold(&mut self, settings: &Settings) -> Option<Hold> {
         if self.status.is_some() {
