@@ -1,12 +1,13 @@
 """A sam-run without CAP_KILL, whose program has changed its user."""
 
 import os
-from signal import SIGHUP, SIGQUIT, SIGTERM
+from signal import SIGHUP, SIGKILL, SIGQUIT, SIGTERM
 
 import pytest
-from harness.basics import capture, require, sh, wait_for
-from harness.paths import SAM_RUN
-from harness.run import Run
+from harness.basics import capture, cleanup, require, sh, wait_for
+from harness.paths import PYTHON, SAM_RUN
+from harness.processes import is_alive, send
+from harness.run import NOTIFY, Run
 from harness.servers import NOBODY
 
 WITHOUT_CAP_KILL = ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill"]
@@ -69,3 +70,54 @@ def test_lost_stop_is_logged_after_its_signal_was_refused_for_another_purpose():
 
     os.kill(run.pid, SIGTERM)
     wait_for_refusals(run, SIGHUP, 2)
+
+
+@pytest.mark.parametrize(("options", "stop_after"), [
+    ("--watchdog -i 1s", "could not be ended"),
+    ("--watchdog -i 1s --restart never", None),
+    ("--ready --start-timeout 1s --stop-timeout 1s", "cannot be sent SIGKILL"),
+])
+def test_program_that_is_left_running_is_not_logged_as_dead(options, stop_after):
+    run = start(options, "echo ready; echo $$; exec sleep 1000")
+    program = int(run.line())
+    cleanup.callback(send, SIGKILL, [program])
+    if stop_after:
+        run.logged(stop_after)
+        os.kill(run.pid, SIGTERM)
+
+    run.ends(-SIGKILL, "the supervisor ends")
+    assert is_alive(program)
+    assert "died of" not in run.log()
+    assert f"(pid {program}) could not be killed and is left running" in run.log()
+
+
+def test_main_process_whose_parent_survives_too_is_not_logged_as_dead():
+    # The shell names its child as the main process.
+    script = f"""echo ready; sleep 1000 & echo $$ $!; {PYTHON} -c "{NOTIFY}" MAINPID=$!; wait"""
+    run = start("--watchdog -i 1s --restart-delay 1h", script)
+    parent, program = map(int, run.line().split())
+    cleanup.callback(send, SIGKILL, [parent, program])
+
+    run.logged("(restart delay)")
+    assert is_alive(program)
+    assert "died of" not in run.log()
+    assert f"(pid {program}) could not be killed and is left running" in run.log()
+
+
+def test_lost_stop_is_logged_while_the_supervisor_waits_for_a_survivor():
+    run = start("--watchdog -i 1s --warn-signal none", "echo ready; echo $$; exec sleep 1000")
+    cleanup.callback(send, SIGKILL, [int(run.line())])
+    run.logged("could not be ended")
+
+    os.kill(run.pid, SIGTERM)
+    run.ends(-SIGKILL, "the supervisor ends")
+    assert "cannot be sent SIGTERM" in run.log().partition("passed on")[2]
+
+
+def test_survivor_that_is_killed_later_is_logged_as_dead():
+    run = start("--watchdog -i 1s --restart-delay 1h", "echo ready; echo $$; exec sleep 1000")
+    program = int(run.line())
+    run.logged("could not be ended")
+
+    os.kill(program, SIGKILL)
+    run.logged(f"(pid {program}) died of SIGKILL")

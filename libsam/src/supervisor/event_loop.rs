@@ -191,6 +191,10 @@ impl Supervisor {
             .living()
             .and_then(|instance| instance.control_page.silent_worker());
 
+        if event.exit_status() == Some(ExitStatus::SIGKILL) && self.is_wrapped_program_alive() {
+            event.note_survival();
+        }
+
         let event = match self.machine.rules.settings.wrapper {
             Some(wrapper) => event.for_wrapped_program(wrapper, &self.children.view()),
             None => Some(event),

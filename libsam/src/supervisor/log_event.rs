@@ -49,6 +49,8 @@ pub struct LogEvent {
     pub worker: Option<WorkerName>,
     /// `true` if the event is about the program of a wrapper, which calls no function of libsam.
     pub is_wrapped: bool,
+    /// `true` if the event is the exit of a wrapper whose program could not be killed.
+    pub has_survived: bool,
 }
 
 /// The kinds of log events. `reporting/log_text.rs` has the wording of each.
@@ -182,6 +184,7 @@ impl LogEvent {
             kind,
             worker: None,
             is_wrapped: false,
+            has_survived: false,
         }
     }
 
@@ -193,6 +196,7 @@ impl LogEvent {
             kind,
             worker: None,
             is_wrapped: false,
+            has_survived: false,
         }
     }
 
@@ -202,6 +206,14 @@ impl LogEvent {
             Some(status)
         } else {
             None
+        }
+    }
+
+    /// Records that the wrapped program is still running after the exit that this event reports.
+    pub fn note_survival(&mut self) {
+        if let LogKind::Lost { planned, .. } = &mut self.kind {
+            *planned = false;
+            self.has_survived = true;
         }
     }
 

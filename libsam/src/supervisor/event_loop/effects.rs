@@ -13,7 +13,7 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
 use crate::supervisor::orphans;
 use crate::supervisor::outcome::RegisterOutcome;
-use crate::sys::{clock, listeners, proc, signals, terminal, thread, wait};
+use crate::sys::{clock, listeners, proc, process, signals, terminal, thread, wait};
 
 impl Supervisor {
     /// Carries out an effect. Its result, such as the pid of a new instance, becomes the next
@@ -61,7 +61,12 @@ impl Supervisor {
             Effect::NoteDelivered(signal) => self.notify_wrapper(signal),
             Effect::Suspend(signal) => signals::stop_self(signal),
             Effect::Publish(record) => self.publish(record, events),
-            Effect::Log(event) => self.log(event),
+            Effect::Log(event) => {
+                if event.exit_status().is_some() {
+                    self.log_last_refusal(event, events);
+                }
+                self.log(event);
+            }
             Effect::Finish(status) => {
                 self.finish();
                 return Some(self.exit_outcome(status));
@@ -117,6 +122,15 @@ impl Supervisor {
         match self.children.forward(received) {
             Ok(()) => self.reporter.note_signal(received),
             Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),
+        }
+    }
+
+    /// Logs a refusal that the state machine will not see, because the same signal has made it give
+    /// up a survivor. `exit` is the event that says so.
+    fn log_last_refusal(&mut self, exit: LogEvent, events: &VecDeque<Event>) {
+        if let Some(&Event::Refused(signal, errno)) = events.front() {
+            let kind = LogKind::SignalRefused { signal, errno };
+            self.log(LogEvent { kind, ..exit });
         }
     }
 
@@ -259,6 +273,25 @@ impl Supervisor {
         // Ctrl-C would reach only the survivor, and could not end the wait for it.
         terminal::take_foreground_from(program);
         Some(program)
+    }
+
+    /// Returns `true` if there is a wrapper, and the main process of its program has not exited.
+    pub(super) fn is_wrapped_program_alive(&self) -> bool {
+        if self.machine.rules.settings.wrapper.is_none() || self.children.in_other_pid_namespace {
+            return false;
+        }
+        let Some(program) = self.children.view().program.map(Pid::from_raw) else {
+            return false;
+        };
+        if wait::is_alive(program) {
+            return true;
+        }
+
+        // The main process is not a child of the supervisor if its parent has survived too.
+        let status = proc::read(program, "status");
+        let is_zombie = wait::exit_status(program).is_some()
+            || proc::values_of(&status, "State").any(|state| state.contains("zombie"));
+        process::exists(program) && !is_zombie
     }
 
     fn kill_orphans(&mut self, id: u32) {

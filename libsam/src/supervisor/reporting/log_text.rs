@@ -227,6 +227,19 @@ impl LogEvent {
             }
 
             // Exits.
+            LogKind::Lost { restarts, .. } if self.has_survived => {
+                write!(f, "{subject}could not be killed and is left running")?;
+                if form == Form::Summary {
+                    return Ok(());
+                }
+
+                f.write_str(" (sam-run lacks CAP_KILL, or the program is stuck in the kernel)")?;
+                if restarts {
+                    f.write_str(", a restart follows anyway")
+                } else {
+                    f.write_str(", the supervisor ends")
+                }
+            }
             LogKind::Lost {
                 status,
                 phase,
