@@ -164,6 +164,18 @@ def test_descriptors_that_come_with_a_message_are_closed_where_few_are_allowed()
     wait_for("descriptors to be closed", lambda: len(os.listdir(f"/proc/{agent}/fd")) == count)
 
 
+@pytest.mark.parametrize("message", ["READY=1\r\n", "STATUS=up\rREADY=1"])
+def test_carriage_return_ends_a_line(message: str) -> None:
+    Run("--ready", sh('"$@"; exec sleep 1000', PYTHON, "-c", NOTIFY, message)).shown(state="running")
+
+
+def test_log_names_the_limit_that_a_message_exceeds() -> None:
+    run = Served()
+    run.notify(b"STATUS=".ljust(4097, b"x"))
+    run.logged("it is longer than the limit of 4096 bytes")
+    assert "malformed" not in run.log()
+
+
 def test_notifications_that_are_malformed_huge_or_foreign_change_nothing() -> None:
     run = Served("--watchdog --ready -i 2s --restart-limit 1/1h")
     for message in [b"", b"\n\n", b"=", b"WATCHDOG", b"\xff\xfe", b"WATCHDOG=\0 1", b"STATUS=" + b"x" * 4090,

@@ -4,12 +4,15 @@ use nix::unistd::Pid;
 
 use super::Agent;
 use crate::cli::options::Restart;
-use crate::notify::message::{Message, Notification};
+use crate::notify::message::{MAX_BYTES, Message, Notification, is_too_long};
 use crate::state::Event;
 use crate::sys::datagram::Received;
 
 /// The number of messages that are read before signals and timers get their turn.
 const MAX_BATCH: usize = 64;
+
+const TOO_LONG: &str = "it is longer than the limit of 4096 bytes";
+const _: () = assert!(MAX_BYTES == 4096);
 
 impl Agent {
     pub(super) fn read_notifications(&mut self) {
@@ -44,7 +47,11 @@ impl Agent {
         let access = self.setup.options.notify_access;
         self.main
             .check_sender(received.sender, access, self.notify.is_secret())?;
-        Message::parse(&received.bytes).ok_or("it is malformed")
+
+        if is_too_long(&received.bytes) {
+            return Err(TOO_LONG);
+        }
+        Message::parse(&received.bytes).ok_or("it is malformed (it contains a NUL byte)")
     }
 
     fn handle_message(&mut self, mut message: Message) {

@@ -57,17 +57,18 @@ const RELAYED: [&[u8]; 8] = [
 ];
 
 impl Message {
-    /// Parses a message. Like systemd, it skips lines that are unknown or malformed.
+    /// Parses a message. Like systemd, it ends a line at a newline or a carriage return, and skips
+    /// lines that are unknown or malformed.
     ///
     /// Returns `None` if the message is too long, or has a NUL byte anywhere but at its end.
     pub fn parse(bytes: &[u8]) -> Option<Message> {
-        let text = bytes.strip_suffix(b"\0").unwrap_or(bytes);
-        if text.len() > MAX_BYTES || text.contains(&0) {
+        let text = without_final_nul(bytes);
+        if is_too_long(bytes) || text.contains(&0) {
             return None;
         }
 
         let mut message = Message::default();
-        for line in text.split(|&byte| byte == b'\n') {
+        for line in text.split(|&byte| byte == b'\n' || byte == b'\r') {
             message.add_line(line);
         }
         let is_extension = |notification: &_| matches!(notification, Notification::Extend(_));
@@ -128,6 +129,15 @@ impl Notification {
     }
 }
 
+/// Returns `true` if a message exceeds [`MAX_BYTES`].
+pub fn is_too_long(bytes: &[u8]) -> bool {
+    without_final_nul(bytes).len() > MAX_BYTES
+}
+
+fn without_final_nul(bytes: &[u8]) -> &[u8] {
+    bytes.strip_suffix(b"\0").unwrap_or(bytes)
+}
+
 fn parse_number(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.parse().ok()
 }
@@ -156,6 +166,20 @@ mod tests {
         );
         // Only the variables in RELAYED are kept for the service manager.
         assert_eq!(message.relayed, b"READY=1\nSTATUS=a=b\n");
+    }
+
+    #[test]
+    fn carriage_return_ends_a_line() {
+        for end in ["\r\n", "\r", "\n\r"] {
+            let text = format!("READY=1{end}STATUS=up{end}MAINPID=4711{end}");
+
+            let message = Message::parse(text.as_bytes()).unwrap();
+
+            let expected = [Notification::MainPid(4711), Notification::Ready];
+            assert_eq!(message.notifications, expected, "{end:?}");
+            assert_eq!(message.status.as_deref(), Some("up"), "{end:?}");
+            assert_eq!(message.relayed, b"READY=1\nSTATUS=up\n", "{end:?}");
+        }
     }
 
     #[test]
