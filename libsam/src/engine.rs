@@ -165,7 +165,7 @@ pub mod terminal {
 
 /// Text from other processes.
 pub mod text {
-    pub use crate::printable::{is_printable, printable};
+    pub use crate::printable::{escape, printable};
 }
 
 /// The clocks.

@@ -8,6 +8,20 @@ pub fn printable(text: impl Display) -> String {
     text.to_string().replace(|c| !is_printable(c), "?")
 }
 
+/// Escapes control characters and invisible characters, such as those that change the direction of
+/// text, so that `text` can neither control a terminal nor pass for a different text.
+pub fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if is_printable(character) {
+            escaped.push(character);
+        } else {
+            escaped.extend(character.escape_default());
+        }
+    }
+    escaped
+}
+
 /// Returns `false` for control characters and invisible characters, such as those that change the
 /// direction of text.
 pub fn is_printable(c: char) -> bool {
@@ -40,5 +54,20 @@ mod tests {
         ] {
             assert_eq!(printable(text), shown);
         }
+    }
+
+    #[test]
+    fn control_and_invisible_characters_are_escaped() {
+        assert_eq!(escape("a\n\x1b[2J"), r"a\n\u{1b}[2J");
+        assert_eq!(
+            escape("\u{202e}a'\u{2066}\u{200f}\u{61c}\u{2028}\u{200b}"),
+            r"\u{202e}a'\u{2066}\u{200f}\u{61c}\u{2028}\u{200b}"
+        );
+    }
+
+    #[test]
+    fn visible_characters_are_kept() {
+        let text = "can't \"open\" C:\\ \u{e4} e\u{301} \u{5d0}\u{5d1} \u{7a0b}";
+        assert_eq!(escape(text), text);
     }
 }

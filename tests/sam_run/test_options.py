@@ -52,6 +52,30 @@ def test_carriage_return_is_not_part_of_a_check():
     Run("--check 'true\r'").shown(state="running")
 
 
+@pytest.mark.parametrize("end", ["\r", " \r", "\r\n"])
+@pytest.mark.parametrize("option", ["--restart=never", "--notify-access=all", "--socket-mode=0660"])
+def test_keyword_or_mode_may_end_in_whitespace(option, end):
+    assert capture(SAM_RUN, option + end, "--version").returncode == 0
+
+
+def test_carriage_return_is_removed_from_a_switch_but_not_from_an_argument_of_the_program():
+    Run("--restart=never '--watchdog\r'", ["printf", "%s|\n", "\r", "a\r"]).says("\r|", "a\r|")
+
+
+@pytest.mark.parametrize(("word", "shown"), [
+    ("--restart=ne\rver", r"'ne\rver'"),
+    ("--notify-access=all\u200b", r"'all\u{200b}'"),
+    ("--socket-mode=06\n60", r"'06\n60'"),
+    ("--stop-timeout=5s\x1b[2J", r"'5s\u{1b}[2J'"),
+    ("--ready\u00a0", r"'--ready\u{a0}'"),
+    ("--ready=\t", r"'\t'"),
+    ("--listen=/dev/null/a\rb", r"/dev/null/a\rb"),
+])
+def test_error_shows_an_invisible_character(word, shown):
+    result = capture(SAM_RUN, word, "--", "true")
+    assert result.returncode == 125 and shown in result.stderr
+
+
 @pytest.mark.parametrize(("url", "message"), [
     ("http://$HOST:8080/", "does not expand variables"),
     ("http://localhost;8080/", "neither a host name nor an IP address"),

@@ -29,6 +29,23 @@ def test_script_may_pass_the_quoted_value_of_sam_name():
     assert supervisor_of(value) == str(run.pid)
 
 
+def test_carriage_return_after_any_word_is_ignored():
+    run = Run()
+    run.shown(state="running")
+    for words in [["--user", str(os.getuid()), "--supervisor"], ["--json"], ["--wait", "5s"]]:
+        result = capture(SAM_STATUS, *(f"{word}\r" for word in [*words, run.pid]))
+        assert result.returncode == 0, result.stderr
+
+    watcher = Run(None, [SAM_STATUS, "--json", "--watch", "1\r", str(run.pid)])
+    assert f'"supervisor":{run.pid},' in watcher.line()
+
+
+@pytest.mark.parametrize("word", ["--user=ro\u200bot", "--wait=5\u200bs", "--watch=5\u200b", "--\u200bx", "x\u200b"])
+def test_error_shows_an_invisible_character(word):
+    message = capture(SAM_STATUS, word).stderr
+    assert r"\u{200b}" in message and "\u200b" not in message
+
+
 @pytest.mark.parametrize("file_name", ["sam-run", "init"])
 def test_program_is_old_once_sam_run_has_been_replaced(file_name):
     installed = shutil.copy(SAM_RUN, os.path.abspath(file_name))

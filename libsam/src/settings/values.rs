@@ -3,7 +3,9 @@
 //! The parsers ignore letter case, surrounding whitespace and one pair of quotes, because
 //! `docker --env-file` keeps quotes and a file edited on Windows has carriage returns.
 
+use std::ffi::{OsStr, OsString};
 use std::ops::RangeInclusive;
+use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use super::RestartLimit;
@@ -42,6 +44,16 @@ pub fn parse<T>(
 /// Unlike other values, a name keeps its letter case and need not be UTF-8. It may be empty.
 pub fn name(value: &[u8]) -> &[u8] {
     unquote(value.trim_ascii()).trim_ascii()
+}
+
+/// Returns a word of a command line without the carriage returns at its end, which come from a
+/// script or an environment file with CRLF line ends.
+pub fn without_carriage_return(word: &OsStr) -> OsString {
+    let mut bytes = word.as_bytes();
+    while let [rest @ .., b'\r'] = bytes {
+        bytes = rest;
+    }
+    OsStr::from_bytes(bytes).to_owned()
 }
 
 fn unquote(value: &[u8]) -> &[u8] {

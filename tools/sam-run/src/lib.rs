@@ -33,12 +33,13 @@ use libsam::engine::environment::variable;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
 use libsam::engine::signal::{Signal, is_ignored};
+use libsam::engine::text::escape;
 use libsam::engine::{self, wrapper};
 use nix::sys::signal::SIGPIPE;
 
 use crate::cli::exit_code::FAILED;
 use crate::cli::options::{Options, Restart};
-use crate::cli::usage_hints::{StrayWord, find_stray_word, with_tip};
+use crate::cli::usage_hints::{StrayWord, find_stray_word, with_tip, with_visible_words};
 use crate::cli::warnings::warnings;
 use crate::setup::Setup;
 
@@ -49,6 +50,7 @@ pub fn start(arguments: &[OsString]) -> i32 {
     let (options, matches) = match Options::read(arguments).map_err(with_tip) {
         Ok(parsed) => parsed,
         Err(error) => {
+            let error = with_visible_words(error);
             let _ = error.print();
             return if error.use_stderr() { FAILED } else { 0 };
         }
@@ -56,7 +58,7 @@ pub fn start(arguments: &[OsString]) -> i32 {
 
     // `supervise` returns only if it fails.
     let Err(error) = validate(&options, &matches, arguments).and_then(|()| supervise(options));
-    eprintln!("sam-run: {error}");
+    eprintln!("sam-run: {}", escape(&error));
     FAILED
 }
 

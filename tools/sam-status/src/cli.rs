@@ -8,6 +8,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, CommandFactory, Error, Parser};
 use libsam::engine::settings::values;
+use libsam::engine::text::escape;
 use nix::unistd::Uid;
 
 use crate::{metrics, user};
@@ -152,8 +153,13 @@ fn lossy_string() -> impl TypedValueParser<Value = String> {
 ///
 /// Fails if the command line is invalid, or asks for the help or the version.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, Wanted), Error> {
-    let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let options = Options::try_parse_from(&arguments).map_err(suggest_long_options)?;
+    let arguments: Vec<OsString> = arguments
+        .into_iter()
+        .map(|word| values::without_carriage_return(&word))
+        .collect();
+    let options = Options::try_parse_from(&arguments)
+        .map_err(suggest_long_options)
+        .map_err(with_visible_words)?;
     let format = options.format();
     let mut programs = options.programs;
 
@@ -190,7 +196,7 @@ fn is_meant_as_pause(text: &str, arguments: &[OsString]) -> bool {
 
 /// Parses a time with a unit, or a plain number of seconds.
 fn parse_pause(text: &str) -> Result<Duration, Error> {
-    let pause = match text.parse() {
+    let pause = match text.trim().parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
         Err(_) => values::time(text).ok(),
     };
@@ -225,6 +231,25 @@ fn suggest_long_options(mut error: Error) -> Error {
         error.insert(
             ContextKind::SuggestedArg,
             ContextValue::Strings(suggestions),
+        );
+    }
+    error
+}
+
+/// Escapes the invisible characters in the words that `error` quotes.
+fn with_visible_words(mut error: Error) -> Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
+        if let Some(ContextValue::String(word)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(escape(word)));
+        }
+    }
+
+    // The tip about `--` repeats the word.
+    if let Some(ContextValue::StyledStrs(tips)) = error.get(ContextKind::Suggested) {
+        let tips = tips.iter().map(|tip| escape(&tip.to_string()).into());
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(tips.collect()),
         );
     }
     error

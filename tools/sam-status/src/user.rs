@@ -18,6 +18,7 @@ pub fn name(uid: Uid) -> String {
 
 /// Parses a user name or a UID.
 pub fn uid(text: &str) -> Result<Uid, String> {
+    let text = text.trim();
     if CAN_LOOK_UP_USERS {
         match User::from_name(text) {
             Ok(Some(user)) => return Ok(user.uid),

@@ -6,13 +6,14 @@ use std::process::Command;
 
 use libsam::engine::priority;
 use libsam::engine::settings::variable_names;
+use libsam::engine::text::escape;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
 
 use super::exec_error;
 use crate::cli::exit_code::{FAILED, exec_failure_code};
-use crate::log::{Log, escape};
+use crate::log::Log;
 use crate::setup::Setup;
 use crate::state::Rules;
 use crate::sys::{self, process};

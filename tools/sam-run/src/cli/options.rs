@@ -5,11 +5,13 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::builder::{EnumValueParser, OsStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgGroup, ArgMatches, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use libsam::engine::environment::script;
-use libsam::engine::settings::values::{name, restart_delay, restart_limit, signal, time};
+use libsam::engine::settings::values::{
+    name, restart_delay, restart_limit, signal, time, without_carriage_return,
+};
 use libsam::engine::settings::{Choices, Notify, RestartLimit, Settings};
 use libsam::engine::signal::Signal;
 use libsam::engine::text::printable;
@@ -17,7 +19,7 @@ use libsam::engine::wrapper::Wrapper;
 
 use super::program_name::name_of;
 use super::url::Url;
-use super::values::{self, Listen};
+use super::values::{self, Keyword, Listen};
 
 /// The default of `--interval`. Few programs need to send WATCHDOG=1 more often than every 15 s.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
@@ -156,6 +158,7 @@ pub struct Options {
     #[arg(
         long,
         value_name = "WHOSE",
+        value_parser = Keyword::<NotifyAccess>(EnumValueParser::new()),
         default_value = "main",
         ignore_case = true,
         help_heading = HANGS
@@ -183,6 +186,7 @@ pub struct Options {
     #[arg(
         long,
         value_name = "WHEN",
+        value_parser = Keyword::<Restart>(EnumValueParser::new()),
         default_value = "always",
         ignore_case = true,
         help_heading = RESTARTING
@@ -275,11 +279,16 @@ impl Options {
     ///
     /// # Errors
     /// The command line is invalid, or asks for the help or the version.
-    pub fn read<Word: Into<OsString> + Clone>(
+    pub fn read<Word: Into<OsString>>(
         arguments: impl IntoIterator<Item = Word>,
     ) -> Result<(Options, ArgMatches), clap::Error> {
-        let matches = Options::command().try_get_matches_from(arguments)?;
+        let mut arguments: Vec<OsString> = arguments.into_iter().map(Word::into).collect();
+        let words = arguments.iter().map(|word| without_carriage_return(word));
+        let matches = Options::command().try_get_matches_from(words)?;
         let mut options = Options::from_arg_matches(&matches)?;
+
+        // The program and its arguments, which end the command line, keep their carriage returns.
+        options.command = arguments.split_off(arguments.len() - options.command.len());
 
         // Without --ready, the start ends with the first check that passes. A short --start-timeout
         // may be meant only as the limit after STOPPING=1, so it does not shorten that period.
@@ -484,6 +493,33 @@ mod tests {
 
         assert_eq!(options.command, ["ls", "-l", "--watchdog", "--", "-x"]);
         assert_eq!(options.interval(), Some(Duration::from_secs(5)));
+    }
+
+    #[test]
+    fn every_option_ignores_a_carriage_return() {
+        let line = "--name web --interval 5s --watchdog --check-every 1s --check-timeout 1s \
+                    --check-start 9s --notify-access all --ready --start-timeout 9s \
+                    --warn-signal INT --hang-signal ABRT --restart never --no-restart-on 2,3 \
+                    --restart-limit 5/60 --restart-delay 1..5s --pid-file pid --stop-signal INT \
+                    --end-signal QUIT --stop-timeout 9s --listen /run/x --socket-mode=0660 \
+                    --non-blocking --quorum --cmap --kill-group";
+
+        for check in ["--check true", "--check-http :80"] {
+            let plain = format!("{line} {check} -- x");
+            let with_returns = plain.replace(' ', "\r ");
+
+            assert_eq!(
+                format!("{:?}", options(&with_returns)),
+                format!("{:?}", options(&plain))
+            );
+        }
+    }
+
+    #[test]
+    fn program_and_its_arguments_keep_their_carriage_returns() {
+        for line in ["--ready -- tr\r -- \r", "--ready tr\r -- \r"] {
+            assert_eq!(options(line).command, ["tr\r", "--", "\r"], "{line:?}");
+        }
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 
 use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use libsam::engine::settings::values::{switch, time};
+use libsam::engine::settings::values::{switch, time, without_carriage_return};
+use libsam::engine::text::escape;
 
 use super::options::Options;
 
@@ -50,6 +51,16 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
         ErrorKind::UnknownArgument => suggest_option(&mut error),
         ErrorKind::InvalidValue => suggest_restart_policy(&mut error),
         _ => {}
+    }
+    error
+}
+
+/// Escapes the invisible characters in the words that `error` quotes.
+pub fn with_visible_words(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
+        if let Some(ContextValue::String(word)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(escape(word)));
+        }
     }
     error
 }
@@ -130,6 +141,8 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
     let [.., before_last, last] = options else {
         return None;
     };
+    let before_last = without_carriage_return(before_last);
+    let last = without_carriage_return(last);
 
     // A word is suspect only if the `--` that should precede the program comes after it.
     let is_before_separator = last != "--" && command.iter().any(|word| word == "--");
@@ -200,13 +213,15 @@ mod tests {
 
     fn stray_word(line: &str) -> Option<StrayWord> {
         let arguments: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        find_stray_word(&arguments, &Options::parse_from(&arguments).command)
+        let (options, _) = Options::read(&arguments).unwrap();
+        find_stray_word(&arguments, &options.command)
     }
 
     #[test]
     fn value_after_a_switch_is_refused() {
         for line in [
             "sam-run --watchdog true -- server",
+            "sam-run --watchdog\r true -- server",
             "sam-run --watchdog 30s -- server",
             "sam-run --ready 1 -i 5s --watchdog -- server",
         ] {

@@ -1,5 +1,5 @@
-//! Parsers for the option values that the engine has no parser for: addresses, paths, modes and
-//! commands.
+//! Parsers for the option values that the engine has no parser for: addresses, paths, modes, keywords
+//! and commands.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use clap::builder::{EnumValueParser, PossibleValue, TypedValueParser};
+use clap::{Arg, Command, ValueEnum};
 use libsam::engine::settings::values::{Parsed, signal_or_none};
 use libsam::engine::signal::Signal;
 
@@ -153,17 +155,39 @@ pub fn path(text: OsString) -> Result<PathBuf, String> {
 
 /// Parses the mode of a file in octal digits, such as `0660`.
 pub fn mode(text: &str) -> Result<u32, String> {
+    let text = text.trim();
     match u32::from_str_radix(text, 8) {
         Ok(mode) if mode <= 0o777 && !text.starts_with('+') => Ok(mode),
         _ => Err("expected octal digits, such as 0660".to_owned()),
     }
 }
 
+/// Parses one of the words of `T`. Unlike clap's own parser, it ignores surrounding whitespace.
+#[derive(Clone)]
+pub struct Keyword<T: ValueEnum + Send + Sync + 'static>(pub EnumValueParser<T>);
+
+impl<T: ValueEnum + Send + Sync + 'static> TypedValueParser for Keyword<T> {
+    type Value = T;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        text: &OsStr,
+    ) -> Result<T, clap::Error> {
+        let word = OsStr::from_bytes(text.as_bytes().trim_ascii());
+        self.0.parse_ref(command, arg, word)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
+}
+
 /// The shell that runs checks.
 pub const SHELL: &str = "/bin/sh";
 
-/// Returns the command of a check, without the carriage return that an environment file from Windows
-/// leaves at its end. The shell would take that character for part of the last word.
+/// Returns the command of a check.
 ///
 /// # Errors
 /// The command is blank, as when a shell variable is not set. Such a check would always pass.
@@ -172,12 +196,7 @@ pub fn check(text: OsString) -> Result<OsString, String> {
     if is_blank {
         return Err("expected a command".to_owned());
     }
-
-    let command = text
-        .as_bytes()
-        .strip_suffix(b"\r")
-        .unwrap_or(text.as_bytes());
-    Ok(OsStr::from_bytes(command).to_owned())
+    Ok(text)
 }
 
 /// Returns the program and the arguments that run a check. Without a shell, the command is split
@@ -277,11 +296,6 @@ mod tests {
 
             assert_eq!(address, Address::Unix("/run/a b".into()), "{text:?}");
         }
-    }
-
-    #[test]
-    fn carriage_return_after_a_check_is_removed() {
-        assert_eq!(check("true\r".into()), Ok("true".into()));
     }
 
     #[test]
