@@ -40,7 +40,7 @@ pub mod heap {
 /// The log of the supervisor.
 pub mod log {
     pub use crate::instance::panics::log_panics;
-    pub use crate::log::{Log, LogId, Priority};
+    pub use crate::log::{Log, LogId, Priority, syslog_tag};
 }
 
 /// The processes that an instance leaves behind.

@@ -247,7 +247,9 @@ impl Log {
         let date = clock::local_date();
         let record = format!(
             "<{priority}>{date} {}[{}]: sam: {}\0",
-            self.program, self.pid, entry.text
+            syslog_tag(&self.program),
+            self.pid,
+            entry.text
         );
         self.send_to_syslog(record.as_bytes())
     }
@@ -326,6 +328,14 @@ impl Log {
         socket.send_to(datagram, address)?;
         Ok(())
     }
+}
+
+/// Returns the tag under which `program` logs to syslog.
+///
+/// journald recognises no tag that contains whitespace, but accepts every other character. The
+/// space is the only whitespace that is left in a [program's name](on_demand::program_name).
+pub fn syslog_tag(program: &str) -> String {
+    program.replace(' ', "_")
 }
 
 /// Returns `true` if `error` means that the log daemon exists but has no room for a line.

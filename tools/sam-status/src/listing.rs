@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 
+use libsam::engine::log::syslog_tag;
 use libsam::engine::settings::values;
+use libsam::engine::text::printable;
 use nix::unistd::Uid;
 
 use crate::cli::Wanted;
@@ -256,7 +258,7 @@ fn tip(word: &str, reports: &[Report]) -> String {
 
     let journal_filter = match pid {
         Some(_) => format!("_PID={word}"),
-        None => format!("-t {word:?}"),
+        None => tag_filter(word),
     };
 
     let advice = format!(
@@ -266,6 +268,29 @@ fn tip(word: &str, reports: &[Report]) -> String {
     match similar_name(word, reports) {
         Some(name) => format!("Did you mean {name:?}? {advice}"),
         None => advice,
+    }
+}
+
+/// Returns the options of journalctl(1) that select the log of the program named `word`.
+fn tag_filter(word: &str) -> String {
+    // The log has the name as the library has read it from SAM_NAME.
+    let name = printable(String::from_utf8_lossy(values::name(word.as_bytes())));
+    let mut filter = format!("-t {}", shell_quote(&name));
+
+    // Only the lines that have reached the journal through syslog have this tag.
+    let tag = syslog_tag(&name);
+    if tag != name {
+        filter += &format!(" -t {}", shell_quote(&tag));
+    }
+    filter
+}
+
+/// Quotes `text` so that a shell reads it as one word, and expands nothing in it.
+fn shell_quote(text: &str) -> String {
+    if text.contains(['"', '$', '`', '\\', '!']) {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    } else {
+        format!("\"{text}\"")
     }
 }
 
