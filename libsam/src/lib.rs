@@ -115,7 +115,7 @@
 //!   destructors.
 //! - **Each instance starts with the same memory.** Seed random number generators after `register`.
 //!   If the program can reload its configuration, read it after `register` too, or a restart
-//!   silently undoes every reload.
+//!   silently undoes every reload. The same goes for a file that the program changes and saves.
 //! - **A connection from before `register` is shared by all instances**, so the next instance can
 //!   get the answer to its predecessor's request. Connect to a database, cache or broker after
 //!   `register`, and drop any HTTP client or connection pool that you have used before it.
