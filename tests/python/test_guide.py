@@ -14,6 +14,16 @@ from harness.network import free_port
 from harness.python_package import guide_program, run_python
 
 
+def test_loop_with_heartbeats_is_restarted_after_a_hang():
+    run = run_python(guide_program("instance.heartbeat()"), prelude="")
+    run.shown(state="running")
+
+    os.kill(run.status()["pid"], signal.SIGSTOP)
+
+    run.shown(instance=2, state="running")
+    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+
+
 def test_queue_worker_keeps_its_count_across_a_crash():
     port = free_port()
     run = run_python(guide_program("queue.recv").replace("8000", str(port)), prelude="")
