@@ -333,7 +333,7 @@ impl Log {
 /// Returns the tag under which `program` logs to syslog.
 ///
 /// journald recognises no tag that contains whitespace, but accepts every other character. The
-/// space is the only whitespace that is left in a [program's name](on_demand::program_name).
+/// space is the only whitespace that is left in the name of a program.
 pub fn syslog_tag(program: &str) -> String {
     program.replace(' ', "_")
 }
