@@ -7,8 +7,8 @@
  *     { echo ping >&0; cat; } <>/dev/tcp/127.0.0.1/7000
  *
  * A worker greets its client with the first line of the file, and then echoes one line. SIGHUP reloads the file and
- * replaces the workers, SIGUSR1 reopens the log, and SIGTERM stops the server once its clients have been served. Root
- * can name a user to run as in a fourth argument.
+ * replaces the workers, SIGUSR1 reopens the log, and SIGTERM stops the server once the accepted clients have been
+ * served. Root can name a user to run as in a fourth argument.
  */
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
@@ -30,6 +30,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -63,6 +64,15 @@ static void on_signal(int number)
         must_stop = true;
 }
 
+static void mask_signal(int how, int number)
+{
+    sigset_t signals;
+
+    sigemptyset(&signals);
+    sigaddset(&signals, number);
+    sigprocmask(how, &signals, NULL);
+}
+
 static void open_listener(const char *port)
 {
     char *end;
@@ -89,29 +99,33 @@ static void close_listener(void)
 }
 
 /* Keeps the old log if the new one cannot be opened. O_NOFOLLOW keeps root from giving away a link's target. */
-static void open_log(const char *path)
+static bool open_log(const char *path)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0644);
 
     if (fd < 0) {
         warn("%s", path);
-        return;
+        return false;
     }
     if (log_fd >= 0)
         close(log_fd);
     log_fd = fd;
+    return true;
 }
 
 static void drop_root(const char *name)
 {
     const struct passwd *user = getpwnam(name);
+    struct stat log;
 
     if (user == NULL)
         errx(EXIT_FAILURE, "there is no user %s", name);
 
-    /* Root has created the log, and the user must be able to reopen it. */
-    if (fchown(log_fd, user->pw_uid, user->pw_gid) != 0 || setgroups(0, NULL) != 0 || setgid(user->pw_gid) != 0 ||
-        setuid(user->pw_uid) != 0)
+    /* Root has created the log, and the user must be able to reopen it. A device such as /dev/null stays as it is. */
+    if (fstat(log_fd, &log) != 0 || (S_ISREG(log.st_mode) && fchown(log_fd, user->pw_uid, user->pw_gid) != 0))
+        err(EXIT_FAILURE, "cannot give the log to %s", name);
+
+    if (setgroups(0, NULL) != 0 || setgid(user->pw_gid) != 0 || setuid(user->pw_uid) != 0)
         err(EXIT_FAILURE, "cannot become %s", name);
 }
 
@@ -169,7 +183,10 @@ static void serve_client(int slot, int client)
 /* A worker never calls the library, because its heartbeats would hide a hang of the master or of another worker. */
 static void run_worker(int slot)
 {
+    signal(SIGQUIT, on_signal);
+    mask_signal(SIG_UNBLOCK, SIGQUIT);
     close(log_fd);
+
     while (!must_stop) {
         if (!take_turn(slot, listener))
             continue;
@@ -210,12 +227,10 @@ static void start_missing_workers(void)
     }
 }
 
-/* Tells every worker to exit once it has served its client. */
+/* Tells every worker to exit once it has served its client. The master itself keeps the signal blocked. */
 static void retire_workers(void)
 {
-    signal(SIGINT, SIG_IGN);
-    kill(0, SIGINT);
-    signal(SIGINT, on_signal);
+    kill(0, SIGQUIT);
 
     for (int slot = 0; slot < SLOTS; slot++)
         workers[slot].is_retired = true;
@@ -256,8 +271,8 @@ static void run_master(const char *greeting_path, const char *log_path)
     while (!must_stop) {
         if (must_reopen_log) {
             must_reopen_log = false;
-            open_log(log_path);
-            dprintf(log_fd, "log reopened\n");
+            if (open_log(log_path))
+                dprintf(log_fd, "log reopened\n");
         }
 
         /* The listener stays open: the supervisor has it too, so a new socket could not take its place. */
@@ -289,17 +304,15 @@ static void drain_workers(void)
 int main(int argc, char **argv)
 {
     unsigned int instance;
-    sigset_t handled;
 
     if (argc != 4 && argc != 5)
         errx(EXIT_FAILURE, "usage: prefork PORT GREETING_FILE LOG_FILE [USER]");
     open_listener(argv[1]);
 
-    /* These stay pending until an instance has its handlers. SIGTERM and SIGINT still end a start that hangs. */
-    sigemptyset(&handled);
-    sigaddset(&handled, SIGHUP);
-    sigaddset(&handled, SIGUSR1);
-    sigprocmask(SIG_BLOCK, &handled, NULL);
+    /* These stay pending until they have a handler. SIGTERM and SIGINT still end a start that hangs. */
+    mask_signal(SIG_BLOCK, SIGHUP);
+    mask_signal(SIG_BLOCK, SIGUSR1);
+    mask_signal(SIG_BLOCK, SIGQUIT);
 
     /* The workers of a master that has crashed must not keep running. SIGUSR1 is taken, so SIGRTMIN is the warning. */
     setenv("SAM_KILL_GROUP", "1", 0);
@@ -308,7 +321,7 @@ int main(int argc, char **argv)
         sam_register(&instance) != CS_OK)
         errx(EXIT_FAILURE, "cannot be supervised");
 
-    /* Otherwise the SIGINT of retire_workers would reach the supervisor, which would take it for a request to stop. */
+    /* Otherwise the signal of retire_workers would reach the supervisor, which would take it for a request to stop. */
     if (setpgid(0, 0) != 0)
         err(EXIT_FAILURE, "setpgid");
 
@@ -320,8 +333,7 @@ int main(int argc, char **argv)
     if (turns == MAP_FAILED)
         err(EXIT_FAILURE, "mmap");
 
-    open_log(argv[3]);
-    if (log_fd < 0)
+    if (!open_log(argv[3]))
         return EXIT_FAILURE;
     if (argc == 5)
         drop_root(argv[4]);
@@ -336,7 +348,8 @@ int main(int argc, char **argv)
     signal(SIGINT, on_signal);
     signal(SIGHUP, on_signal);
     signal(SIGUSR1, on_signal);
-    sigprocmask(SIG_UNBLOCK, &handled, NULL);
+    mask_signal(SIG_UNBLOCK, SIGHUP);
+    mask_signal(SIG_UNBLOCK, SIGUSR1);
 
     if (sam_start() != CS_OK)
         errx(EXIT_FAILURE, "cannot start health checking");

@@ -145,11 +145,20 @@ def test_stop_refuses_new_clients_and_finishes_a_request_that_outlasts_two_inter
     server.ends(0)
 
 
+def test_interrupt_right_after_a_reload_stops_the_server(prefork):
+    for pause_us in range(0, 1000, 100):
+        server = Server(prefork)
+        master = server.master()
+
+        os.kill(master, signal.SIGHUP)
+        time.sleep(pause_us / 1e6)
+
+        assert server.end_by(signal.SIGINT) == 0
+
+
 def test_worker_that_hangs_does_not_prevent_a_stop(prefork):
     server = Server(prefork)
-    workers = server.workers()
-
-    stop(workers[0])
+    stop(server.workers()[0])
 
     assert server.stop() == -signal.SIGRTMIN
 
@@ -199,6 +208,17 @@ def test_user_can_reopen_the_log_that_root_has_created(prefork):
     server_logged("log reopened")
     assert server.stop() == 0
     assert "Permission denied" not in server.log()
+
+
+def test_device_that_serves_as_the_log_keeps_its_owner(prefork):
+    require(IS_ROOT, "only root can give a program rights, or become another user")
+    # A FIFO stands in for /dev/null, whose owner a failure of this test would change.
+    os.mkfifo("log")
+    cleanup.callback(os.close, os.open("log", os.O_RDWR))
+
+    Server(prefork, "nobody")
+
+    assert os.stat("log").st_uid == 0
 
 
 def test_ctrl_c_stops_the_server_although_it_has_left_the_foreground_group(prefork):
