@@ -119,6 +119,7 @@ int main(int argc, char **argv)
     sigaddset(&signals, SIGHUP);
     sigaddset(&signals, SIGTERM);
     sigprocmask(SIG_BLOCK, &signals, NULL);
+    setenv("SAM_START_TIMEOUT", "1min", 0);     /* a blocked SIGTERM cannot stop a start that hangs */
 
     /* AT_EXECFN is the path that was given to execve(2): after the search of PATH, and with its symbolic links.
      * Later versions keep the first value, because after a failed upgrade theirs is /proc/self/exe. */
