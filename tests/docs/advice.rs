@@ -247,7 +247,23 @@ fn recommended_limits_outlast_an_outage_and_can_be_reached() {
 
 fn outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart() {
     let scratch = Scratch::new("crash");
-    let service = Service::start(&build_outline(&scratch, ""), &[]);
+    assert_survives_a_reload_during_a_restart(&build_outline(&scratch, ""));
+}
+
+fn registration_for_existing_daemons_survives_a_reload_during_a_restart() {
+    let scratch = Scratch::new("adapting");
+    let registration = &blocks(&read("docs/adapting.md"), "c")[0];
+    let outline = guide_code("main_loop");
+    let start = outline.find("block_handled_signals();").unwrap();
+    let end = outline.find("open_log_file();").unwrap();
+
+    let body = [&outline[..start], registration, &outline[end..]].concat();
+
+    assert_survives_a_reload_during_a_restart(&build_main(&scratch, &body));
+}
+
+fn assert_survives_a_reload_during_a_restart(binary: &Path) {
+    let service = Service::start(binary, &[]);
     let second = service.begin_slow_restart();
 
     signal(service.program.pid(), SIGHUP);
@@ -300,6 +316,7 @@ crate::common::runner::tests![
     recommended_limits_leave_time_for_hangs,
     recommended_limits_outlast_an_outage_and_can_be_reached,
     outline_survives_a_crash_during_a_request_and_a_reload_during_the_restart,
+    registration_for_existing_daemons_survives_a_reload_during_a_restart,
     outline_can_be_stopped_while_its_start_hangs,
     start_timeout_stops_a_hung_start_that_handles_sigterm,
     restart_early_survives_a_reload_that_kills_a_starting_instance,
