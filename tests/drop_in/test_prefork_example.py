@@ -104,6 +104,8 @@ def test_reloads_lose_no_client_and_a_later_crash_is_restarted(prefork):
         server_logged("instance 2 serves")
         server.greets(b"hello 4\n")
     wait_for_end(*workers)
+    server.logged("restarted")
+    assert "stopping" not in server.log()
     assert server.stop() == 0
 
 
