@@ -1,7 +1,7 @@
 """A sam-run without CAP_KILL, whose program has changed its user."""
 
 import os
-from signal import SIGHUP, SIGKILL, SIGQUIT, SIGTERM
+from signal import SIGHUP, SIGKILL, SIGQUIT, SIGTERM, SIGUSR1
 
 import pytest
 from harness.basics import capture, cleanup, require, sh, wait_for
@@ -28,6 +28,9 @@ def test_each_refused_signal_is_logged_once():
     os.kill(run.pid, SIGHUP)
     os.kill(run.pid, SIGTERM)
     run.logged("cannot be sent SIGTERM")
+    os.kill(run.pid, SIGHUP)
+    os.kill(run.pid, SIGUSR1)
+    run.logged("cannot be sent SIGUSR1")
     assert run.log().count("cannot be sent SIGHUP") == 1
 
     # The remedy of docs/troubleshooting.md.

@@ -263,8 +263,10 @@ impl Agent {
             Effect::Stop => {
                 channel.send(Request::Stop);
                 self.setup.sockets.release();
-                // A lost request to stop needs its own line, whatever was refused before.
-                self.main.forget_refusals();
+                // A lost request to stop needs a line, even if its signal was refused before.
+                for signal in self.state.stop_signals() {
+                    self.main.forget_refusal(signal);
+                }
             }
             Effect::Heartbeat => channel.try_send(Request::Heartbeat),
             Effect::Postpone => channel.try_send(Request::Postpone),

@@ -318,6 +318,12 @@ impl State {
         self.is_stop_requested
     }
 
+    /// Returns the signals that the program may be sent as a request to stop.
+    pub fn stop_signals(&self) -> impl Iterator<Item = Signal> {
+        let end_signals = self.rules.end_signals.iter().copied();
+        end_signals.chain([self.rules.wrapper.stop_signal])
+    }
+
     /// Returns `true` if the program has been given a reason to exit.
     pub fn is_expected_to_exit(&self) -> bool {
         self.is_stop_requested || self.is_killed() || self.quit.is_pending()

@@ -133,6 +133,11 @@ impl MainProcess {
         }
     }
 
+    /// Lets the next refusal of `signal` be logged again.
+    pub fn forget_refusal(&mut self, signal: Signal) {
+        self.logged_refusals.remove(signal);
+    }
+
     /// Lets the next refusal of each signal be logged again.
     pub fn forget_refusals(&mut self) {
         self.logged_refusals = SignalSet::default();
