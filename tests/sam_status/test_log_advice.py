@@ -32,7 +32,8 @@ def start_journald():
     journald = Run(None, [*UNSHARE, *sh(START_JOURNALD)])
     journald.says("mounted")
 
-    inside = ["nsenter", f"--target={journald.pid}", "--mount"]
+    # Without --root, entering a mount namespace would leave a chroot.
+    inside = ["nsenter", f"--target={journald.pid}", "--mount", "--root", "--wd"]
     sockets = "cd /run/systemd/journal && test -S socket && test -S stdout && test -S dev-log"
     wait_for("the sockets of journald", lambda: capture(*inside, *sh(sockets)).returncode == 0)
     return inside
