@@ -48,7 +48,8 @@ def fail_once(prefix, name, log):
 
 
 def advice_for(name):
-    return re.search("journalctl.*(?=, syslog)", capture(SAM_STATUS, "--", name).stderr)[0]
+    # There is no advice while another test is running a program of this name.
+    return wait_for("the advice", lambda: re.search("journalctl.*(?=, syslog)", capture(SAM_STATUS, "--", name).stderr))[0]
 
 
 @pytest.mark.parametrize("log", ["syslog", "journal"])
