@@ -67,8 +67,9 @@ def test_advice_finds_a_log_that_has_reached_the_journal_through_standard_error(
 
 
 @pytest.mark.parametrize(("log", "names"), [
-    ("syslog", ["shop", "web:80", "worker[1]", "a/b", "<3>x", "-x", "caf\u00e9", "x" * 300]),
-    ("journal", ["my app"]),
+    # systemd 262 recognises no syslog tag of more than 255 bytes.
+    ("syslog", ["shop", "web:80", "worker[1]", "a/b", "<3>x", "-x", "caf\u00e9", "x" * 255]),
+    ("journal", ["my app", "x" * 300]),
 ])
 def test_name_that_journald_understands_is_the_tag(log, names):
     inside = start_journald()
