@@ -11,7 +11,6 @@ use crate::common::corosync_libsam_options;
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, files, read};
-use crate::common::wait_until;
 
 /// Builds the program that the guides call `./daemon`, and enters its directory.
 const BUILD_DAEMON: &str =
@@ -195,6 +194,10 @@ fn server_of_the_writing_guide_keeps_its_sum() {
 }
 
 fn commands_of_the_operations_guide_work() {
+    // If the shell exited while the detached daemon is still in execve(2), the harness would not see
+    // its environment, take the script for finished, and kill the daemon.
+    const WAIT_FOR_DAEMON: &str =
+        "for _ in {1..600}; do grep -q 'is done' daemon.log && break; sleep 0.1; done";
     require_programs(&["pkg-config"]);
     let reader = Reader::new();
     // Write the metrics to the home directory, and let the daemon exit after it has worked three
@@ -203,12 +206,12 @@ fn commands_of_the_operations_guide_work() {
         .replace("/var/lib/prometheus/node-exporter", "~")
         .replace("./daemon", "./daemon 3");
 
-    let printed = reader.paste_after_quick_start("daemon", &format!("{BUILD_DAEMON}{commands}"));
+    let script = format!("{BUILD_DAEMON}{commands}{WAIT_FOR_DAEMON}");
+    let printed = reader.paste_after_quick_start("daemon", &script);
 
     assert_contains(&printed, &["daemon needs attention", "instance 2 is done"]);
-    wait_until("the detached daemon has stopped", || {
-        read(reader.home.path("daemon.log")).contains("instance 2 is done")
-    });
+    let log = read(reader.home.path("daemon.log"));
+    assert_contains(&log, &["instance 2 is done"]);
     assert_contains(&read(reader.home.path("sam.prom")), &["sam_failing"]);
 }
 
