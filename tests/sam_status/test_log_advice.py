@@ -10,7 +10,8 @@ from harness.run import Run
 
 JOURNALD = "/lib/systemd/systemd-journald"
 UNSHARE = ["unshare", "--mount", "--net"]
-# The mounts hide the host's journal and its sockets.
+# The mounts hide the host's journal and its sockets. journald also needs a cgroup hierarchy, which a chroot may lack.
+# Mounting that in the initial cgroup namespace would change the options of the host's mount.
 START_JOURNALD = f"""set -e
 mkdir dev
 touch dev/null
@@ -19,6 +20,7 @@ mount --bind /dev/null dev/null
 mount --rbind dev /dev
 mount -t tmpfs none /run
 mount -t tmpfs none /var/log
+[ -e /sys/fs/cgroup/cgroup.controllers ] || unshare --cgroup mount -t cgroup2 -o ro none /sys/fs/cgroup || true
 mkdir -p /run/systemd/journald.conf.d /run/systemd/journal
 printf '[Journal]\\nReadKMsg=no\\nAudit=no\\nStorage=volatile\\n' >/run/systemd/journald.conf.d/private.conf
 echo mounted
@@ -29,13 +31,18 @@ def start_journald():
     """Returns the command that runs another one within reach of a new journald."""
     require(os.path.exists(JOURNALD), "needs systemd-journald")
     require(capture(*UNSHARE, "true").returncode == 0, "cannot mount file systems")
-    journald = Run(None, [*UNSHARE, *sh(START_JOURNALD)])
-    journald.says("mounted")
+    journald = Run(None, [*UNSHARE, *sh(START_JOURNALD)], {"SYSTEMD_LOG_TARGET": "console"})
+    require(journald.line() == "mounted", f"cannot mount file systems for journald: {journald.log()}")
 
     # Without --root, entering a mount namespace would leave a chroot.
     inside = ["nsenter", f"--target={journald.pid}", "--mount", "--root", "--wd"]
-    sockets = "cd /run/systemd/journal && test -S socket && test -S stdout && test -S dev-log"
-    wait_for("the sockets of journald", lambda: capture(*inside, *sh(sockets)).returncode == 0)
+
+    # Its sockets prove nothing, because it can still fail after it has bound them.
+    def has_started_or_exited():
+        return journald.process.poll() is not None or "Journal started" in capture(*inside, "journalctl").stdout
+
+    wait_for("the start of journald", has_started_or_exited)
+    require(journald.process.poll() is None, f"journald does not start: {journald.log()}")
     return inside
 
 
