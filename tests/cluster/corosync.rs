@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, fs, thread};
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 
 use super::{namespace::Namespace, program::Program};
+use crate::common::runner::{explain_failure, skip};
 use crate::common::tools::{command_of, output_of};
-use crate::common::{Process, Running, runner::explain_failure, signal, wait_until};
+use crate::common::{Process, Running, signal, wait_until};
 
 const CONFIG_PATH: &str = "/run/corosync/corosync.conf";
 const LOG_PATH: &str = "/run/corosync/corosync.log";
@@ -33,7 +34,9 @@ impl Node {
     /// Starts a node that is alone in its cluster, and waits until it is quorate.
     pub fn alone() -> Node {
         let mut node = Node::configure(&["127.0.0.1"], TOKEN_MS);
-        node.start();
+        node.spawn();
+        node.require_start();
+        node.wait_for_quorum_status(&[QUORATE]);
         node
     }
 
@@ -62,6 +65,21 @@ impl Node {
         let script = "corosync -f -c \"$0\" & wait";
         let shell = self.namespace.command(&["sh", "-c", script, CONFIG_PATH]);
         self.daemon = Some(Running::start_with_one_pipe(shell));
+    }
+
+    /// Waits until corosync answers. Skips the calling test if it exits instead.
+    fn require_start(&self) {
+        let daemon = self.daemon.as_ref().expect("corosync was spawned");
+        wait_until("corosync to start", || {
+            if !Process::of(daemon.pid()).is_alive() {
+                let output = daemon.lines_so_far().join("\n");
+                skip(
+                    format!("corosync does not start: {output} {}", self.log()).replace('\n', " "),
+                );
+            }
+            let status = self.namespace.output("corosync-quorumtool -s");
+            status.contains("Quorate:")
+        });
     }
 
     /// Starts corosync, and waits until it is quorate.
@@ -264,6 +282,8 @@ impl Cluster {
             node.spawn();
             nodes.push(node);
         }
+
+        nodes.iter().for_each(Node::require_start);
 
         let cluster = Cluster { bridge, nodes };
         cluster.wait_until_complete();

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness.basics import capture, read, wait_for
+from harness.basics import capture, read, require, wait_for
 from harness.paths import TARGET
 
 CLONE_NEWNET = 0x40000000
@@ -82,6 +82,7 @@ class Corosync:
         self.log = directory / "corosync.log"
 
         self.spawn("--net", "--mount")
+        self.require_start()
         # Keeps the network namespace across a restart of corosync, even if it has no clients.
         self.namespace = os.open(f"/proc/{self.process.pid}/ns/net", os.O_RDONLY)
         self.wait_for_quorum("Yes")
@@ -91,7 +92,17 @@ class Corosync:
         with self.log.open("a") as log:
             self.process = subprocess.Popen(command, env={"PATH": SEARCH_PATH}, stdin=subprocess.DEVNULL,
                                             stdout=log, stderr=log, start_new_session=True)
-        wait_for("corosync to run", lambda: read(f"/proc/{self.process.pid}/comm") == "corosync\n")
+        wait_for("corosync to run", lambda: self.has_exited() or read(f"/proc/{self.process.pid}/comm") == "corosync\n")
+
+    def has_exited(self) -> bool:
+        return self.process.poll() is not None
+
+    def require_start(self) -> None:
+        """Waits until corosync answers. Skips the test if it exits instead."""
+        query = ["nsenter", "--net", f"--target={self.process.pid}", "corosync-quorumtool", "-s"]
+        wait_for("corosync to start",
+                 lambda: self.has_exited() or "Quorate:" in capture(*query, env={"PATH": SEARCH_PATH}).stdout)
+        require(not self.has_exited(), f"corosync does not start: {read(str(self.log))}")
 
     def tool(self, *words: str) -> str:
         with self.network():
