@@ -13,8 +13,12 @@ from harness.servers import NOBODY
 WITHOUT_CAP_KILL = ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill"]
 
 
-def start(options, script="echo ready; exec sleep 1000"):
+def require_other_user():
     require(os.getuid() == 0 and capture(*WITHOUT_CAP_KILL, *NOBODY, "true").returncode == 0, "cannot become another user")
+
+
+def start(options, script="echo ready; exec sleep 1000"):
+    require_other_user()
     run = Run(options, [*NOBODY, *sh(script)], sam_run=[*WITHOUT_CAP_KILL, SAM_RUN])
     run.says("ready")
     return run
@@ -91,7 +95,18 @@ def test_program_that_is_left_running_is_not_logged_as_dead(options, stop_after)
     run.ends(-SIGKILL, "the supervisor ends")
     assert is_alive(program)
     assert "died of" not in run.log()
-    assert f"(pid {program}) could not be killed and is left running" in run.log()
+    assert f"(pid {program}) has not exited yet" in run.log()
+
+
+def test_program_that_cannot_be_sent_sigkill_keeps_its_workers():
+    require_other_user()
+    # The worker stays root's, so sam-run could kill it.
+    command = sh('sleep 1000 & echo $!; exec "$@"', *NOBODY, "sleep", "1000")
+    run = Run("--watchdog -i 1s --restart never", command, sam_run=[*WITHOUT_CAP_KILL, SAM_RUN])
+    worker = int(run.line())
+
+    run.ends(-SIGKILL, "has not exited yet (sam-run lacks CAP_KILL, the program is stuck in the kernel, or its memory is")
+    assert is_alive(worker)
 
 
 def test_main_process_whose_parent_survives_too_is_not_logged_as_dead():
@@ -104,7 +119,7 @@ def test_main_process_whose_parent_survives_too_is_not_logged_as_dead():
     run.logged("(restart delay)")
     assert is_alive(program)
     assert "died of" not in run.log()
-    assert f"(pid {program}) could not be killed and is left running" in run.log()
+    assert f"(pid {program}) has not exited yet" in run.log()
 
 
 def test_lost_stop_is_logged_while_the_supervisor_waits_for_a_survivor():

@@ -1,22 +1,27 @@
 """sam-run on a host without pidfds, with a /proc that denies facts, and with a mount that hangs."""
 
 import os
-import shlex
 import shutil
 import subprocess
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import capture, cleanup, read, require, sh, wait_for
-from harness.paths import HERE, PYTHON, REPOSITORY, SAM_RUN
-from harness.processes import children, is_alive, send, wait_for_end
+from harness.basics import capture, require, sh, wait_for
+from harness.mounts import (
+    hang_mount,
+    run_in_mount_namespace,
+)
+from harness.paths import PYTHON, REPOSITORY, SAM_RUN
+from harness.processes import (
+    children,
+    send,
+    wait_for_end,
+)
 from harness.run import (
-    AGENT,
     GUARD,
     IDLE,
     NOTIFY,
-    PROGRAM,
     SUPERVISOR,
     Run,
     Served,
@@ -24,7 +29,6 @@ from harness.run import (
     python_server,
 )
 from harness.servers import IS_ROOT, NOBODY
-from harness.terminal import Terminal
 
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 # Like a server that holds keys, this one is not dumpable, so hidepid hides it even from its own user.
@@ -116,25 +120,6 @@ def test_server_and_filter_of_another_user_lose_nothing_without_cap_sys_ptrace()
     run.says("saved")
 
 
-def sam_run_in_mount_namespace() -> list[str]:
-    """Returns the command of a sam-run that runs in the directory `work`, with mounts of its own."""
-    os.mkdir("work")
-    os.mkdir("hung")
-    probe = capture("unshare", "--mount", PYTHON, f"{HERE}/hung_mount.py", "hung")
-    require(probe.returncode == 0, "cannot mount file systems with FUSE")
-    return ["unshare", "--mount", "--wd=work", SAM_RUN]
-
-
-def run_in_mount_namespace(command: list[str], options: str = "") -> Run:
-    return Run(options, command, sam_run=sam_run_in_mount_namespace())
-
-
-def hang_mount(run: Run, directory: str, server: str | Path = f"{HERE}/hung_mount.py") -> None:
-    # Entering a mount namespace also leaves a chroot, unless --root is given.
-    enter = ["nsenter", "--mount", "--root", f"--target={run.pid}"]
-    subprocess.check_call([*enter, PYTHON, server, os.path.abspath(directory)])
-
-
 def test_leftover_whose_input_is_on_a_hung_mount_does_not_delay_the_restart() -> None:
     # O_PATH opens the root of the mount without asking the file system.
     leftover = "import os, signal; os.dup2(os.open('../hung', os.O_PATH), 0); print('opened', flush=True); signal.pause()"
@@ -169,67 +154,3 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
 
     assert run.end_by(SIGTERM) == -SIGKILL
     run.logged("giving up on the start of the program")
-
-
-# Its first instance reads from the mount `hung` once the file `go` exists, and fails STORAGE_CHECK from then on.
-STORAGE_USER = sh("[ -e ../go ] && echo up && exec sleep 1000; "
-                  "echo up; until [ -e ../go ]; do sleep 0.05; done; exec cat ../hung/file")
-STORAGE_CHECK = "--check '[ ! -e ../go ]' -i 2s"
-
-
-def block_on_storage(run: Run, state: str = "running") -> tuple[list[int], int]:
-    """Blocks STORAGE_USER so that not even SIGKILL terminates it.
-
-    Returns the chain of processes, and the server of the storage, whose death releases the program."""
-    chain, others = run.chain(), set(children(os.getpid()))
-    run.shown(pid=chain[PROGRAM], state=state)
-
-    hang_mount(run, "hung", REPOSITORY / "tests/pacemaker/dead_storage.py")
-    [server] = set(children(os.getpid())) - others
-    cleanup.callback(lambda: send(SIGKILL, filter(is_alive, [server])))
-
-    # The server has read the program's request once its count of read(2) calls has grown.
-    before = read(f"/proc/{server}/io")
-    Path("go").touch()
-    wait_for("the request", lambda: read(f"/proc/{server}/io") != before)
-    return chain, server
-
-
-@pytest.mark.parametrize("killed", [None, GUARD, AGENT], ids=["hang", "guard", "agent"])
-def test_restart_waits_for_a_program_that_survives_sigkill(killed: int | None) -> None:
-    run = run_in_mount_namespace(STORAGE_USER, "" if killed else STORAGE_CHECK)
-    run.says("up")
-    chain, server = block_on_storage(run)
-    if killed:
-        os.kill(chain[killed], SIGKILL)
-
-    wait_for("the adoption", lambda: children(run.pid) == [chain[PROGRAM]])
-    assert run.shown(state="being killed", pid=chain[PROGRAM], instance=1) == 1
-    assert "died of" not in run.log()
-
-    os.kill(server, SIGKILL)
-    run.logged(f"(pid {chain[PROGRAM]}) died of", "restarted as instance 2")
-    run.says("up")
-
-
-def test_ctrl_c_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
-    terminal = Terminal([*sam_run_in_mount_namespace(), *shlex.split(STORAGE_CHECK), "--", *STORAGE_USER])
-    terminal.see("up\r\n")
-    chain, _server = block_on_storage(terminal.run)
-    terminal.see("could not be ended")
-
-    terminal.type("\x03", "^C")
-
-    terminal.run.ends(-SIGKILL)
-    assert is_alive(chain[PROGRAM])
-
-
-def test_stop_request_ends_the_wait_for_a_start_that_survives_sigkill() -> None:
-    # Only the agent enforces this timeout, because the supervisor expects no heartbeats.
-    run = run_in_mount_namespace(STORAGE_USER, "--pid-file pid --start-timeout 5s --stop-timeout 1s")
-    run.says("up")
-    chain, _server = block_on_storage(run, "starting")
-    run.logged("did not write its pid file")
-
-    assert run.end_by(SIGTERM) == -SIGKILL
-    run.logged(f"could not kill pid {chain[PROGRAM]}")

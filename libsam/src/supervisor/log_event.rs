@@ -49,7 +49,7 @@ pub struct LogEvent {
     pub worker: Option<WorkerName>,
     /// `true` if the event is about the program of a wrapper, which calls no function of libsam.
     pub is_wrapped: bool,
-    /// `true` if the event is the exit of a wrapper whose program could not be killed.
+    /// `true` if the event is the exit of a wrapper whose program has not exited yet.
     pub has_survived: bool,
 }
 

@@ -6,15 +6,17 @@
 //! because only descendants of the instance map its control page, at least until they execute
 //! another program.
 
+mod kill;
+
 use std::time::Duration;
 
+pub use self::kill::kill_all_children;
 use super::machine::Orphan;
 use crate::shared::control_page::SupervisorSide;
-use crate::signal::{Pid, Signal};
+use crate::signal::Pid;
 use crate::sys::proc::{self, ChildInfo};
 use crate::sys::wake::SocketWaker;
-use crate::sys::{clock, heap, process, signals, wait};
-use crate::wrapper::KILL_TIMEOUT;
+use crate::sys::{heap, process, wait};
 
 /// Describes the children of the supervisor except `known_children`, with `None` for each that has
 /// just exited. Returns `None` if /proc does not list them.
@@ -100,42 +102,4 @@ pub fn infer_descriptors(orphans: &mut [Option<Orphan>], is_closed_everywhere: b
 fn has_last_caller_in_session(leader: Pid, page: &SupervisorSide) -> bool {
     page.claimant()
         .is_some_and(|caller| process::is_in_session_of(Pid::from_raw(caller), leader))
-}
-
-/// Kills all children of this process except those in `exempt`.
-///
-/// Returns how many have exited within a second, and how many have survived. The survivors are
-/// appended to `exempt`, so that they are left alone from now on.
-pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
-    let deadline = clock::now() + KILL_TIMEOUT;
-    let mut killed = 0;
-    let mut survived = 0;
-
-    // The children of a killed process are reparented to this one, and are found in the next round.
-    // Usually there is no child at all, which is known without reading /proc.
-    while wait::has_children() {
-        let mut victims = proc::children();
-        victims.retain(|pid| !exempt.contains(pid));
-        if victims.is_empty() {
-            break;
-        }
-
-        // Signal all of them before waiting for any.
-        let send_kill = |&pid: &Pid| signals::kill(pid, Signal::KILL).is_ok();
-        let signalled = heap::gather(victims.iter().map(send_kill));
-
-        for (pid, was_signalled) in victims.into_iter().zip(signalled) {
-            if was_signalled && process::reap_until(pid, deadline) {
-                killed += 1;
-                continue;
-            }
-
-            survived += 1;
-            if exempt.try_reserve(1).is_err() {
-                return (killed, survived);
-            }
-            exempt.push(pid);
-        }
-    }
-    (killed, survived)
 }

@@ -344,8 +344,8 @@ impl Guard {
         if !survivors.is_empty() {
             let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
             self.setup.log().warn(format_args!(
-                "could not kill pid {}: it belongs to another user or is in uninterruptible \
-                 sleep",
+                "could not kill pid {}: it belongs to another user, is in uninterruptible sleep, \
+                 or its memory is still being freed",
                 pids.join(", ")
             ));
         }

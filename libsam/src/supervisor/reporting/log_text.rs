@@ -228,12 +228,15 @@ impl LogEvent {
 
             // Exits.
             LogKind::Lost { restarts, .. } if self.has_survived => {
-                write!(f, "{subject}could not be killed and is left running")?;
+                write!(f, "{subject}has not exited yet")?;
                 if form == Form::Summary {
                     return Ok(());
                 }
 
-                f.write_str(" (sam-run lacks CAP_KILL, or the program is stuck in the kernel)")?;
+                f.write_str(
+                    " (sam-run lacks CAP_KILL, the program is stuck in the kernel, or its memory \
+                     is still being freed)",
+                )?;
                 if restarts {
                     f.write_str(", a restart follows anyway")
                 } else {

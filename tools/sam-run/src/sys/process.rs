@@ -67,8 +67,8 @@ pub fn has_left_session(pid: Pid) -> bool {
     getsid(Some(pid)).is_ok_and(|session| Ok(session) != getsid(None))
 }
 
-/// Kills all descendants of this process, which must be a subreaper, and waits for them for a
-/// second at most. Returns those that survive.
+/// Kills all descendants of this process, which must be a subreaper, and waits for them for two
+/// seconds at most. Returns those that survive.
 pub fn kill_descendants() -> Vec<Pid> {
     let mut survivors = Vec::new();
     reap_all();
