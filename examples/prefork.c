@@ -18,6 +18,7 @@
 
 #include <arpa/inet.h>
 #include <err.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <poll.h>
@@ -101,7 +102,12 @@ static void close_listener(void)
 /* Keeps the old log if the new one cannot be opened. O_NOFOLLOW keeps root from giving away a link's target. */
 static bool open_log(const char *path)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW | O_CLOEXEC, 0644);
+    const int flags = O_WRONLY | O_APPEND | O_NOFOLLOW | O_CLOEXEC;
+
+    /* In a directory like /tmp, fs.protected_regular denies O_CREAT on another user's file, even to root. */
+    int fd = open(path, flags);
+    if (fd < 0 && errno == ENOENT)
+        fd = open(path, flags | O_CREAT, 0644);
 
     if (fd < 0) {
         warn("%s", path);

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import socket
+import subprocess
 import time
 from pathlib import Path
 
@@ -210,6 +211,22 @@ def test_user_can_reopen_the_log_that_root_has_created(prefork):
     server_logged("log reopened")
     assert server.stop() == 0
     assert "Permission denied" not in server.log()
+
+
+def test_restart_opens_the_users_log_in_a_sticky_directory(prefork, monkeypatch):
+    require(IS_ROOT, "only root can give a program rights, or become another user")
+    os.chmod(".", 0o1777)
+    # The sysctl applies to the whole host, so the test does not set it.
+    source = REPOSITORY / "c-tests/preload/protected_regular.c"
+    subprocess.check_call(["cc", "-shared", "-fPIC", source, "-o", "protected.so"])
+    with monkeypatch.context() as patch:
+        patch.setenv("LD_PRELOAD", os.path.abspath("protected.so"))
+        server = Server(prefork, "nobody")
+
+    os.kill(server.master(), signal.SIGKILL)
+
+    server_logged("instance 2 serves")
+    server.greets(b"hello\n")
 
 
 def test_device_that_serves_as_the_log_keeps_its_owner(prefork):
