@@ -122,6 +122,7 @@ int main(int argc, char **argv)
     setenv("SAM_START_TIMEOUT", "1min", 0);     /* a blocked SIGTERM cannot stop a start that hangs */
 
     /* AT_EXECFN is the path that was given to execve(2): after the search of PATH, and with its symbolic links.
+     * An upgrade executes that path, so a change to a wrapper script that has started the server has no effect.
      * Later versions keep the first value, because after a failed upgrade theirs is /proc/self/exe. */
     setenv(PROGRAM_VARIABLE, (const char *)getauxval(AT_EXECFN), 0);
     const char *program = getenv(PROGRAM_VARIABLE);
