@@ -345,8 +345,9 @@ impl<State> Instance<State> {
     /// processes may store at a time.
     ///
     /// A call costs about a microsecond plus one copy of the data, so it is practical to store the
-    /// whole state after each change. The store needs twice as much memory as the data, and has no
-    /// other size limit.
+    /// whole state after each change. The store needs twice as much memory as the data. The only
+    /// other size limit is `RLIMIT_FSIZE`, within which the data must fit with a margin of an
+    /// eighth.
     ///
     /// # Errors
     ///

@@ -107,7 +107,7 @@ ROWS = [
          Failure("files-8", [REGISTER_FAILS], EARLY, QUORUM_OR_CMAP)],
         [Remedy("2 MiB of stack, 8 MiB of data, 8 tasks and 32 descriptors", ["room-for-the-helper"]),
          Remedy("after `sam_register`", ["stack-256k", "data-2m", "tasks-3", "files-8"], LATE)]),
-    Row("`RLIMIT_FSIZE` or `RLIMIT_AS` of 0",
+    Row("any `RLIMIT_FSIZE`, or an `RLIMIT_AS` of 0",
         [Failure("file-size-0", [STORE_FAILS], EARLY),
          Failure("file-size-0-large-data", [STORE_FAILS], LATE + EARLY),
          Failure("address-space-0", [REGISTER_FAILS], EARLY),
