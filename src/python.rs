@@ -2,9 +2,11 @@
 //! change with every version.
 
 mod deadlines;
+mod offsets;
 
 use core::ffi::{c_int, c_uint};
 use std::cell::Cell;
+use std::slice;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::{HealthCheck, OutBuf};
 use libsam::engine::{session, signal};
 
+use self::offsets::Offset;
 use crate::capi::corotypes::cs_error_t;
 use crate::capi::guard::guarded;
 use crate::capi::{register, send_heartbeat};
@@ -29,17 +32,21 @@ pub extern "C" fn sam_python_block_signals_in_other_threads() {
     signal::block_signals_in_other_threads();
 }
 
-/// Calls `sam_register` between Python's fork hooks, as `os.fork` calls fork(2).
+/// Calls `sam_register` between Python's fork hooks, as `os.fork` calls fork(2). Every instance but
+/// the first restores the `offsets` before `after_in_child`.
 ///
 /// No bytecode may run between the fork and `after_in_child`. It could yield the GIL to a thread
 /// that exists only in the supervisor, and would never get it back.
 ///
 /// # Safety
-/// `instance_id` is as for `sam_register`. The hooks are `PyOS_BeforeFork`, `PyOS_AfterFork_Parent`
-/// and `PyOS_AfterFork_Child`, and the caller holds the GIL.
+/// `instance_id` points to a writable integer, and `offsets` to `offset_count` offsets of open
+/// descriptors. The hooks are `PyOS_BeforeFork`, `PyOS_AfterFork_Parent` and
+/// `PyOS_AfterFork_Child`, and the caller holds the GIL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn sam_python_register(
     instance_id: *mut c_uint,
+    offsets: *const Offset,
+    offset_count: usize,
     before: PythonFunction,
     after_in_parent: PythonFunction,
     after_in_child: PythonFunction,
@@ -50,6 +57,15 @@ pub unsafe extern "C-unwind" fn sam_python_register(
     let code = unsafe { register(instance_id) };
 
     if code == cs_error_t::CS_OK {
+        // SAFETY: the caller promises that `instance_id` is valid.
+        if unsafe { *instance_id } != 1 {
+            // SAFETY: the caller promises that many offsets.
+            for offset in unsafe { slice::from_raw_parts(offsets, offset_count) } {
+                // SAFETY: the caller promises that the descriptor is open.
+                unsafe { offset.restore() };
+            }
+        }
+
         // SAFETY: this is a new process, in which Python has not run since `before`.
         unsafe { after_in_child() };
     } else {

@@ -7,6 +7,7 @@ moved the offset, the next one would read the wrong data after the buffer, and w
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import fcntl
 import io
 import os
@@ -18,26 +19,27 @@ from typing import Any
 POSITION_MASK = (1 << 64) - 1
 
 
-class Offsets:
-    """The current offsets of the regular files that are open for reading only, and have data read ahead.
+class Offset(ctypes.Structure):
+    """The struct of the same name in src/python/offsets.rs."""
+
+    _fields_ = (("descriptor", ctypes.c_int), ("bytes", ctypes.c_uint64))
+
+
+def offsets_of(files: Iterable[Any]) -> ctypes.Array[Offset]:
+    """Returns the offsets of the regular files that are open for reading only, and have data read ahead.
 
     The other files keep sharing their offsets. A reader at the end of a log continues where its predecessor has
     stopped, and a file that is open for update must not overwrite what has been appended to it.
     """
-
-    def __init__(self, files: Iterable[Any]) -> None:
-        self.offsets: list[tuple[Any, int]] = []
-        for file in files:
-            # A file that is closed or broken must not prevent supervision.
-            with contextlib.suppress(Exception):
-                if is_read_only_regular_file(file) and has_read_ahead(file):
-                    self.offsets.append((file, os.lseek(file.fileno(), 0, os.SEEK_CUR)))
-
-    def restore(self) -> None:
-        for file, offset in self.offsets:
-            # A fork hook may have closed the file.
-            with contextlib.suppress(OSError, ValueError):
-                os.lseek(file.fileno(), offset, os.SEEK_SET)
+    offsets = []
+    for file in files:
+        # A file that is closed or broken must not prevent supervision.
+        with contextlib.suppress(Exception):
+            if is_read_only_regular_file(file):
+                offset = os.lseek(file.fileno(), 0, os.SEEK_CUR)
+                if has_read_ahead(file, offset):
+                    offsets.append(Offset(file.fileno(), offset))
+    return (Offset * len(offsets))(*offsets)
 
 
 def is_read_only_regular_file(file: Any) -> bool:
@@ -54,11 +56,22 @@ def is_read_only_regular_file(file: Any) -> bool:
     return is_read_only and stat.S_ISREG(os.fstat(raw.fileno()).st_mode)
 
 
-def has_read_ahead(file: Any) -> bool:
-    offset = os.lseek(file.fileno(), 0, os.SEEK_CUR)
+def has_read_ahead(file: Any, offset: int) -> bool:
     try:
         position: int = file.tell() & POSITION_MASK
     except OSError:
-        # Iterating over a text file disables `tell` until the end of the file is reached.
-        return issubclass(type(file), io.TextIOWrapper)
+        # An unfinished iteration over a text file disables `tell`, even if `readline` has read the rest since then.
+        return issubclass(type(file), io.TextIOWrapper) and holds_decoded_text(file)
     return position != offset
+
+
+def holds_decoded_text(file: io.TextIOWrapper) -> bool:
+    """Returns True if the file still has its last chunk of text, which `readline` discards at the end of the file.
+
+    Only `reconfigure` reveals this, by refusing to set the newline. An invalid one keeps it from changing anything.
+    """
+    try:
+        file.reconfigure(newline="invalid")
+    except ValueError as error:
+        return isinstance(error, io.UnsupportedOperation)
+    return False

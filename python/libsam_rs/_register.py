@@ -21,7 +21,6 @@ from . import (
     _library,
     _log_files,
     _openmp,
-    _read_ahead,
     _settings,
     _threads,
     _tqdm,
@@ -131,7 +130,8 @@ def register(
     _inherited.warn_of_multiprocessing()
 
     socket_files = _inherited.socket_files()
-    log_handlers, buffers, offsets = find_files()
+    log_handlers, files = find_files()
+    buffers = _buffers.Inherited(files)
     _openmp.pause_runtimes()
 
     # Unlike os.getpid, this is right even if /proc belongs to another PID namespace.
@@ -142,7 +142,7 @@ def register(
         warn_signal = _settings.signal_in("SAM_WARN_SIGNAL", default=warn_signal)
         hang_signal = _settings.signal_in("SAM_HANG_SIGNAL", default=0)
         restart_early = _settings.is_on("SAM_RESTART_EARLY")
-        instance_id = start_supervisor(offsets)
+        instance_id = start_supervisor(files)
     is_registered = True
 
     instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
@@ -163,12 +163,12 @@ def register(
     return instance
 
 
-def find_files() -> tuple[list[logging.FileHandler], _buffers.Inherited, _read_ahead.Offsets]:
-    """Returns the file handlers, including those of no logger, the buffers and the offsets. One search serves for all."""
+def find_files() -> tuple[list[logging.FileHandler], list[_buffers.File]]:
+    """Returns all file handlers, including those of no logger, and all files. One search serves for both."""
     found = _heap.find((logging.FileHandler, _buffers.File))
     handlers = [handler for handler in found if issubclass(type(handler), logging.FileHandler)]
     files = [file for file in found if issubclass(type(file), _buffers.File)]
-    return _log_files.intact(handlers), _buffers.Inherited(files), _read_ahead.Offsets(files)
+    return _log_files.intact(handlers), files
 
 
 def initialize(session: Session) -> None:
@@ -190,9 +190,9 @@ def initialize(session: Session) -> None:
     open_session = session
 
 
-def start_supervisor(offsets: _read_ahead.Offsets) -> int:
+def start_supervisor(files: list[_buffers.File]) -> int:
     """Returns the instance id in each instance, and never returns in the supervisor."""
-    code, instance_id = _fork.fork_instances(after_restart=offsets.restore)
+    code, instance_id = _fork.fork_instances(files)
     causes = {
         _library.BAD_HANDLE: "corosync cannot be reached",
         _library.NOT_SUPPORTED: "corosync's client library is missing, or the program has called unshare(2)",

@@ -93,6 +93,7 @@ def test_file_without_data_read_ahead_continues_where_the_last_instance_has_stop
     ("utf-8", "", "list(file)"),
     ("utf-8", "", "file.readline()"),
     ("utf-8", "", "file.seek(0, os.SEEK_END)"),
+    ("utf-8", "", "next(file); file.readline()"),
     # The decoder of one of these has a state, which is part of the result of `tell`.
     ("utf-16-be", "\ufeff", "file.readline()"),
     ("utf-16-le", "\ufeff", "file.readline()"),
@@ -123,26 +124,23 @@ def test_file_that_is_open_for_update_keeps_what_was_appended(before):
     assert Path("table").read_text() == "".join(LINES) + "123"
 
 
-def test_fork_hook_can_still_rewind_a_file():
-    said = outputs("""
+def test_fork_hook_can_still_rewind_a_file_even_if_it_precedes_the_import():
+    run = run_python("""
+        import os
+
         file = open("table")
         file.readline()
         os.register_at_fork(after_in_child=lambda: file.seek(0))
-    """, "say(len(file.read()))")
 
-    assert said == ["500000"] * 3
+        import libsam_rs as sam
 
+        with sam.register(None) as instance:
+            print(len(file.read()), flush=True)
+            if instance.id == 1:
+                os._exit(1)
+    """, prelude="")
 
-def test_fork_of_an_instance_does_not_move_the_offset():
-    said = outputs("file = open('table'); file.readline()", """
-        lines = [file.readline() for _ in range(3000)]
-        if os.fork() == 0:
-            os._exit(0)
-        os.wait()
-        say([int(line) for line in lines + list(file)] == list(range(1, 5000)))
-    """)
-
-    assert said == ["True"] * 3
+    assert run.output() == "500000\n" * 2
 
 
 def test_file_is_still_closed_with_its_last_reference():
