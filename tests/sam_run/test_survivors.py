@@ -17,7 +17,7 @@ from harness.processes import (
     children,
     descendants,
     is_alive,
-    name_of,
+    parent_of,
     send,
     wait_for_end,
 )
@@ -26,6 +26,7 @@ from harness.run import (
     AGENT,
     GUARD,
     PROGRAM,
+    SLEEP,
     SUPERVISOR,
     Run,
 )
@@ -90,11 +91,17 @@ WITH_WORKERS = sh("""
 
 def workers_of(program: int) -> list[int]:
     """Waits until WITH_WORKERS has started its processes, and returns them."""
-    def sleeps_for_long(pid: int) -> bool:
-        return read(f"/proc/{pid}/cmdline") == "sleep\0" "1000\0"
+    def sleepers() -> list[int]:
+        return [pid for pid in descendants(program) if read(f"/proc/{pid}/cmdline").split("\0")[:2] == list(SLEEP)]
 
-    wait_for("the workers", lambda: sum(map(sleeps_for_long, descendants(program))) == 4)
-    return [pid for pid in descendants(program) if name_of(pid) != "sleep" or sleeps_for_long(pid)]
+    wait_for("the workers", lambda: len(sleepers()) == 4)
+    # Going up from those leaves out the short-lived children of the program.
+    workers = set()
+    for pid in sleepers():
+        while pid != program:
+            workers.add(pid)
+            pid = parent_of(pid)
+    return list(workers)
 
 
 @pytest.mark.parametrize("killed", [None, SUPERVISOR, GUARD, AGENT], ids=["hang", "supervisor", "guard", "agent"])

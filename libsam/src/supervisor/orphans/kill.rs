@@ -21,22 +21,20 @@ pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
     let last_deadline = deadline + KILL_TIMEOUT;
     let mut killed = 0;
     let mut survived = 0;
-    // The survivors that have got SIGKILL.
-    let mut dying = Vec::new();
+    let mut dying = Dying::default();
 
     // The children of a killed process are reparented to this one, and are found in the next round.
     // Usually there is no child at all, which is known without reading /proc.
     while wait::has_children() {
-        let descendants = kill_descendants_of(&dying);
+        let has_descendants = dying.kill_descendants();
 
         let mut victims = proc::children();
         victims.retain(|pid| !exempt.contains(pid));
         if victims.is_empty() {
-            if descendants.signalled == 0 || clock::now() >= deadline {
-                return (killed + descendants.zombies, survived);
+            if !has_descendants || clock::now() >= deadline {
+                break;
             }
-
-            wait_for_descendants_of(&dying, deadline);
+            dying.wait_for_descendants(deadline);
             continue;
         }
 
@@ -47,6 +45,7 @@ pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
         for (pid, was_signalled) in victims.into_iter().zip(signalled) {
             if was_signalled && process::reap_until(pid, deadline) {
                 killed += 1;
+                dying.descendants.retain(|&other| other != pid);
                 continue;
             }
 
@@ -55,66 +54,90 @@ pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
                 return (killed, survived);
             }
             exempt.push(pid);
-            if was_signalled && dying.try_reserve(1).is_ok() {
-                dying.push(pid);
+            if was_signalled {
+                try_push(&mut dying.children, pid);
             }
         }
 
-        if !dying.is_empty() {
+        if !dying.children.is_empty() {
             deadline = last_deadline;
         }
     }
-    (killed, survived)
+    (killed + dying.count_exited_descendants(), survived)
 }
 
-/// Waits until the descendants of `children` have exited, and kills any that turn up meanwhile. It
-/// has to poll, because only the parent of a process is told of its exit.
-fn wait_for_descendants_of(children: &[Pid], deadline: MonotonicTime) {
-    clock::poll_until(deadline.saturating_since(clock::now()), || {
-        let descendants = kill_descendants_of(children);
-        descendants.signalled == 0
-    });
-}
-
-/// What [`kill_descendants_of`] has found.
-#[derive(Default)]
-struct Descendants {
-    /// The number of those that had not exited, and were sent SIGKILL.
-    signalled: usize,
-    /// The number of those that have exited, but whose parent cannot reap them any more.
-    zombies: usize,
-}
-
-/// Sends SIGKILL to the descendants of `children`, which have got that signal themselves.
+/// The children that have got SIGKILL and outlasted the wait, and their descendants.
 ///
 /// The kernel reparents the children of a process only at the end of its exit, after it has freed
 /// the memory. That can take many seconds, and never happens if the process is stuck.
-fn kill_descendants_of(children: &[Pid]) -> Descendants {
-    let mut found = Descendants::default();
+#[derive(Default)]
+struct Dying {
+    children: Vec<Pid>,
+    /// The descendants that have been sent SIGKILL, until this process reaps them. They are listed
+    /// only to be counted.
+    descendants: Vec<Pid>,
+}
 
-    // Another thread may have reaped a child, whose pid could then be reused.
-    let mut parents = heap::gather(children.iter().copied().filter(|&pid| wait::is_alive(pid)));
-    while let Some(parent) = parents.pop() {
-        for pid in proc::children_of(parent) {
-            // If the pid is reused after the check, the handle still refers to the old process.
-            let process = ProcessHandle::open(pid);
-            let status = proc::read(pid, "status");
-            if has_other_parent(&status, parent) {
-                continue;
-            }
-            if is_zombie(&status) {
-                found.zombies += 1;
-                continue;
-            }
+impl Dying {
+    /// Sends SIGKILL to the descendants that have not exited. Returns `true` if there were any.
+    ///
+    /// Finds none on a kernel without CONFIG_PROC_CHILDREN.
+    fn kill_descendants(&mut self) -> bool {
+        let mut has_signalled = false;
 
-            let result = process.send(Signal::KILL);
-            if result.is_ok() && parents.try_reserve(1).is_ok() {
-                found.signalled += 1;
-                parents.push(pid);
+        // Another thread may have reaped a child, whose pid could then be reused.
+        let children = self.children.iter().copied();
+        let mut parents = heap::gather(children.filter(|&pid| wait::is_alive(pid)));
+        while let Some(parent) = parents.pop() {
+            for pid in proc::children_of(parent) {
+                let was_signalled = kill_child_of(parent, pid);
+                if !was_signalled {
+                    continue;
+                }
+
+                has_signalled = true;
+                try_push(&mut parents, pid);
+                if !self.descendants.contains(&pid) {
+                    try_push(&mut self.descendants, pid);
+                }
             }
         }
+        has_signalled
     }
-    found
+
+    /// Waits until the descendants have exited, and kills any that turn up meanwhile. It has to
+    /// poll, because only the parent of a process is told of its exit.
+    fn wait_for_descendants(&mut self, deadline: MonotonicTime) {
+        clock::poll_until(deadline.saturating_since(clock::now()), || {
+            let has_signalled = self.kill_descendants();
+            !has_signalled
+        });
+    }
+
+    fn count_exited_descendants(&self) -> usize {
+        let has_exited = |pid| !process::exists(pid) || is_zombie(&proc::read(pid, "status"));
+        let descendants = self.descendants.iter();
+        descendants.filter(|&&pid| has_exited(pid)).count()
+    }
+}
+
+/// Sends SIGKILL to `pid` unless it has exited, or is no longer a child of `parent`. Returns `true`
+/// if it has sent the signal.
+fn kill_child_of(parent: Pid, pid: Pid) -> bool {
+    // If the pid is reused after the check, the handle still refers to the old process.
+    let process = ProcessHandle::open(pid);
+    let status = proc::read(pid, "status");
+    if has_other_parent(&status, parent) || is_zombie(&status) {
+        return false;
+    }
+    process.send(Signal::KILL).is_ok()
+}
+
+/// Appends `pid` to `list`, unless memory is short.
+fn try_push(list: &mut Vec<Pid>, pid: Pid) {
+    if list.try_reserve(1).is_ok() {
+        list.push(pid);
+    }
 }
 
 /// Returns `true` if `status` shows that its process is not a child of `parent`.
