@@ -351,8 +351,9 @@ impl<State> Instance<State> {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::System`] if there is not enough memory, and [`Error::SupervisorLost`] if
-    /// the supervisor was killed. In both cases the earlier data is intact.
+    /// Returns [`Error::System`] if there is not enough memory or the data exceeds that limit, and
+    /// [`Error::SupervisorLost`] if the supervisor was killed. In both cases the earlier data is
+    /// intact.
     ///
     /// # Examples
     ///
