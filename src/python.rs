@@ -14,7 +14,7 @@ use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::{HealthCheck, OutBuf};
 use libsam::engine::{session, signal};
 
-use self::offsets::Offset;
+use self::offsets::{Offset, Reader};
 use crate::capi::corotypes::cs_error_t;
 use crate::capi::guard::guarded;
 use crate::capi::{register, send_heartbeat};
@@ -33,37 +33,44 @@ pub extern "C" fn sam_python_block_signals_in_other_threads() {
 }
 
 /// Calls `sam_register` between Python's fork hooks, as `os.fork` calls fork(2). Every instance but
-/// the first restores the `offsets` before `after_in_child`.
+/// the first restores the offsets of the `descriptors` before `after_in_child`.
 ///
 /// No bytecode may run between the fork and `after_in_child`. It could yield the GIL to a thread
 /// that exists only in the supervisor, and would never get it back.
 ///
 /// # Safety
-/// `instance_id` points to a writable integer, and `offsets` to `offset_count` offsets of open
-/// descriptors. The hooks are `PyOS_BeforeFork`, `PyOS_AfterFork_Parent` and
+/// `instance_id` points to a writable integer, and `descriptors` to `descriptor_count` descriptors
+/// of the program's file objects. The hooks are `PyOS_BeforeFork`, `PyOS_AfterFork_Parent` and
 /// `PyOS_AfterFork_Child`, and the caller holds the GIL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C-unwind" fn sam_python_register(
     instance_id: *mut c_uint,
-    offsets: *const Offset,
-    offset_count: usize,
+    descriptors: *const c_int,
+    descriptor_count: usize,
     before: PythonFunction,
     after_in_parent: PythonFunction,
     after_in_child: PythonFunction,
 ) -> cs_error_t {
+    // SAFETY: the caller promises that many descriptors.
+    let descriptors = unsafe { slice::from_raw_parts(descriptors, descriptor_count) };
+    // SAFETY: the caller promises that they belong to file objects.
+    let borrow = |&descriptor| unsafe { Reader::new(descriptor) };
+    let readers: Vec<Reader> = descriptors.iter().map(borrow).collect();
+
     // SAFETY: the caller holds the GIL.
     unsafe { before() };
+    let offsets: Vec<Offset> = readers
+        .into_iter()
+        .filter_map(Reader::into_offset)
+        .collect();
+
     // SAFETY: the caller promises that `instance_id` is valid.
     let code = unsafe { register(instance_id) };
 
     if code == cs_error_t::CS_OK {
         // SAFETY: the caller promises that `instance_id` is valid.
         if unsafe { *instance_id } != 1 {
-            // SAFETY: the caller promises that many offsets.
-            for offset in unsafe { slice::from_raw_parts(offsets, offset_count) } {
-                // SAFETY: the caller promises that the descriptor is open.
-                unsafe { offset.restore() };
-            }
+            offsets.into_iter().for_each(Offset::restore);
         }
 
         // SAFETY: this is a new process, in which Python has not run since `before`.

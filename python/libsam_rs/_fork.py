@@ -40,9 +40,9 @@ def fork_instances(files: list[File]) -> tuple[int, int]:
     handled = {number for number in signal.valid_signals() if callable(signal.getsignal(number))}
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, handled)
     try:
-        offsets = _read_ahead.offsets_of(files)
-        offset_count = ctypes.c_size_t(len(offsets))
-        code = libsam_with_gil.sam_python_register(ctypes.byref(instance_id), offsets, offset_count, *hooks)
+        descriptors = _read_ahead.descriptors_of(files)
+        array, count = (ctypes.c_int * len(descriptors))(*descriptors), ctypes.c_size_t(len(descriptors))
+        code = libsam_with_gil.sam_python_register(ctypes.byref(instance_id), array, count, *hooks)
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return code, instance_id.value

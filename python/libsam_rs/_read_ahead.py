@@ -7,7 +7,6 @@ moved the offset, the next one would read the wrong data after the buffer, and w
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import fcntl
 import io
 import os
@@ -19,27 +18,19 @@ from typing import Any
 POSITION_MASK = (1 << 64) - 1
 
 
-class Offset(ctypes.Structure):
-    """The struct of the same name in src/python/offsets.rs."""
-
-    _fields_ = (("descriptor", ctypes.c_int), ("bytes", ctypes.c_uint64))
-
-
-def offsets_of(files: Iterable[Any]) -> ctypes.Array[Offset]:
-    """Returns the offsets of the regular files that are open for reading only, and have data read ahead.
+def descriptors_of(files: Iterable[Any]) -> list[int]:
+    """Returns the descriptors of the regular files that are open for reading only, and have data read ahead.
 
     The other files keep sharing their offsets. A reader at the end of a log continues where its predecessor has
     stopped, and a file that is open for update must not overwrite what has been appended to it.
     """
-    offsets = []
+    descriptors = set()
     for file in files:
         # A file that is closed or broken must not prevent supervision.
         with contextlib.suppress(Exception):
-            if is_read_only_regular_file(file):
-                offset = os.lseek(file.fileno(), 0, os.SEEK_CUR)
-                if has_read_ahead(file, offset):
-                    offsets.append(Offset(file.fileno(), offset))
-    return (Offset * len(offsets))(*offsets)
+            if is_read_only_regular_file(file) and has_read_ahead(file):
+                descriptors.add(file.fileno())
+    return sorted(descriptors)
 
 
 def is_read_only_regular_file(file: Any) -> bool:
@@ -56,13 +47,13 @@ def is_read_only_regular_file(file: Any) -> bool:
     return is_read_only and stat.S_ISREG(os.fstat(raw.fileno()).st_mode)
 
 
-def has_read_ahead(file: Any, offset: int) -> bool:
+def has_read_ahead(file: Any) -> bool:
     try:
         position: int = file.tell() & POSITION_MASK
     except OSError:
         # An unfinished iteration over a text file disables `tell`, even if `readline` has read the rest since then.
         return issubclass(type(file), io.TextIOWrapper) and holds_decoded_text(file)
-    return position != offset
+    return position != os.lseek(file.fileno(), 0, os.SEEK_CUR)
 
 
 def holds_decoded_text(file: io.TextIOWrapper) -> bool:

@@ -94,6 +94,7 @@ def test_file_without_data_read_ahead_continues_where_the_last_instance_has_stop
     ("utf-8", "", "file.readline()"),
     ("utf-8", "", "file.seek(0, os.SEEK_END)"),
     ("utf-8", "", "next(file); file.readline()"),
+    ("utf-8", "", "next(file); file.seek(0, os.SEEK_END)"),
     # The decoder of one of these has a state, which is part of the result of `tell`.
     ("utf-16-be", "\ufeff", "file.readline()"),
     ("utf-16-le", "\ufeff", "file.readline()"),
@@ -141,6 +142,27 @@ def test_fork_hook_can_still_rewind_a_file_even_if_it_precedes_the_import():
     """, prelude="")
 
     assert run.output() == "500000\n" * 2
+
+
+def test_every_instance_continues_after_what_a_fork_hook_has_read():
+    said = outputs("""
+        file = open("table")
+        file.readline()
+        os.register_at_fork(before=lambda: file.read(199_900))
+    """, "say([int(line) for line in file] == list(range(2000, 5000)))")
+
+    assert said == ["True"] * 3
+
+
+def test_descriptor_that_a_fork_hook_has_reused_is_left_alone():
+    outputs("""
+        file = open("table")
+        file.readline()
+        output = os.open("output", os.O_WRONLY | os.O_CREAT)
+        os.register_at_fork(before=lambda: os.dup2(output, file.fileno()))
+    """, "os.write(output, b'%d' % instance.id)")
+
+    assert Path("output").read_text() == "123"
 
 
 def test_file_is_still_closed_with_its_last_reference():
