@@ -282,7 +282,8 @@ cs_error_t sam_data_restore(void *data, size_t size);
  - CS_ERR_BAD_HANDLE: there is no session, or it is closed.
  - CS_ERR_TOO_BIG: size is SSIZE_MAX or more.
  - CS_ERR_NO_MEMORY: there is not enough memory for size bytes in addition to the previous data,
-   or size, with a margin of an eighth and rounded up to 4 KiB, exceeds RLIMIT_FSIZE.
+   or size, with a margin of an eighth and rounded up to a multiple of 4 KiB, exceeds
+   RLIMIT_FSIZE.
  - CS_ERR_LIBRARY: the supervisor has died, or the program closed or replaced the file descriptor
    that the library uses to allocate memory.
 

@@ -23,6 +23,8 @@ def descriptors_of(files: Iterable[Any]) -> list[int]:
 
     The other files keep sharing their offsets. A reader at the end of a log continues where its predecessor has
     stopped, and a file that is open for update must not overwrite what has been appended to it.
+
+    This is decided before the program's fork hooks run.
     """
     descriptors = set()
     for file in files:

@@ -37,8 +37,8 @@ impl Reader {
     /// # Safety
     /// The descriptor is that of a file object of the program, whose offset the caller may set.
     pub unsafe fn new(descriptor: RawFd) -> Reader {
-        // SAFETY: this `File` never closes the descriptor. If the program does, `into_offset`
-        // notices that by the identity, before anything is changed.
+        // SAFETY: this `File` never closes the descriptor. If a fork hook does, `into_offset`
+        // drops it, unless the hook has reused it for a file with the same inode number.
         let file = ManuallyDrop::new(unsafe { File::from_raw_fd(descriptor) });
         let identity = Identity::of(&file);
         Reader { file, identity }
