@@ -5,12 +5,12 @@
 //! `left out: REASON` itself.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
+use std::{env, fs};
 
 use nix::{fcntl::OFlag, pty::posix_openpt, unistd::Uid};
 
@@ -33,6 +33,9 @@ const TIME_NAMESPACE: &str = "--time --fork --monotonic 1";
 pub enum Ability {
     /// Switching to another user, which needs root.
     OtherUser,
+    /// Reading the mappings and descriptors of another user's process, which needs
+    /// `CAP_SYS_PTRACE`. Root lacks that in a container.
+    ProcOfOtherUser,
     /// Calling chroot(2), as root or in a user namespace.
     Chroot,
     /// Creating a PID namespace, as root or in a user namespace.
@@ -135,6 +138,7 @@ pub fn probe(ability: Ability) -> ProbeResult {
 fn probe_uncached(ability: Ability) -> ProbeResult {
     match ability {
         Ability::OtherUser => probe_other_user(),
+        Ability::ProcOfOtherUser => probe_proc_of_other_user(),
         Ability::Chroot => probe_chroot(),
         Ability::PidNamespace => try_unshare("make a PID namespace", PID_NAMESPACE),
         Ability::TimeNamespace => try_unshare("make a time namespace", TIME_NAMESPACE),
@@ -165,6 +169,22 @@ fn probe_other_user() -> ProbeResult {
 
     let mut command = Command::new("true");
     try_command("become another user", as_nobody(command.current_dir("/")))
+}
+
+fn probe_proc_of_other_user() -> ProbeResult {
+    let mut other = as_nobody(Command::new("cat").stdin(Stdio::piped()))
+        .spawn()
+        .map_err(|error| format!("cannot become another user: {error}"))?;
+
+    // Newer kernels also show `maps` with CAP_PERFMON or CAP_SYS_ADMIN, but not the descriptors.
+    let maps = fs::read(format!("/proc/{}/maps", other.id()));
+    let descriptor = fs::read_link(format!("/proc/{}/fd/0", other.id()));
+    other.kill().unwrap();
+    other.wait().unwrap();
+
+    maps.and(descriptor).map(drop).map_err(|error| {
+        format!("cannot read /proc of another user's process, which needs CAP_SYS_PTRACE: {error}")
+    })
 }
 
 fn probe_chroot() -> ProbeResult {

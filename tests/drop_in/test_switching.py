@@ -73,6 +73,12 @@ def require_pkg_config(way):
     require(way != RELINK or shutil.which("pkg-config"), "pkg-config is not installed")
 
 
+def require_maps_of_another_user():
+    """Skips the test for root in a container, which lacks CAP_SYS_PTRACE."""
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, user=65534) as other:
+        require(read(f"/proc/{other.pid}/maps"), "cannot read /proc of another user's process, which needs CAP_SYS_PTRACE")
+
+
 @pytest.mark.parametrize("way", [PRELOAD, SEARCH_PATH, RELINK])
 def test_switched_program_recovers_from_a_crash_and_a_hang(way):
     require_pkg_config(way)
@@ -101,6 +107,7 @@ def test_privileged_program_must_be_relinked(mode, way, library):
     require_pkg_config(way)
     is_honoured = not os.statvfs(".").f_flag & os.ST_NOSUID and "NoNewPrivs:\t1" not in read("/proc/self/status")
     require(is_honoured and succeeds(PRIVILEGE_CHECKS["setuid"]), "no privilege for a set-user-ID program")
+    require_maps_of_another_user()
     *preparation, start = block(way).splitlines(keepends=True)
     paste("".join(preparation))
     os.chmod(NAME, mode)

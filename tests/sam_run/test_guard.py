@@ -46,7 +46,7 @@ def test_program_ends_with_its_supervisor(command: list[str]) -> None:
 
 def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:
     path = public_copy("sleep")
-    require(capture("env", "setcap", "cap_net_raw+ep", path).returncode == 0, "setcap cannot give a capability")
+    require(capture("env", "setcap", "cap_net_bind_service+ep", path).returncode == 0, "setcap cannot give a capability")
     test_program_ends_with_its_supervisor([*NOBODY, path, "1000"])
 
 

@@ -75,7 +75,7 @@ fn start_as_nobody(directory: &Scratch, name: &str) -> Running {
 }
 
 pub fn name_given_by_root_does_not_match_the_program_of_another_user() {
-    require(&[Ability::OtherUser]);
+    require(&[Ability::OtherUser, Ability::ProcOfOtherUser]);
     let directory = Scratch::new("stranger");
     let name = unique_name("httpd");
     let foreign = start_as_nobody(&directory, &name);
