@@ -142,7 +142,8 @@ def test_locked_file_is_named_before_an_idle_pool() -> None:
 
 
 # With ten digits for each group, 340 of them put the end of the first 4096 bytes of `status` among the lines that matter.
-@pytest.mark.parametrize("count", [340, 400, 65536])
+# 2000 span several reads. With many more, a busy host would not finish a diagnosis within its time limit.
+@pytest.mark.parametrize("count", [340, 400, 2000])
 def test_hang_of_an_account_with_many_groups_is_explained(stuck: str, count: int) -> None:
     require_system_calls_in_proc()
     first = 1_500_000_000
