@@ -315,7 +315,8 @@ rpm: need-rpm dist ## build RPM packages
 check-release: ## run the slow checks before a release (needs root)
 	scripts/ci/run-commands 'make faults' 'make check-drop-in' 'make soak' 'make check-upgrade OLD="$(version_0_2) $(OLD)"' \
 	    'make check-fresh SETTING=user' 'make check-fresh SETTING=chroot' 'make check-fresh SETTING=packages' \
-	    'make check-fresh SUITE=sid' 'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' \
+	    'make check-fresh SETTING=container' 'make check-fresh SUITE=sid' \
+	    'make explore &' 'make check-builds' 'make check-old-glibc' 'make check-musl' \
 	    'make check-packages' 'make check-wheel' 'make check-model' 'make check-fencing' 'make check-podman' \
 	    'make check-i386' 'make check-architectures'
 
