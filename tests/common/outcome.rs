@@ -114,9 +114,7 @@ impl Outcome {
 
     /// Returns the reason why the program cannot run on this host, if it printed one.
     pub fn skip_reason(&self) -> Option<&str> {
-        self.stdout_lines()
-            .into_iter()
-            .find_map(|line| line.strip_prefix("left out: "))
+        self.lines.iter().find_map(Line::skip_reason)
     }
 
     /// Asserts [`Outcome::is`]. Skips the test instead if the program cannot run on this host.

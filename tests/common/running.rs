@@ -114,15 +114,20 @@ impl Running {
         self.wait_for_line(event, |line| line.log_event() == Some(event))
     }
 
+    /// Skips the test if the program reports instead that it cannot run on this host.
     fn wait_for_line(&self, what: &str, is_wanted: impl Fn(&Line) -> bool) -> String {
+        let ends_wait = |line: &Line| is_wanted(line) || line.skip_reason().is_some();
         let contents = self
             .transcript
-            .wait_until(|lines| lines.iter().any(&is_wanted));
+            .wait_until(|lines| lines.iter().any(ends_wait));
 
-        match contents.lines.iter().find(|line| is_wanted(line)) {
-            Some(line) => line.text.clone(),
-            None => panic!("the program did not print {what:?} within {TEST_TIMEOUT:?}"),
+        let Some(line) = contents.lines.iter().find(|line| ends_wait(line)) else {
+            panic!("the program did not print {what:?} within {TEST_TIMEOUT:?}");
+        };
+        if let Some(reason) = line.skip_reason() {
+            runner::skip(reason);
         }
+        line.text.clone()
     }
 
     /// Waits for the next line from either pipe. Returns `None` once the program and all its

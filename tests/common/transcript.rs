@@ -32,6 +32,12 @@ impl Line {
         let is_log_line = self.source == Source::Stderr && self.text.starts_with("sam[");
         is_log_line.then(|| log::event_of(&self.text))
     }
+
+    /// Returns the reason if the program says with this line that it cannot run on this host.
+    pub fn skip_reason(&self) -> Option<&str> {
+        let reason = self.text.strip_prefix("left out: ")?;
+        (self.source == Source::Stdout).then_some(reason)
+    }
 }
 
 /// Formats lines for the message of a failed test.
