@@ -1,8 +1,11 @@
 // A server that counts its visitors. Each client sends one line, and "crash", "hang" and "quit"
 // do what they say.
 
-use std::io::{BufRead, BufReader, Write};
-use std::time::Duration;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use libsam::{Instance, Started};
 
 pub fn main() -> libsam::Result<()> {
     // The socket stays open across restarts, so no client is refused.
@@ -20,8 +23,7 @@ pub fn main() -> libsam::Result<()> {
     let alive = instance.start()?;
     for client in alive.incoming(&listener) {
         let mut client = client?;
-        client.set_read_timeout(Some(Duration::from_secs(1)))?;
-        let Some(Ok(line)) = BufReader::new(&client).lines().next() else {
+        let Some(line) = read_line(&alive, &client)? else {
             continue;
         };
 
@@ -39,4 +41,23 @@ pub fn main() -> libsam::Result<()> {
 
     // Without this call, the program would be restarted.
     alive.end()
+}
+
+/// Returns the client's line, or `None` if it is too long or does not arrive within a second.
+fn read_line(alive: &Instance<Started>, mut client: &TcpStream) -> libsam::Result<Option<String>> {
+    // Limit the whole request, because a read timeout would begin again with each byte.
+    let deadline = Instant::now() + Duration::from_secs(1);
+    let mut buffer = [0; 1024];
+    let mut length = 0;
+
+    while alive.wait_readable(client, deadline.saturating_duration_since(Instant::now()))? {
+        match client.read(&mut buffer[length..]) {
+            Ok(0) | Err(_) => break,
+            Ok(received) => length += received,
+        }
+        if let Some((line, _)) = String::from_utf8_lossy(&buffer[..length]).split_once('\n') {
+            return Ok(Some(line.trim_end().to_owned()));
+        }
+    }
+    Ok(None)
 }

@@ -1,12 +1,12 @@
 // A server with three threads. If one of them hangs, panics or fails, the program is restarted.
 // "quit" stops one thread, and SIGTERM stops all of them.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libsam::{Result, Signal, Supervisor, Worker};
 
@@ -57,8 +57,7 @@ pub fn main() -> Result<()> {
 fn serve(server: &Server, worker: &Worker) -> Result<()> {
     for client in worker.incoming(&server.listener).until(&server.shutdown) {
         let mut client = client?;
-        client.set_read_timeout(Some(Duration::from_secs(1)))?;
-        let Some(Ok(line)) = BufReader::new(&client).lines().next() else {
+        let Some(line) = read_line(worker, &client)? else {
             continue;
         };
 
@@ -75,4 +74,23 @@ fn serve(server: &Server, worker: &Worker) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the client's line, or `None` if it is too long or does not arrive within a second.
+fn read_line(worker: &Worker, mut client: &TcpStream) -> Result<Option<String>> {
+    // Limit the whole request, because a read timeout would begin again with each byte.
+    let deadline = Instant::now() + Duration::from_secs(1);
+    let mut buffer = [0; 1024];
+    let mut length = 0;
+
+    while worker.wait_readable(client, deadline.saturating_duration_since(Instant::now()))? {
+        match client.read(&mut buffer[length..]) {
+            Ok(0) | Err(_) => break,
+            Ok(received) => length += received,
+        }
+        if let Some((line, _)) = String::from_utf8_lossy(&buffer[..length]).split_once('\n') {
+            return Ok(Some(line.trim_end().to_owned()));
+        }
+    }
+    Ok(None)
 }

@@ -19,7 +19,7 @@ use crate::sys::fork;
 /// | Type | Heartbeats | If the process exits or is killed |
 /// |---|---|---|
 /// | `Instance<Stopped>` | are not expected | the supervisor exits too |
-/// | `Instance<Started>` | are due once per interval | the supervisor starts the next instance |
+/// | `Instance<Started>` | are expected, [four per interval](crate::Supervisor::new) | the supervisor starts the next instance |
 ///
 /// Dropping the value has no effect, so the program is restarted if `main` returns an error or
 /// panics. It is also restarted if `main` returns `Ok` without having called [`end`](Self::end).
@@ -161,8 +161,13 @@ impl Instance<Started> {
 
     /// Returns an iterator over the clients of `listener`, which sends heartbeats while it waits.
     ///
-    /// The body of the loop has one interval for each client, so give reads and writes a shorter
-    /// timeout. The listener is made non-blocking, but the connections block as usual. Use
+    /// The iterator sends no heartbeats while the body of the loop runs, so limit each whole
+    /// request to [a quarter of the interval](crate::Supervisor::new), or send heartbeats during it.
+    /// A read or write timeout is not enough, because it begins again with each byte that a slow
+    /// client transfers. [The example server](crate#a-server-that-survives) sets a deadline, and
+    /// calls [`wait_readable`](Self::wait_readable) before each read.
+    ///
+    /// The listener is made non-blocking, but the connections block as usual. Use
     /// [`Incoming::until`] to leave the loop when a shutdown flag is set.
     ///
     /// # Errors

@@ -1,7 +1,9 @@
 //! The programs in `examples/`, as their clients see them.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::thread;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
@@ -12,6 +14,9 @@ trials![
     tokio_server_keeps_data_and_clients_over_crashes_and_hangs,
     worker_that_panics_or_hangs_restarts_the_server,
     idle_workers_exit_on_sigterm,
+    slow_client_does_not_restart_the_server,
+    slow_client_does_not_restart_the_workers,
+    slow_client_does_not_restart_the_tokio_server,
     tokio_server_recovers_from_a_stall_during_a_long_request,
     tokio_server_recovers_from_a_deadlock_on_an_async_mutex,
     tokio_server_recovers_from_a_deadlock_on_a_std_mutex,
@@ -77,6 +82,39 @@ fn idle_workers_exit_on_sigterm() {
     let (server, _) = start("workers");
     server.signal_supervisor(Signal::SIGTERM);
     assert!(server.finish("", &[]).success());
+}
+
+/// Sends an example one byte after another, without ever completing the line. The example may drop
+/// the client, but its first instance must keep serving.
+fn outlasts_a_slow_client(example: &str) {
+    let (server, address) = start(example);
+
+    // Thirty bytes take longer than the example's interval of two seconds.
+    let mut client = TcpStream::connect(address).unwrap();
+    for _ in 0..30 {
+        if client.write_all(b"x").is_err() {
+            break;
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+
+    assert_eq!(ask(address, "hello"), "visitor 2\n");
+    drop(client);
+    server.signal_supervisor(Signal::SIGTERM);
+    // A second instance would have printed a line.
+    server.finish("", &[]);
+}
+
+fn slow_client_does_not_restart_the_server() {
+    outlasts_a_slow_client("server");
+}
+
+fn slow_client_does_not_restart_the_workers() {
+    outlasts_a_slow_client("workers");
+}
+
+fn slow_client_does_not_restart_the_tokio_server() {
+    outlasts_a_slow_client("tokio");
 }
 
 /// Starts a request that takes `seconds`, and waits until the server is working on it.
