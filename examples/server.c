@@ -33,7 +33,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define INTERVAL 2000                           /* ms: longer than any command takes */
+#define INTERVAL 2000                           /* ms: at least four times as long as any command takes */
 #define MAX_CLIENTS 64
 
 static unsigned int instance;

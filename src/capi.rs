@@ -64,7 +64,8 @@ pub type sam_hc_callback_t = Option<unsafe extern "C-unwind" fn() -> c_int>;
 ///
 /// time_interval: the maximum time between two heartbeats while health checking is active, in
 /// milliseconds, 1 to INT_MAX. With 0 or a negative value, there is no limit: the supervisor then
-/// warns and kills an instance only when quorum is lost.
+/// warns and kills an instance only when quorum is lost. Make the interval at least four times the
+/// longest pause of a healthy program, and send four heartbeats per interval; see sam_initialize(3).
 ///
 /// recovery_policy: a valid policy; see sam_recovery_policy_t.
 ///

@@ -49,6 +49,11 @@ impl Supervisor {
     /// A silent instance first receives the [warning signal](Self::warn_signal), which terminates
     /// most programs. SIGKILL follows after another interval. The interval may be from 1 ms to
     /// 24 days.
+    ///
+    /// Make the interval at least four times the longest pause of a healthy program on a loaded
+    /// machine, and send four heartbeats per interval. An interval that is merely longer than the
+    /// pause is too short, because it runs from the last heartbeat before the pause to the first
+    /// one after it.
     pub fn new(interval: Duration) -> Self {
         Supervisor {
             interval: Some(interval),
@@ -119,8 +124,12 @@ impl Supervisor {
     ///
     /// A limit turns the default delay off, so set [`restart_delay`](Self::restart_delay) too, as
     /// in [the example](Self#examples). Otherwise a short outage of a database can use up all
-    /// restarts within milliseconds. The delays of all `restarts`, plus up to two intervals for
-    /// each hang, must add up to less than `window`, or the limit is never reached.
+    /// restarts within milliseconds.
+    ///
+    /// The limit is never reached unless `window` covers, for each of the `restarts`, the delay,
+    /// the time until the failure shows, and two intervals for a hang. The time until the failure
+    /// shows includes the start, or the whole [`start_timeout`](Self::start_timeout) if the start
+    /// hangs, and one more interval with [`Instance::start_with`].
     pub fn restart_limit(mut self, restarts: u32, window: Duration) -> Self {
         self.choices.simple.restart_limit = Some(RestartLimit {
             restarts: restarts as usize,

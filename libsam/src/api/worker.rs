@@ -29,9 +29,10 @@ static ALL_FINISHED: Condvar = Condvar::new();
 /// A handle with which a thread or task shows that it is making progress.
 ///
 /// [`Instance::worker`](crate::Instance::worker) returns one. The program counts as healthy only
-/// while the instance and every worker each send a heartbeat per interval. The supervisor's log
-/// names the worker that fell silent first, and calls the instance itself `main`. A main thread
-/// with no work of its own can call [`wait_for_workers`](crate::Instance::wait_for_workers).
+/// while the instance and every worker keep sending heartbeats, so each should send
+/// [four per interval](crate::Supervisor::new). The supervisor's log names the worker that fell
+/// silent first, and calls the instance itself `main`. A main thread with no work of its own can
+/// call [`wait_for_workers`](crate::Instance::wait_for_workers).
 ///
 /// Move the handle into its thread. What happens when that thread stops depends on how it stops:
 ///
