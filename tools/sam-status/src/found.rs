@@ -36,6 +36,9 @@ pub struct Found {
     pub library_was_replaced: bool,
     /// The pid of the instance or, under sam-run, of the program's main process.
     pub instance: Option<u32>,
+    /// Whether the status page names an instance that no longer exists. Under sam-run, that is the
+    /// guard, which outlives the main process.
+    pub instance_is_gone: bool,
     pub spare: Option<u32>,
     pub status: Status<String>,
     /// The contents of the instance's control page, if it has one that could be read.
@@ -98,6 +101,7 @@ impl Reader {
 
         // Under sam-run, the instance is the guard, but the user wants the pid of the program.
         let instance = status.pid.and_then(|pid| process.child(pid));
+        let instance_is_gone = status.pid.is_some() && instance.is_none();
         let has_guard = instance.as_ref().is_some_and(Child::is_guard);
         let main_pid = view.and_then(|view| view.program);
         let instance = instance.and_then(|instance| instance.program_pid(main_pid));
@@ -115,6 +119,7 @@ impl Reader {
             service: process.service(),
             library_was_replaced: library_was_replaced(process, &mappings, has_guard),
             instance,
+            instance_is_gone,
             spare: spare.map(|spare| spare.pid()),
             status,
             view,

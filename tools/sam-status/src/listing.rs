@@ -9,6 +9,7 @@ use libsam::engine::text::printable;
 use nix::unistd::Uid;
 
 use crate::cli::Wanted;
+use crate::process::Process;
 use crate::report::Report;
 use crate::search::{self, Search, Unfinished};
 use crate::state::State;
@@ -245,6 +246,8 @@ fn nothing_found(program: Option<&str>, user: Option<Uid>, other_users: &BTreeSe
             " (user {} sees only their own; root sees all)",
             user::name(caller)
         );
+    } else if Process::current().is_ok_and(|process| process.lacks_cap_sys_ptrace()) {
+        message += " (root lacks CAP_SYS_PTRACE here, and does not see other users' programs)";
     }
     message
 }

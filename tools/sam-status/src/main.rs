@@ -29,6 +29,12 @@ use screen::Screen;
 /// The pause between two searches of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long `--pid` waits for a supervisor to publish a new instance.
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause between two searches of `--pid`. It is short, because most restarts are.
+const PUBLICATION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 enum Error {
     Search(io::Error),
     Output(io::Error),
@@ -71,8 +77,14 @@ fn run() -> Result<Verdict, Error> {
     match request {
         Request::List { format, timeout } => list_once(format, timeout, &wanted),
         Request::Watch { format, pause } => list_repeatedly(format, pause, &wanted),
-        Request::Pid => print_pid(&wanted, |report| report.pid),
-        Request::Supervisor => print_pid(&wanted, |report| Some(report.supervisor)),
+        Request::Pid => {
+            let listing = search_for_instance(&wanted).map_err(Error::Search)?;
+            print_pid(&listing, &wanted, |report| report.pid)
+        }
+        Request::Supervisor => {
+            let listing = Listing::search(&wanted).map_err(Error::Search)?;
+            print_pid(&listing, &wanted, |report| Some(report.supervisor))
+        }
     }
 }
 
@@ -149,9 +161,29 @@ fn summary(programs: usize, unhealthy: usize) -> String {
     }
 }
 
+/// Searches for the wanted program, and again while its supervisor may be about to publish a new
+/// instance.
+fn search_for_instance(wanted: &Wanted) -> io::Result<Listing> {
+    let deadline = Instant::now() + PUBLICATION_TIMEOUT;
+    loop {
+        let listing = Listing::search(wanted)?;
+        let may_appear = match listing.reports.as_slice() {
+            [report] => report.may_have_unpublished_instance(),
+            _ => false,
+        };
+        if !may_appear || Instant::now() >= deadline {
+            return Ok(listing);
+        }
+        thread::sleep(PUBLICATION_POLL_INTERVAL);
+    }
+}
+
 /// Prints a pid of the wanted program. Prints none if the name is ambiguous.
-fn print_pid(wanted: &Wanted, pid_of: fn(&Report) -> Option<u32>) -> Result<Verdict, Error> {
-    let listing = Listing::search(wanted).map_err(Error::Search)?;
+fn print_pid(
+    listing: &Listing,
+    wanted: &Wanted,
+    pid_of: fn(&Report) -> Option<u32>,
+) -> Result<Verdict, Error> {
     if listing.reports.is_empty() {
         warn_all(&listing.messages());
         return Ok(Verdict::Missing);

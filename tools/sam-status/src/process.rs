@@ -25,6 +25,9 @@ const MAX_DESCENDANTS: usize = 200;
 /// The initial buffer size for a file in /proc. Most files then take a single read.
 const BUFFER_BYTES: usize = 4096;
 
+/// The number of the capability in <linux/capability.h>.
+const CAP_SYS_PTRACE: u32 = 19;
+
 /// A handle to a process.
 ///
 /// It holds the process's directory in /proc open. Once the process has exited, every read fails
@@ -63,6 +66,13 @@ impl Process {
     /// Returns the filesystem user ID, which owns the files that the process creates.
     pub fn user(&self) -> Option<Uid> {
         filesystem_uid(&self.read("status")?)
+    }
+
+    /// Returns `true` if /proc shows that the process does not have `CAP_SYS_PTRACE`, which it needs
+    /// to read the descriptors of other users' processes.
+    pub fn lacks_cap_sys_ptrace(&self) -> bool {
+        let status = self.read("status").unwrap_or_default();
+        effective_capabilities(&status).is_some_and(|set| set & (1 << CAP_SYS_PTRACE) == 0)
     }
 
     /// Returns whether this is a thread other than the main thread of its process.
@@ -290,6 +300,10 @@ fn filesystem_uid(status: &str) -> Option<Uid> {
     let uids = values_of(status, "Uid").next()?;
     let uid = uids.split_whitespace().nth(3)?.parse().ok()?;
     Some(Uid::from_raw(uid))
+}
+
+fn effective_capabilities(status: &str) -> Option<u64> {
+    u64::from_str_radix(values_of(status, "CapEff").next()?, 16).ok()
 }
 
 /// Parses /proc/PID/timens_offsets, whose lines have a clock's name, seconds and nanoseconds.

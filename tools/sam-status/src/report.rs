@@ -54,6 +54,9 @@ pub struct Report {
     /// Whether times are unknown because the program's clocks cannot be compared with ours.
     #[serde(skip)]
     pub has_other_clocks: bool,
+    /// See [`Found::instance_is_gone`].
+    #[serde(skip)]
+    pub instance_is_gone: bool,
 }
 
 /// The last notable event that the supervisor logged.
@@ -125,6 +128,7 @@ impl Report {
             alias: status.alias.as_ref().map(printable),
             uid: found.user,
             has_other_clocks: found.clocks.is_none(),
+            instance_is_gone: found.instance_is_gone,
         };
 
         if let Some(offsets) = found.clocks {
@@ -210,6 +214,24 @@ impl Report {
         self.state == State::Registered
             && self.restarts.is_some_and(|restarts| restarts > 0)
             && self.uptime_ms.is_some_and(|ms| ms >= RESTART_TIME_LIMIT_MS)
+    }
+
+    /// Returns `true` if there is no pid, but a new instance may already be running. The supervisor
+    /// publishes an instance only after it has forked it.
+    ///
+    /// A program that is shutting down does not count. A script that polls for its exit, or is about
+    /// to stop it, must not get the pid of the next instance instead.
+    pub fn may_have_unpublished_instance(&self) -> bool {
+        if self.pid.is_some() {
+            return false;
+        }
+
+        match self.state {
+            State::Running | State::Starting => true,
+            State::Delayed if self.time_left_ms == Some(0) => true,
+            State::ToldToEnd | State::Ended | State::Unwatched | State::Unknown => false,
+            _ => self.instance_is_gone,
+        }
     }
 }
 
@@ -333,6 +355,7 @@ impl Report {
             alias: None,
             uid: Uid::from_raw(33),
             has_other_clocks: false,
+            instance_is_gone: false,
         }
     }
 }

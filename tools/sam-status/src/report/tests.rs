@@ -70,6 +70,7 @@ fn supervisor(activity: Activity, view: Option<View>) -> Found {
         service: None,
         library_was_replaced: false,
         instance: Some(456),
+        instance_is_gone: false,
         spare: None,
         status: Status {
             activity: Some(activity),
@@ -490,4 +491,50 @@ fn restarted_instance_needs_attention_after_a_minute_without_sam_start() {
 
         assert_eq!(report.is_healthy, is_healthy, "{report:?}");
     }
+}
+
+/// Returns the states in which a program without a pid may have an unpublished instance.
+fn states_with_unpublished_instance(time_left_ms: u64, instance_is_gone: bool) -> Vec<State> {
+    let report_in = |state| Report {
+        state,
+        pid: None,
+        time_left_ms: Some(time_left_ms),
+        instance_is_gone,
+        ..Report::example()
+    };
+    State::ALL
+        .into_iter()
+        .filter(|&state| report_in(state).may_have_unpublished_instance())
+        .collect()
+}
+
+#[test]
+fn unpublished_instance_is_expected_while_running_or_starting_and_after_a_delay() {
+    assert_eq!(
+        states_with_unpublished_instance(1, false),
+        [State::Starting, State::Running]
+    );
+    assert_eq!(
+        states_with_unpublished_instance(0, false),
+        [State::Delayed, State::Starting, State::Running]
+    );
+}
+
+#[test]
+fn instance_that_is_gone_may_have_a_successor_unless_the_supervisor_cannot_restart() {
+    let mut expected = State::ALL.to_vec();
+    let without_restart = [
+        State::ToldToEnd,
+        State::Ended,
+        State::Unwatched,
+        State::Unknown,
+    ];
+    expected.retain(|state| !without_restart.contains(state));
+
+    assert_eq!(states_with_unpublished_instance(1, true), expected);
+}
+
+#[test]
+fn program_with_a_pid_has_no_unpublished_instance() {
+    assert!(!Report::new(&running()).may_have_unpublished_instance());
 }
