@@ -157,6 +157,10 @@ typedef struct {
   uint8_t minorVersion;
 } cs_version_t;
 
+#ifdef __cplusplus
+extern "C" {
+#endif
+
 #if defined __GLIBC__ && !defined __USE_POSIX199309
 /* Strict ISO C hides clock_gettime(2), so it is declared here under another name. The structure is that of the symbol
    clock_gettime of the C library, for every value of _TIME_BITS. */
@@ -169,25 +173,13 @@ struct cs_posix_timespec {
   long tv_nsec;
 #endif
 };
-#ifdef __cplusplus
-extern "C" {
-#endif
 extern int cs_posix_clock_gettime(int clock_id, struct cs_posix_timespec *now) __asm__("clock_gettime");
-#ifdef __cplusplus
-}
-#endif
 #elif !defined CLOCK_MONOTONIC
 /* musl hides the function, too, but not struct timespec. On 32-bit machines, the symbol has another name since 1.2. */
-#ifdef __cplusplus
-extern "C" {
-#endif
 #if defined _REDIR_TIME64 && _REDIR_TIME64
 extern int cs_posix_clock_gettime(int clock_id, struct timespec *now) __asm__("__clock_gettime64");
 #else
 extern int cs_posix_clock_gettime(int clock_id, struct timespec *now) __asm__("clock_gettime");
-#endif
-#ifdef __cplusplus
-}
 #endif
 #endif
 
@@ -204,12 +196,12 @@ static __inline__ uint64_t cs_timestamp_get(void)
   struct timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
 #endif
-  return (uint64_t)now.tv_sec * 1000000000U + ((uint64_t)now.tv_nsec & 0xFFFFFFFFU);
-}
-
 #ifdef __cplusplus
-extern "C" {
+  return static_cast<uint64_t>(now.tv_sec) * 1000000000U + (static_cast<uint64_t>(now.tv_nsec) & 0xFFFFFFFFU);
+#else
+  return (uint64_t)now.tv_sec * 1000000000U + ((uint64_t)now.tv_nsec & 0xFFFFFFFFU);
 #endif
+}
 
 /* Functions of libcorosync_common: a program that calls them links -lcorosync_common. */
 cs_error_t qb_to_cs_error(int result);

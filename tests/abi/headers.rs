@@ -139,6 +139,43 @@ fn each_header_compiles_alone_in_every_standard() {
     assert_compiles(&standards, &[INCLUDE_SAM_H, USES_THE_API].concat());
 }
 
+/// Warnings that `-Wall -Wextra` leave off in GCC, for both languages.
+const GCC_WARNINGS: &str = "
+    -Waggregate-return -Warith-conversion -Wcast-align=strict -Wcast-qual -Wconversion -Wdate-time
+    -Wdouble-promotion -Wduplicated-branches -Wduplicated-cond -Wfloat-equal -Wformat=2 -Winline
+    -Wlogical-op -Wlong-long -Wmissing-declarations -Wnull-dereference -Wpacked -Wpadded
+    -Wredundant-decls -Wshadow -Wsign-conversion -Wswitch-default -Wswitch-enum -Wundef
+    -Wunused-const-variable=2 -Wunused-macros -Wvla -Wwrite-strings";
+const GCC_C_WARNINGS: &str = "
+    -Wbad-function-cast -Wc++-compat -Wc90-c99-compat -Wc99-c11-compat -Wdeclaration-after-statement
+    -Wjump-misses-init -Wmissing-prototypes -Wnested-externs -Wold-style-definition
+    -Wstrict-prototypes -Wtraditional-conversion -Wunsuffixed-float-constants";
+const GCC_CXX_WARNINGS: &str = "
+    -Wconditionally-supported -Weffc++ -Wextra-semi -Wmismatched-tags -Wnamespaces -Wold-style-cast
+    -Wredundant-tags -Wsign-promo -Wtemplates -Wuseless-cast -Wzero-as-null-pointer-constant";
+
+/// A compiler hides the warnings of system headers, but not those of a private prefix.
+fn headers_compile_with_the_strictest_warnings() {
+    let source = [INCLUDE_SAM_H, DUMMY_DECLARATION].concat();
+
+    for compiler in all_standards().into_iter().flat_map(Compiler::all_for) {
+        let warnings = match compiler.program {
+            "gcc" => [GCC_WARNINGS, GCC_C_WARNINGS].concat(),
+            "g++" => [GCC_WARNINGS, GCC_CXX_WARNINGS].concat(),
+            _ => "-Weverything".to_owned(),
+        };
+        let mut options: Vec<&str> = warnings.split_whitespace().collect();
+        options.push("-fsyntax-only");
+        compiler.compile(&source, &options);
+
+        // C++ compilers define _GNU_SOURCE. Without it, corotypes.h may declare the clock itself.
+        if is_cxx(compiler.standard) {
+            options.push("-U_GNU_SOURCE");
+            compiler.compile(&source, &options);
+        }
+    }
+}
+
 /// Asserts that a program compiles with `includes` before sam.h, and with `includes` after it.
 fn assert_compiles_in_both_orders(standards: &[&str], includes: &str) {
     assert_compiles(standards, &[includes, INCLUDE_SAM_H, USES_THE_API].concat());
@@ -342,6 +379,7 @@ fn program_that_repeats_corosyncs_macros_compiles_without_warning() {
 
 crate::common::runner::tests![
     each_header_compiles_alone_in_every_standard,
+    headers_compile_with_the_strictest_warnings,
     our_corotypes_compiles_with_corosyncs_headers,
     sam_h_compiles_with_corosyncs_corotypes,
     values_and_sizes_equal_corosyncs,
