@@ -18,6 +18,11 @@ def block(word: str) -> str:
     return next(block for block in re.findall(r"```sh\n(.*?)```", TEXT, re.DOTALL) if word in block)
 
 
+def task(name: str) -> str:
+    """Returns the command from this row of "Everyday tasks"."""
+    return re.search(rf"^\| {re.escape(name)} \| `([^`]*)`", TEXT, re.MULTILINE)[1]
+
+
 def haproxy_before(port: int) -> list[str]:
     """Returns the command of an HAProxy whose clients wait until the server at `port` answers."""
     # As in Debian's haproxy.cfg, to which a user adds the section.
