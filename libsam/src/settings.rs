@@ -142,6 +142,8 @@ pub struct Settings {
     pub core_grace: Option<Duration>,
     pub debug_hold: bool,
     pub kill_group: bool,
+    /// `true` if each instance leads a process group of its own.
+    pub process_group: bool,
     pub notify: Notify,
     pub priority: SupervisorPriority,
     /// `true` if the supervisor forwards only signals that the instance would otherwise miss

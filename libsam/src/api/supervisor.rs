@@ -492,12 +492,13 @@ mod tests {
             (new().notify(Notify::Readiness), "SAM_NOTIFY", "ready"),
         ];
 
-        // The table must cover every variable, except the two that are not part of `Settings`.
+        // The table must cover every variable, except the two that are not part of `Settings`, and
+        // the one for programs that cannot be changed to call setpgid(2) themselves.
+        let without_method = ["SAM_NAME", "SAM_LOG_TIME", "SAM_PROCESS_GROUP"];
         let covered = rows.each_ref().map(|(_, variable, _)| *variable);
         for variable in variable_names() {
-            let is_on_demand = ["SAM_NAME", "SAM_LOG_TIME"].contains(&variable);
             assert!(
-                is_on_demand || covered.contains(&variable),
+                without_method.contains(&variable) || covered.contains(&variable),
                 "no row for {variable}"
             );
         }

@@ -306,7 +306,7 @@ impl Session {
 
         match startup::supervise(&self.rules, &caller)? {
             RegisterOutcome::Child(forked) => {
-                let id = take_over(&forked);
+                let id = take_over(&forked, &self.rules.settings);
                 fork::become_instance();
                 self.instance
                     .set(Box::new(forked))

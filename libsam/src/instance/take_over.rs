@@ -1,5 +1,6 @@
 //! The first steps of a forked process, until it is an instance.
 
+use crate::settings::Settings;
 use crate::signal::Signal;
 use crate::supervisor::outcome::InstanceStartupData;
 use crate::sys::{process, signals, thread};
@@ -7,11 +8,15 @@ use crate::sys::{process, signals, thread};
 /// Turns a process that the supervisor has just forked into the instance, and returns its id.
 ///
 /// A spare blocks here until the supervisor needs it.
-pub fn take_over(forked: &InstanceStartupData) -> u32 {
+pub fn take_over(forked: &InstanceStartupData, settings: &Settings) -> u32 {
     let id = match forked.id {
         Some(id) => id,
         None => wait_as_spare(forked),
     };
+
+    if settings.process_group {
+        process::create_process_group();
+    }
 
     process::set_parent_death_signal(Some(Signal::TERM));
     // If the supervisor exited before that call, the kernel has sent no signal.
@@ -45,8 +50,8 @@ fn wait_as_spare(forked: &InstanceStartupData) -> u32 {
 
     let id = forked.control_page.wait_for_release();
 
-    // Any pending signals were meant for an earlier instance, whose process group the spare shares.
-    // The supervisor forwards none before `confirm_takeover`.
+    // Any pending signals were sent to the supervisor's process group, and meant for an earlier
+    // instance. The supervisor forwards none before `confirm_takeover`.
     signals::discard_pending();
     id
 }

@@ -129,6 +129,13 @@ const TABLE: &[Variable] = &[
         },
     },
     Variable {
+        name: "SAM_PROCESS_GROUP",
+        apply: |choices, text| {
+            choices.simple.process_group = values::switch(text)?;
+            Ok(())
+        },
+    },
+    Variable {
         name: "SAM_NOTIFY",
         apply: |choices, text| {
             choices.simple.notify = parse_notify(text)?;
@@ -331,7 +338,7 @@ mod tests {
             "",
             // SAM_HANG_GRACE has no effect without SAM_HANG_SIGNAL.
             "SAM_LOG=auto SAM_NOTIFY=0 SAM_FORWARD_SIGNALS=1 SAM_HANG_GRACE=250",
-            "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_RESTART_EARLY=0",
+            "SAM_DEBUG_HOLD=0 SAM_KILL_GROUP=0 SAM_PROCESS_GROUP=0 SAM_RESTART_EARLY=0",
         ] {
             assert_eq!(read(environment), Ok(defaults), "{environment}");
         }
@@ -346,6 +353,7 @@ mod tests {
 
         assert_sets("SAM_DEBUG_HOLD=1", |s| s.debug_hold = true);
         assert_sets("SAM_KILL_GROUP=1", |s| s.kill_group = true);
+        assert_sets("SAM_PROCESS_GROUP=1", |s| s.process_group = true);
         assert_sets("SAM_RESTART_EARLY=1", |s| s.restart_early = true);
         assert_sets("SAM_FORWARD_SIGNALS=0", |s| s.withhold_signals = true);
         assert_sets("SAM_STANDBY=0", |s| s.standby = Some(false));
@@ -465,6 +473,7 @@ mod tests {
             ("SAM_RESTART_EARLY", "2", "1, yes, true or on"),
             ("SAM_DEBUG_HOLD", "2", "1, yes, true or on"),
             ("SAM_KILL_GROUP", "2", "1, yes, true or on"),
+            ("SAM_PROCESS_GROUP", "own", "1, yes, true or on"),
             ("SAM_STANDBY", "2", "1, yes, true or on"),
             ("SAM_FORWARD_SIGNALS", "2", "1, yes, true or on"),
         ] {

@@ -328,6 +328,14 @@ pub fn shares_group_with(process: Pid) -> bool {
     nix::unistd::getpgid(Some(process)) == Ok(nix::unistd::getpgrp())
 }
 
+/// Makes the calling process the leader of a new process group.
+pub fn create_process_group() {
+    // Unless a seccomp filter denies the call, it fails only in a session leader, which already
+    // leads a group (setpgid(2)).
+    let caller = Pid::from_raw(0);
+    let _ = nix::unistd::setpgid(caller, caller);
+}
+
 /// Closes all descriptors but those in `kept`, and opens /dev/null in place of the standard ones.
 fn close_all_except<const N: usize>(mut kept: [RawFd; N]) {
     kept.sort_unstable();

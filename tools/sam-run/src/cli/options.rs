@@ -398,7 +398,7 @@ impl Options {
             "SAM_RESTART_DELAY" => self.restart_delay.is_some(),
             "SAM_WARN_SIGNAL" => self.warn_signal.is_some(),
             "SAM_HANG_SIGNAL" => self.hang_signal.is_some(),
-            "SAM_KILL_GROUP" | "SAM_START_TIMEOUT" => true,
+            "SAM_KILL_GROUP" | "SAM_PROCESS_GROUP" | "SAM_START_TIMEOUT" => true,
             _ => false,
         }
     }
@@ -559,6 +559,7 @@ mod tests {
         let variables = [
             "SAM_RESTART_LIMIT=x",
             "SAM_KILL_GROUP=x",
+            "SAM_PROCESS_GROUP=x",
             "SAM_START_TIMEOUT=x",
         ];
 
@@ -570,6 +571,13 @@ mod tests {
         let settings = settings("x", &["SAM_START_TIMEOUT=1s"]).unwrap();
 
         assert_eq!(settings.start_timeout, None);
+    }
+
+    #[test]
+    fn process_group_of_the_library_has_no_effect() {
+        let settings = settings("x", &["SAM_PROCESS_GROUP=1"]).unwrap();
+
+        assert!(!settings.process_group);
     }
 
     #[test]

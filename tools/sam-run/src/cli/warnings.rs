@@ -95,6 +95,14 @@ impl Review<'_> {
         }
     }
 
+    /// Warns if the switch `name`, which sam-run ignores, is set to anything but on.
+    fn always_on(&mut self, name: &str, reason: &str) {
+        let values = self.values(name);
+        if values.iter().any(|text| switch(text) != Ok(true)) {
+            self.warn(format!("{name} is ignored: {reason}"));
+        }
+    }
+
     fn unsupported_variables(&mut self) {
         for (name, option) in option_variables() {
             // SAM_START_TIMEOUT limits the time until `sam_start`, which the program never calls.
@@ -105,17 +113,14 @@ impl Review<'_> {
             }
         }
 
-        if self
-            .values("SAM_KILL_GROUP")
-            .iter()
-            .any(|text| switch(text) != Ok(true))
-        {
-            self.warn(
-                "SAM_KILL_GROUP is ignored: sam-run always terminates the processes that the \
-                 program leaves behind"
-                    .to_owned(),
-            );
-        }
+        self.always_on(
+            "SAM_KILL_GROUP",
+            "sam-run always terminates the processes that the program leaves behind",
+        );
+        self.always_on(
+            "SAM_PROCESS_GROUP",
+            "sam-run always runs the program in its own process group",
+        );
         self.no_effect(
             &["SAM_RESTART_EARLY"],
             "under sam-run: --restart and --ready decide whether a failed start is repeated",
@@ -400,6 +405,7 @@ mod tests {
     fn settings_that_do_what_they_say_get_no_warning() {
         for line in [
             "SAM_LOG=stderr SAM_KILL_GROUP=yes SAM_NAME=web SAM_STANDBY=0 SAM_NOTIFY=0",
+            "SAM_PROCESS_GROUP=1",
             "SAM_PORT=80 SAM_HOME=/x SAM_VERSION=1 SAM_CLI_TELEMETRY=0",
             "SAM_RESTART_DELAY=100..5000 SAM_RESTART_RESET=60000",
             "SAM_RESTART_LIMIT=5/60 SAM_NAME='web' --restart-limit 5/min --name web",
@@ -442,6 +448,7 @@ mod tests {
     fn variable_that_is_overridden_or_unsupported_is_named() {
         assert_warns(&[
             ("SAM_KILL_GROUP=0", "SAM_KILL_GROUP is ignored"),
+            ("SAM_PROCESS_GROUP=0", "SAM_PROCESS_GROUP is ignored"),
             ("SAM_RESTART_EARLY=0", "SAM_RESTART_EARLY has no effect"),
             ("SAM_NOTIFY=ready", "without NOTIFY_SOCKET"),
             ("SAM_NAME=a --name b", "SAM_NAME is ignored, because --name"),
