@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import subprocess
+from pathlib import Path
 
 import pytest
 from harness.basics import capture, sh
@@ -97,6 +98,23 @@ def test_ignored_or_misread_setting_gets_a_warning_and_the_program_still_runs(op
     run = Run(f"--restart on-failure {options}", ["echo", "ran"], {"SAM_LOG": "off", **variables})
     run.says("ran")
     run.ends(0, f"sam-run: warning: {warning}")
+
+
+@pytest.mark.parametrize("before", [[], ["env", "A=b", "nice", "-n", "1"]], ids=["first", "nested"])
+@pytest.mark.parametrize(("wrapper", "name"), [("sudo", "server"), ("sudo-rs", "sudo-rs"), ("runuser", "server")])
+def test_wrapper_that_mishandles_signals_gets_a_warning_and_still_runs(before, wrapper, name):
+    Path(wrapper).write_text("#!/bin/sh\nexec sleep 1000\n")
+    Path(wrapper).chmod(0o755)
+
+    run = Run("", [*before, f"./{wrapper}", "-u", "nobody", "--", "server"])
+
+    run.shown(program=name, state="running")
+    assert re.match(f"sam-run: warning: {wrapper} .* setpriv\n", run.log())
+
+
+def test_argument_with_the_name_of_such_a_wrapper_gets_no_warning():
+    result = capture(SAM_RUN, "--restart=never", "--", "env", "echo", "sudo")
+    assert result.stdout == "sudo\n" and "warning" not in result.stderr
 
 
 def test_warning_that_cannot_be_written_changes_nothing_for_the_program():

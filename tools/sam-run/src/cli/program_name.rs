@@ -1,6 +1,7 @@
 //! Derives a program's name for sam-status and the log from its command line.
 
 use std::ffi::OsString;
+use std::iter;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -97,18 +98,31 @@ const WRAPPERS: [Wrapper; 16] = [
 /// Returns the file name of the program that `command` finally runs, or of its script if that
 /// program is an interpreter. A wrapper keeps its own name if its program cannot be identified.
 pub fn name_of(command: &[OsString]) -> String {
-    let Some((program, arguments)) = command.split_first() else {
+    let innermost = nested_commands(command).last().unwrap_or(command);
+    let words = innermost.iter().map(|word| word.as_bytes());
+    script::name_in(words).unwrap_or_else(|| file_name_of(innermost))
+}
+
+/// Returns the file names of the wrappers in `command`, and then that of the program that they run.
+pub fn executables_in(command: &[OsString]) -> impl Iterator<Item = String> {
+    nested_commands(command).map(file_name_of)
+}
+
+/// Returns `command`, and then the command that each of its wrappers executes.
+fn nested_commands(command: &[OsString]) -> impl Iterator<Item = &[OsString]> {
+    iter::successors(Some(command), |command| {
+        let file_name = file_name_of(command);
+        let wrapper = WRAPPERS.iter().find(|wrapper| wrapper.name == file_name)?;
+        wrapper.wrapped_command(&command[1..])
+    })
+}
+
+fn file_name_of(command: &[OsString]) -> String {
+    let Some(program) = command.first() else {
         return String::new();
     };
     let file_name = Path::new(program).file_name().unwrap_or(program);
-    let file_name = file_name.to_string_lossy().into_owned();
-
-    if let Some(wrapper) = WRAPPERS.iter().find(|wrapper| wrapper.name == file_name) {
-        return wrapper
-            .wrapped_command(arguments)
-            .map_or(file_name, name_of);
-    }
-    script::name_in(command.iter().map(|word| word.as_bytes())).unwrap_or(file_name)
+    file_name.to_string_lossy().into_owned()
 }
 
 impl Wrapper {
@@ -246,6 +260,7 @@ mod tests {
             ("env -Sserver config", "env"),
             ("nice -5 server", "server"),
             ("sudo -EHu www A=b -D /srv server", "server"),
+            ("sudo-rs -u www server", "sudo-rs"),
             ("runuser www -c server", "runuser"),
             ("runuser -l www", "runuser"),
             ("stdbuf -oL --error 0 server", "server"),

@@ -12,6 +12,7 @@ use libsam::engine::signal::Signal;
 
 use super::host;
 use super::options::{Options, Restart};
+use super::program_name::executables_in;
 use super::usage_hints::option_variables;
 use super::values::{Address, format_time};
 
@@ -44,6 +45,7 @@ pub fn warnings(
     review.hang_signals();
     review.restarts();
     review.stopping();
+    review.wrappers();
     review.sockets();
     review.names_and_addresses();
     review.warnings
@@ -300,6 +302,24 @@ impl Review<'_> {
         if self.settings.withhold_signals {
             let reason = "on a SIGTERM that SAM_FORWARD_SIGNALS=0 keeps from the program";
             self.no_effect(&["--stop-signal"], reason);
+        }
+    }
+
+    /// Warns about wrappers that remain the main process, and mishandle its signals.
+    fn wrappers(&mut self) {
+        for name in executables_in(&self.options.command) {
+            let problem = match name.as_str() {
+                // They ignore signals from their own process group, which the agent has joined.
+                "sudo" | "sudo-rs" => {
+                    "ignores the signals that sam-run forwards, so a server that runs under it can \
+                     be neither stopped nor reloaded"
+                }
+                "runuser" => {
+                    "forwards no reload signal, and kills a server that needs more than 2 s to stop"
+                }
+                _ => continue,
+            };
+            self.warn(format!("{name} {problem}: change the user with setpriv"));
         }
     }
 
