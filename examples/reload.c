@@ -63,7 +63,7 @@ int main(int argc, char **argv)
     sigaddset(&signals, SIGHUP);
     sigaddset(&signals, SIGTERM);
     sigprocmask(SIG_BLOCK, &signals, NULL);
-    setenv("SAM_START_TIMEOUT", "1min", 0);     /* a blocked SIGTERM cannot stop a start that hangs */
+    setenv("SAM_START_TIMEOUT", "30s", 0);      /* a blocked SIGTERM cannot stop a start that hangs */
 
     if (sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGUSR1) != CS_OK ||
         sam_register(&instance) != CS_OK)

@@ -189,7 +189,7 @@ int main(int argc, char *argv[])
     sigaddset(&signals, SIGINT);
     sigaddset(&signals, SIGUSR1);
     sigprocmask(SIG_BLOCK, &signals, NULL);
-    setenv("SAM_START_TIMEOUT", "1min", 0);     /* a blocked SIGTERM cannot stop a start that hangs */
+    setenv("SAM_START_TIMEOUT", "30s", 0);      /* a blocked SIGTERM cannot stop a start that hangs */
 
     /* 2. From here on, each instance runs. SIGTERM means "stop" here, so the warning is another signal. */
     if (sam_initialize(INTERVAL, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGUSR1) != CS_OK ||

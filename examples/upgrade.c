@@ -119,7 +119,7 @@ int main(int argc, char **argv)
     sigaddset(&signals, SIGHUP);
     sigaddset(&signals, SIGTERM);
     sigprocmask(SIG_BLOCK, &signals, NULL);
-    setenv("SAM_START_TIMEOUT", "1min", 0);     /* a blocked SIGTERM cannot stop a start that hangs */
+    setenv("SAM_START_TIMEOUT", "30s", 0);      /* a blocked SIGTERM cannot stop a start that hangs */
 
     /* AT_EXECFN is the path that was given to execve(2): after the search of PATH, and with its symbolic links.
      * An upgrade executes that path, so a change to a wrapper script that has started the server has no effect.
