@@ -1,5 +1,6 @@
 //! A program that follows the manual survives an outage of its database, a crash in the middle of
-//! a request, and a reload during a slow restart. It can be stopped while its start hangs.
+//! a request, and a reload during a slow restart. It can be stopped while its start hangs, and it
+//! can be tested and debugged.
 
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -13,8 +14,9 @@ use nix::sys::signal::Signal::{SIGHUP, SIGTERM, SIGUSR1};
 use super::examples::{instance_of, kill_instance};
 use super::reader::blocks;
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::runner::allow_lateness;
-use crate::common::shell::read;
+use crate::common::host::{Ability, require};
+use crate::common::runner::{allow_lateness, skip};
+use crate::common::shell::{assert_contains, cmd, output, output_with_code, read};
 use crate::common::tools::{Scratch, build_example, command};
 use crate::common::{Process, Running, TEST_TIMEOUT, eventually, signal, wait_until};
 
@@ -191,12 +193,28 @@ fn recommended_restarts() -> impl Iterator<Item = Restarts> {
     in_pages.chain([restarts_in_rust_example()])
 }
 
+/// Returns the longest recommended delay, plus the start timeout and two intervals of
+/// docs/adapting.md.
+fn longest_restart_after_a_hung_start() -> Duration {
+    const LONGEST_DELAY: Duration = Duration::from_secs(5);
+    let guide = read("docs/adapting.md");
+
+    let timeout = words_after(&guide, r#""SAM_START_TIMEOUT", ""#)[0];
+    let seconds = timeout.strip_suffix(r#"s","#).expect("a time in seconds");
+    let start_timeout = Duration::from_secs(seconds.parse().unwrap());
+    let interval_ms = words_after(&guide, "sam_initialize(")[0];
+    let interval = Duration::from_millis(interval_ms.parse().unwrap());
+
+    LONGEST_DELAY + start_timeout + 2 * interval
+}
+
 fn recommended_limits_leave_time_for_hangs() {
     let scratch = Scratch::new("hangs");
     let binary = build_outline(&scratch, "");
+    // The supervisor counts only delays, so this delay stands for all the time that a hang takes.
+    let delay = format!("{}s", longest_restart_after_a_hung_start().as_secs());
     let can_be_reached = |limit: &str| {
-        // This stands for the longest recommended delay, plus two of the outline's intervals.
-        let variables = [("SAM_RESTART_LIMIT", limit), ("SAM_RESTART_DELAY", "9s")];
+        let variables = [("SAM_RESTART_LIMIT", limit), ("SAM_RESTART_DELAY", &delay)];
         let service = Service::start(&binary, &variables);
         let result = service.can_reach_its_limit();
 
@@ -312,6 +330,109 @@ fn restart_early_survives_a_reload_that_kills_a_starting_instance() {
     service.finish(third, &["right answer"]);
 }
 
+/// Compiles `./daemon`, which selects its policy as the guide does. Its first instance overflows a
+/// buffer in the function `work`.
+fn build_faulty_daemon(scratch: &Scratch, compiler: &[&str]) -> PathBuf {
+    let initialization = guide_code("NO_RESTART");
+    let program = format!(
+        "#include <corosync/sam.h>
+        #include <stdlib.h>
+
+        static void work(unsigned int instance) {{
+            char *buffer = malloc(4);
+            buffer[instance == 1 ? 4 : 0] = 1;
+            free(buffer);
+        }}
+
+        int main(void) {{
+            unsigned int instance;
+            {initialization}
+            sam_register(&instance);
+            sam_start();
+            work(instance);
+            sam_stop();
+        }}
+        "
+    );
+
+    let source = scratch.path("daemon.c");
+    fs::write(&source, program).unwrap();
+    build_example(scratch, compiler, source.to_str().unwrap())
+}
+
+fn sanitizer_error_fails_the_run_only_without_restarts() {
+    require(&[Ability::Sanitizers]);
+    allow_lateness(Duration::from_secs(1));
+    let scratch = Scratch::new("sanitizer");
+    let daemon = build_faulty_daemon(&scratch, &["cc", "-fsanitize=address"]);
+    let test_run = || {
+        let mut daemon = command(&daemon);
+        // Without symbols, the report takes far less than an interval.
+        daemon.env("ASAN_OPTIONS", "detect_leaks=0:symbolize=0");
+        daemon
+    };
+
+    assert_contains(&output(test_run()), &["heap-buffer-overflow"]);
+
+    let mut without_restarts = test_run();
+    without_restarts.env("NO_RESTART", "1");
+    let report = output_with_code(1, without_restarts);
+    assert_contains(&report, &["heap-buffer-overflow"]);
+}
+
+fn gdb_stops_in_the_instance_and_causes_no_restart() {
+    require(&[Ability::Tracing]);
+    if command("gdb").arg("--version").output().is_err() {
+        skip("gdb is missing: install gdb");
+    }
+    let scratch = Scratch::new("gdb");
+    build_faulty_daemon(&scratch, &["cc", "-g"]);
+
+    let session = &blocks(&read("docs/writing.md"), "console")[0];
+    let gdb = session.trim_start_matches("$ ").trim_end();
+    // cat(1) waits for the supervisor, which outlives gdb.
+    let script = format!("{gdb} -nx -batch -ex 'break work' -ex run 2>&1 | cat");
+    let mut shell = cmd!("sh", "-c", script);
+    shell
+        .current_dir(&scratch.0)
+        .env("SAM_LOG", "stderr")
+        .env_remove("DEBUGINFOD_URLS");
+    let printed = output(shell);
+
+    assert_contains(&printed, &["work (instance=1)", "the supervisor ends"]);
+    assert!(!printed.contains("instance 2"), "{printed}");
+}
+
+fn only_a_global_object_is_destroyed_in_the_supervisor_too() {
+    const PROGRAM: &str = r#"
+        #include <corosync/sam.h>
+        #include <cstdio>
+
+        struct State {
+            const char *name;
+            int value;
+            ~State() { std::printf("%s saves %d\n", name, value); }
+        };
+
+        State global{"global", 0};
+
+        int main() {
+            sam_initialize(0, SAM_RECOVERY_POLICY_RESTART);
+            sam_register(nullptr);
+            static State local{"local", 0};
+            global.value = local.value = 42;
+        }
+    "#;
+    let scratch = Scratch::new("destructors");
+    let source = scratch.path("state.cpp");
+    fs::write(&source, PROGRAM).unwrap();
+    let program = build_example(&scratch, &["g++", "-std=c++11"], source.to_str().unwrap());
+
+    let printed = output(command(program));
+
+    assert_eq!(printed, "local saves 42\nglobal saves 42\nglobal saves 0\n");
+}
+
 crate::common::runner::tests![
     recommended_limits_leave_time_for_hangs,
     recommended_limits_outlast_an_outage_and_can_be_reached,
@@ -320,4 +441,7 @@ crate::common::runner::tests![
     outline_can_be_stopped_while_its_start_hangs,
     start_timeout_stops_a_hung_start_that_handles_sigterm,
     restart_early_survives_a_reload_that_kills_a_starting_instance,
+    sanitizer_error_fails_the_run_only_without_restarts,
+    gdb_stops_in_the_instance_and_causes_no_restart,
+    only_a_global_object_is_destroyed_in_the_supervisor_too,
 ];

@@ -203,6 +203,34 @@ fn server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs() {
     server.finish(TEST_TIMEOUT).expect(Exit(0), &expected);
 }
 
+fn server_serves_others_between_the_bytes_of_a_slow_client() {
+    require(&[Ability::Loopback]);
+    let scratch = Scratch::new("slow");
+    let server = start_server(&scratch);
+    let port: u16 = server.wait_for_stdout("port ").trim().parse().unwrap();
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+
+    let mut slow_client = TcpStream::connect(address).unwrap();
+    slow_client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+    for byte in "add 5".bytes() {
+        slow_client.write_all(&[byte]).unwrap();
+        assert_eq!(request(address, "add 0\n"), "0\n");
+    }
+    slow_client.write_all(b"\n").unwrap();
+
+    let mut response = [0; 2];
+    slow_client.read_exact(&mut response).unwrap();
+    assert_eq!(&response, b"5\n");
+
+    signal(server.pid(), SIGTERM);
+    let expected = [
+        &format!("port {port}"),
+        "instance 1 serves, sum 0",
+        "instance 1 stops",
+    ];
+    server.finish(TEST_TIMEOUT).expect(Exit(0), &expected);
+}
+
 pub fn instance_of(supervisor: &Running) -> u32 {
     let sam_status = prefix().join("bin/sam-status");
     eventually("the pid of the instance", || {
@@ -311,6 +339,7 @@ crate::common::runner::tests![
     quorum_is_waited_for_or_corosync_reported_unreachable,
     exception_that_leaves_cxx_block_stops_health_checking,
     server_refuses_no_client_and_loses_no_sum_when_it_crashes_or_hangs,
+    server_serves_others_between_the_bytes_of_a_slow_client,
     reloaded_configuration_survives_a_crash,
     systemd_accepts_the_unit,
     excerpt_in_the_operations_guide_agrees_with_the_unit,
