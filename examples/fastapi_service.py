@@ -5,7 +5,8 @@
     curl -X POST http://127.0.0.1:8000/visits
 
 It needs the packages fastapi, uvicorn and libsam-rs. The count of visits survives each restart, and clients wait in
-the socket's backlog until the next instance runs.
+the socket's backlog until the next instance runs. A test client or `uvicorn --reload fastapi_service:app` runs the app
+without supervision.
 """
 
 import asyncio
@@ -19,20 +20,24 @@ from fastapi import FastAPI
 
 # Imports and everything else before `register` run only once, so load models and data here.
 app = FastAPI()
+app.state.visits = 0
+app.state.instance = None  # stays None without supervision
 
 
 # A request that hangs in a task or in the thread pool does not block the event loop, so give each endpoint a deadline.
 @app.post("/visits")
 @sam.deadline(10)
 async def count_visit() -> int:
-    instance: sam.Instance = app.state.instance
-    visits = int(instance.restore() or 0) + 1
-    instance.store(str(visits).encode())
+    visits: int = app.state.visits + 1
+    app.state.visits = visits
+    if app.state.instance is not None:
+        app.state.instance.store(str(visits).encode())
     return visits
 
 
 async def serve(instance: sam.Instance, server: uvicorn.Server, listener: socket.socket) -> None:
     app.state.instance = instance
+    app.state.visits = int(instance.restore() or 0)
     async with instance:
         await server.serve([listener])
 

@@ -60,7 +60,7 @@ def test_model_server_recovers_from_a_crash_and_two_kinds_of_hang():
     assert "Warning" not in run.log()
     assert "started before" not in run.log()
 
-    assert run.end_by(signal.SIGINT) == -signal.SIGINT
+    assert run.end_by(signal.SIGINT) == 0
     run.logged("Finished server process", "the supervisor ends")
 
 

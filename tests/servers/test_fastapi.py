@@ -117,12 +117,13 @@ main()
 
 
 def install_fastapi():
-    """Installs FastAPI, uvicorn and tqdm from PyPI into the target directory, and returns their directory."""
+    """Installs FastAPI and the other packages for these tests from PyPI into the target directory, and returns their directory."""
     tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
     directory = Path(ROOT, f"fastapi-{tag}")
-    names = ["fastapi", "uvicorn", "tqdm"]
+    # FastAPI's test client needs httpx2.
+    names = ["fastapi", "flask", "httpx2", "pytest", "tqdm", "uvicorn"]
     with packages.exclusively():
-        if not all((directory / "bin" / name).exists() for name in names):
+        if not all((directory / name).exists() for name in names):
             pip = [INTERPRETER, "-m", "pip"]
             require(capture(*pip, "--version").returncode == 0, "pip (package python3-pip) is not installed")
             subprocess.check_call([*pip, "install", "--quiet", "--upgrade", "--target", directory, *names])
