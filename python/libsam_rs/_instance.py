@@ -165,7 +165,8 @@ class Instance:
         """Returns a replacement for `async with instance:` that also calls `health_check` once per interval.
 
         The check runs in the event loop, and may be a plain or an async function. The instance is restarted if the
-        check returns False, raises an exception, or takes more than three quarters of the interval.
+        check returns False, raises an exception, or takes more than three quarters of the interval. If the loop is
+        blocked just before the check, that time counts too.
         """
         if not callable(health_check):
             raise TypeError(f"the health check must be callable, not {type(health_check).__name__}")

@@ -78,14 +78,17 @@ def register(
     an instance can get the answer to its predecessor's request.
 
     `interval` is the time within which each heartbeat is due. With None, only a crash leads to a restart. Times are
-    numbers of seconds or timedeltas.
+    numbers of seconds or timedeltas. Make the interval at least four times the longest healthy pause or overload, and
+    send four heartbeats per interval, as `async with instance:` does.
 
     `recovery="quit"` turns restarts off. `quorum` lets the program run only while its corosync node has quorum, and
     `cmap` publishes its state there. Each other argument sets the default of the SAM_* variable of the same name,
     which sam_environment(7) describes. `warn_signal=None` turns the warning off. `start_timeout` limits the time from
     this call to `with instance:` in each instance.
 
-    `restart_limit` turns the default delay off, so pass a delay with it, such as `restart_delay=(0.1, 5)`.
+    `restart_limit` turns the default delay off, so pass a delay with it, such as `restart_delay=(0.1, 5)`. For each
+    restart, its window must cover the delay, any `start_timeout`, the longest deadline and two intervals.
+
     A frozen corosync reports no loss of quorum, so `quorum` does not replace fencing.
 
     Raises TypeError or ValueError for an invalid argument, and OSError if the system is out of resources. Raises Error
