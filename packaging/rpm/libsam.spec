@@ -52,8 +52,9 @@ heartbeats. The program resumes from its call to sam_register(), with the data
 that it has stored.
 
 This libsam.so.4 takes precedence over corosync's, and existing programs run on
-it unchanged. Only programs that use quorum or cmap need corosync. The manual
-page is in its own directory, because corosynclib-devel has one of that name:
+it unchanged, apart from the differences that docs/migrating.md in this package
+lists. Only programs that use quorum or cmap need corosync. The manual page is
+in its own directory, because corosynclib-devel has one of that name:
 
     man -M %{_datadir}/libsam/man sam_overview
 
