@@ -87,7 +87,8 @@ def register(
     this call to `with instance:` in each instance.
 
     `restart_limit` turns the default delay off, so pass a delay with it, such as `restart_delay=(0.1, 5)`. For each
-    restart, its window must cover the delay, any `start_timeout`, the longest deadline and two intervals.
+    restart, its window must cover the delay, two intervals, and the time until the failure shows, which includes the
+    start, and any deadline or wait for the next health check.
 
     A frozen corosync reports no loss of quorum, so `quorum` does not replace fencing.
 
