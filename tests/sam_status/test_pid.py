@@ -7,6 +7,7 @@ from signal import SIGKILL, SIGTERM
 import pytest
 from harness.basics import capture, read, require, sh, wait_for
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
+from harness.python_package import run_python
 from harness.run import IDLE, Run
 from harness.servers import IS_ROOT
 
@@ -104,6 +105,26 @@ def test_next_instance_is_not_named_while_a_worker_drains():
     Path("drained").touch()
 
     query.ends(NOT_FOUND, 'its state is "stopping"')
+
+
+def test_next_instance_is_not_named_while_the_supervisor_looks_for_a_daemonized_child():
+    # The worker could be a daemon, so the restart waits for its exit, for up to one interval.
+    run = run_python("""
+        with sam.register(3600) as instance:
+            if instance.id > 1:
+                signal.pause()
+            if os.fork() == 0:
+                while not os.path.exists("drained"):
+                    time.sleep(0.01)
+            os._exit(0)
+    """)
+    run.shown(state="starting", pid=None)
+    query = ask_for_pid(run.pid)
+
+    Path("drained").touch()
+
+    query.ends(NOT_FOUND, 'its state is "starting"')
+    run.shown(state="running", instance=2)
 
 
 @pytest.mark.parametrize("launcher", [[], ["setpriv", "--bounding-set=-sys_ptrace", "--inh-caps=-all"]],

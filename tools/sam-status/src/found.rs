@@ -36,15 +36,23 @@ pub struct Found {
     pub library_was_replaced: bool,
     /// The pid of the instance or, under sam-run, of the program's main process.
     pub instance: Option<u32>,
-    /// Whether the status page names an instance that no longer exists. Under sam-run, that is the
-    /// guard, which outlives the main process.
-    pub instance_is_gone: bool,
+    pub published: PublishedInstance,
     pub spare: Option<u32>,
     pub status: Status<String>,
     /// The contents of the instance's control page, if it has one that could be read.
     pub view: Option<View>,
     /// When the pages were read. The search can go on for seconds after that.
     pub seen_at: Now,
+}
+
+/// The instance that a status page names. Under sam-run that is the guard, which outlives the main
+/// process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PublishedInstance {
+    /// The page names none, as during a restart delay or the search for a daemonized child.
+    None,
+    Exists,
+    Gone,
 }
 
 /// A status page, its control page and the clocks, all read at the same moment.
@@ -101,7 +109,11 @@ impl Reader {
 
         // Under sam-run, the instance is the guard, but the user wants the pid of the program.
         let instance = status.pid.and_then(|pid| process.child(pid));
-        let instance_is_gone = status.pid.is_some() && instance.is_none();
+        let published = match (status.pid, &instance) {
+            (None, _) => PublishedInstance::None,
+            (Some(_), Some(_)) => PublishedInstance::Exists,
+            (Some(_), None) => PublishedInstance::Gone,
+        };
         let has_guard = instance.as_ref().is_some_and(Child::is_guard);
         let main_pid = view.and_then(|view| view.program);
         let instance = instance.and_then(|instance| instance.program_pid(main_pid));
@@ -119,7 +131,7 @@ impl Reader {
             service: process.service(),
             library_was_replaced: library_was_replaced(process, &mappings, has_guard),
             instance,
-            instance_is_gone,
+            published,
             spare: spare.map(|spare| spare.pid()),
             status,
             view,

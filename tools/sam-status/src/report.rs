@@ -8,7 +8,7 @@ use nix::unistd::Uid;
 use serde::Serialize;
 
 use crate::clocks::{Now, ms_to_ns, ns_to_ms};
-use crate::found::Found;
+use crate::found::{Found, PublishedInstance};
 use crate::state::{State, Urgency};
 
 /// A program is failing once it has failed this often within five minutes.
@@ -54,9 +54,8 @@ pub struct Report {
     /// Whether times are unknown because the program's clocks cannot be compared with ours.
     #[serde(skip)]
     pub has_other_clocks: bool,
-    /// See [`Found::instance_is_gone`].
     #[serde(skip)]
-    pub instance_is_gone: bool,
+    pub published: PublishedInstance,
 }
 
 /// The last notable event that the supervisor logged.
@@ -128,7 +127,7 @@ impl Report {
             alias: status.alias.as_ref().map(printable),
             uid: found.user,
             has_other_clocks: found.clocks.is_none(),
-            instance_is_gone: found.instance_is_gone,
+            published: found.published,
         };
 
         if let Some(offsets) = found.clocks {
@@ -227,10 +226,12 @@ impl Report {
         }
 
         match self.state {
-            State::Running | State::Starting => true,
+            // If the page names no instance, the last one has exited, and the supervisor is looking
+            // for a daemonized child. That can last as long as its workers need to drain.
+            State::Running | State::Starting => self.published != PublishedInstance::None,
             State::Delayed if self.time_left_ms == Some(0) => true,
             State::ToldToEnd | State::Ended | State::Unwatched | State::Unknown => false,
-            _ => self.instance_is_gone,
+            _ => self.published == PublishedInstance::Gone,
         }
     }
 }
@@ -355,7 +356,7 @@ impl Report {
             alias: None,
             uid: Uid::from_raw(33),
             has_other_clocks: false,
-            instance_is_gone: false,
+            published: PublishedInstance::Exists,
         }
     }
 }

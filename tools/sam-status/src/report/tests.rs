@@ -70,7 +70,7 @@ fn supervisor(activity: Activity, view: Option<View>) -> Found {
         service: None,
         library_was_replaced: false,
         instance: Some(456),
-        instance_is_gone: false,
+        published: PublishedInstance::Exists,
         spare: None,
         status: Status {
             activity: Some(activity),
@@ -494,12 +494,12 @@ fn restarted_instance_needs_attention_after_a_minute_without_sam_start() {
 }
 
 /// Returns the states in which a program without a pid may have an unpublished instance.
-fn states_with_unpublished_instance(time_left_ms: u64, instance_is_gone: bool) -> Vec<State> {
+fn states_with_unpublished_instance(time_left_ms: u64, published: PublishedInstance) -> Vec<State> {
     let report_in = |state| Report {
         state,
         pid: None,
         time_left_ms: Some(time_left_ms),
-        instance_is_gone,
+        published,
         ..Report::example()
     };
     State::ALL
@@ -509,15 +509,20 @@ fn states_with_unpublished_instance(time_left_ms: u64, instance_is_gone: bool) -
 }
 
 #[test]
-fn unpublished_instance_is_expected_while_running_or_starting_and_after_a_delay() {
+fn guard_without_a_main_process_may_get_one_only_while_starting_or_running() {
     assert_eq!(
-        states_with_unpublished_instance(1, false),
+        states_with_unpublished_instance(1, PublishedInstance::Exists),
         [State::Starting, State::Running]
     );
-    assert_eq!(
-        states_with_unpublished_instance(0, false),
-        [State::Delayed, State::Starting, State::Running]
-    );
+}
+
+#[test]
+fn page_without_an_instance_may_lack_one_only_after_the_delay() {
+    let states =
+        |time_left_ms| states_with_unpublished_instance(time_left_ms, PublishedInstance::None);
+
+    assert_eq!(states(1), []);
+    assert_eq!(states(0), [State::Delayed]);
 }
 
 #[test]
@@ -531,7 +536,10 @@ fn instance_that_is_gone_may_have_a_successor_unless_the_supervisor_cannot_resta
     ];
     expected.retain(|state| !without_restart.contains(state));
 
-    assert_eq!(states_with_unpublished_instance(1, true), expected);
+    assert_eq!(
+        states_with_unpublished_instance(1, PublishedInstance::Gone),
+        expected
+    );
 }
 
 #[test]
