@@ -311,11 +311,12 @@ impl Review<'_> {
             let problem = match name.as_str() {
                 // They ignore signals from their own process group, which the agent has joined.
                 "sudo" | "sudo-rs" => {
-                    "ignores the signals that sam-run forwards, so a server that runs under it can \
+                    "ignores the signals that sam-run forwards, so a server in the foreground can \
                      be neither stopped nor reloaded"
                 }
                 "runuser" => {
-                    "forwards no reload signal, and kills a server that needs more than 2 s to stop"
+                    "forwards no reload signal, and kills a server in the foreground that needs \
+                     more than 2 s to stop"
                 }
                 _ => continue,
             };
