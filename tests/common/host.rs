@@ -74,13 +74,14 @@ pub enum Ability {
 }
 
 /// The programs that only some tests need, each with its Debian package.
-const OPTIONAL_PROGRAMS: [(&str, &str); 19] = [
+const OPTIONAL_PROGRAMS: [(&str, &str); 20] = [
     ("addr2line", "binutils"),
     ("clang", "clang"),
     ("clang++", "clang"),
     ("dpkg", "dpkg"),
     ("g++", "g++"),
     ("gcc", "gcc"),
+    ("gdb", "gdb"),
     ("groff", "groff-base"),
     ("journalctl", "systemd"),
     ("man", "man-db"),

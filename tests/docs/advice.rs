@@ -14,8 +14,8 @@ use nix::sys::signal::Signal::{SIGHUP, SIGTERM, SIGUSR1};
 use super::examples::{instance_of, kill_instance};
 use super::reader::blocks;
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::host::{Ability, require};
-use crate::common::runner::{allow_lateness, skip};
+use crate::common::host::{Ability, require, require_programs};
+use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, cmd, output, output_with_code, read};
 use crate::common::tools::{Scratch, build_example, command};
 use crate::common::{Process, Running, TEST_TIMEOUT, eventually, signal, wait_until};
@@ -382,9 +382,7 @@ fn sanitizer_error_fails_the_run_only_without_restarts() {
 
 fn gdb_stops_in_the_instance_and_causes_no_restart() {
     require(&[Ability::Tracing]);
-    if command("gdb").arg("--version").output().is_err() {
-        skip("gdb is missing: install gdb");
-    }
+    require_programs(&["gdb"]);
     let scratch = Scratch::new("gdb");
     build_faulty_daemon(&scratch, &["cc", "-g"]);
 

@@ -7,7 +7,7 @@ from signal import SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR2
 import pytest
 from harness.basics import read, wait_for
 from harness.paths import REPOSITORY
-from harness.processes import wait_for_end
+from harness.processes import children, send, wait_for_end
 from harness.run import Run
 
 from drop_in import guide
@@ -76,6 +76,10 @@ def test_reload_stops_the_service_without_the_remedy(programs):
     os.kill(run.master, SIGHUP)
 
     run.logged(f"stopping: SIGTERM from process {run.master}")
+    # The master survives the forwarded signal if that arrives while it is still ignored.
+    send(SIGKILL, children(run.pid))
+    run.logged("the supervisor ends")
+    assert "restarted" not in run.log()
 
 
 @pytest.mark.parametrize("sign", [SIGTERM, SIGINT, SIGQUIT])
@@ -85,12 +89,17 @@ def test_master_reloads_and_is_restarted(programs, sign):
 
 def test_spare_gets_its_group_when_it_takes_over(programs):
     run = Master(programs, remedy() | {"SAM_STANDBY": "1"})
-    spare = wait_for("a spare", lambda: run.status()["spare"])
-    assert os.getpgid(spare) == run.pid
 
-    run.crash()
+    def replace_with_spare():
+        run.shown(pid=run.master)
+        spare = wait_for("a spare", lambda: run.status()["spare"])
+        assert os.getpgid(spare) == run.pid
+        run.crash()
+        return run.master == spare
 
     # On a stalled host, the supervisor gives up a spare that is slow to take over, and forks instead.
+    wait_for("a takeover", replace_with_spare)
+
     assert os.getpgid(run.master) == run.master
     run.survives_reloads_and_crashes_and_then_stops()
 
