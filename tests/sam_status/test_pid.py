@@ -7,6 +7,7 @@ from signal import SIGKILL, SIGTERM
 import pytest
 from harness.basics import capture, read, require, sh, wait_for
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
+from harness.processes import wait_for_end
 from harness.python_package import run_python
 from harness.run import IDLE, Run
 from harness.servers import IS_ROOT
@@ -105,6 +106,20 @@ def test_next_instance_is_not_named_while_a_worker_drains():
     Path("drained").touch()
 
     query.ends(NOT_FOUND, 'its state is "stopping"')
+
+
+def test_daemon_is_not_waited_for_while_sam_run_looks_for_it():
+    # sam-run looks for a successor in the same way whenever a main process exits with 0 and leaves a child.
+    run = Run("--pid-file pid --start-timeout 1h", sh("sleep 1000 & echo $! >daemon; echo $$"))
+    wait_for_end(int(run.line()))
+    run.logged("has pid")
+    run.shown(state="starting", pid=None)
+    query = ask_for_pid(run.pid)
+
+    Path("daemon").rename("pid")
+
+    query.ends(NOT_FOUND, 'its state is "starting"')
+    run.shown(state="running", pid=int(read("pid")))
 
 
 def test_next_instance_is_not_named_while_the_supervisor_looks_for_a_daemonized_child():

@@ -51,6 +51,8 @@ pub struct Found {
 pub enum PublishedInstance {
     /// The page names none, as during a restart delay or the search for a daemonized child.
     None,
+    /// A guard that has not published the pid of its main process yet.
+    NewGuard,
     Exists,
     Gone,
 }
@@ -109,13 +111,14 @@ impl Reader {
 
         // Under sam-run, the instance is the guard, but the user wants the pid of the program.
         let instance = status.pid.and_then(|pid| process.child(pid));
+        let has_guard = instance.as_ref().is_some_and(Child::is_guard);
+        let main_pid = view.and_then(|view| view.program);
         let published = match (status.pid, &instance) {
             (None, _) => PublishedInstance::None,
+            (Some(_), Some(_)) if has_guard && main_pid.is_none() => PublishedInstance::NewGuard,
             (Some(_), Some(_)) => PublishedInstance::Exists,
             (Some(_), None) => PublishedInstance::Gone,
         };
-        let has_guard = instance.as_ref().is_some_and(Child::is_guard);
-        let main_pid = view.and_then(|view| view.program);
         let instance = instance.and_then(|instance| instance.program_pid(main_pid));
         let spare = status.spare_pid.and_then(|pid| process.child(pid));
 

@@ -226,9 +226,12 @@ impl Report {
         }
 
         match self.state {
-            // If the page names no instance, the last one has exited, and the supervisor is looking
-            // for a daemonized child. That can last as long as its workers need to drain.
-            State::Running | State::Starting => self.published != PublishedInstance::None,
+            // These states also cover the search for a daemonized child, by the supervisor or by
+            // sam-run. It follows an exit, and can last as long as the workers need to drain.
+            State::Running | State::Starting => matches!(
+                self.published,
+                PublishedInstance::Gone | PublishedInstance::NewGuard
+            ),
             State::Delayed if self.time_left_ms == Some(0) => true,
             State::ToldToEnd | State::Ended | State::Unwatched | State::Unknown => false,
             _ => self.published == PublishedInstance::Gone,

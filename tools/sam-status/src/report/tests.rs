@@ -509,10 +509,18 @@ fn states_with_unpublished_instance(time_left_ms: u64, published: PublishedInsta
 }
 
 #[test]
-fn guard_without_a_main_process_may_get_one_only_while_starting_or_running() {
+fn new_guard_may_have_a_main_process_only_while_starting_or_running() {
+    assert_eq!(
+        states_with_unpublished_instance(1, PublishedInstance::NewGuard),
+        [State::Starting, State::Running]
+    );
+}
+
+#[test]
+fn guard_that_has_outlived_its_main_process_has_no_successor() {
     assert_eq!(
         states_with_unpublished_instance(1, PublishedInstance::Exists),
-        [State::Starting, State::Running]
+        []
     );
 }
 
