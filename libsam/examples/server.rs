@@ -43,7 +43,7 @@ pub fn main() -> libsam::Result<()> {
     alive.end()
 }
 
-/// Returns the client's line, or `None` if it is too long or does not arrive within a second.
+/// Returns the client's line, up to 1024 bytes, or `None` if it does not arrive within a second.
 fn read_line(alive: &Instance<Started>, mut client: &TcpStream) -> libsam::Result<Option<String>> {
     // Limit the whole request, because a read timeout would begin again with each byte.
     let deadline = Instant::now() + Duration::from_secs(1);
@@ -51,12 +51,14 @@ fn read_line(alive: &Instance<Started>, mut client: &TcpStream) -> libsam::Resul
     let mut length = 0;
 
     while alive.wait_readable(client, deadline.saturating_duration_since(Instant::now()))? {
-        match client.read(&mut buffer[length..]) {
-            Ok(0) | Err(_) => break,
-            Ok(received) => length += received,
-        }
-        if let Some((line, _)) = String::from_utf8_lossy(&buffer[..length]).split_once('\n') {
-            return Ok(Some(line.trim_end().to_owned()));
+        let Ok(received) = client.read(&mut buffer[length..]) else {
+            break;
+        };
+        length += received;
+
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        if received == 0 || text.contains('\n') {
+            return Ok(text.lines().next().map(str::to_owned));
         }
     }
     Ok(None)
