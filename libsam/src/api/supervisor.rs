@@ -126,7 +126,7 @@ impl Supervisor {
     /// in [the example](Self#examples). Otherwise a short outage of a database can use up all
     /// restarts within milliseconds.
     ///
-    /// The limit is never reached unless `window` covers, for each of the `restarts`, the delay,
+    /// The limit may never be reached unless `window` covers, for each of the `restarts`, the delay,
     /// the time until the failure shows, and two intervals for a hang. The time until the failure
     /// shows includes the start, or the whole [`start_timeout`](Self::start_timeout) if the start
     /// hangs, and one more interval with [`Instance::start_with`].
