@@ -1,4 +1,4 @@
-//! The internals that the C library, sam-run and sam-status use.
+//! The internals that the C library and the tools use.
 //!
 //! This module needs the feature `internal`. It is not part of the stable interface, and may
 //! change with every version.

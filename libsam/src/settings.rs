@@ -175,6 +175,11 @@ impl Settings {
         self.wrapper.map_or(&[], |wrapper| &wrapper.end_signals)
     }
 
+    /// Returns the signal that requests a restart. Only the supervisor of a wrapper has one.
+    pub fn restart_signal(&self) -> Option<Signal> {
+        self.wrapper?.restart_signal()
+    }
+
     /// Returns the time that the kernel has to write the core file of a crashed instance.
     pub fn core_grace(&self) -> Duration {
         self.core_grace.unwrap_or(CORE_GRACE)

@@ -15,8 +15,10 @@
 //! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
 //! | `Evidence` | wrapper | the failed check and the last `STATUS=`, for the diagnosis of a hang |
 //! | `Delivered` | supervisor | a termination signal that the program may have received directly |
+//! | `RestartRequest` | supervisor | a [`RestartRequest`]: the program is to shut down for a restart |
 //!
-//! Either side wakes the other with SIGCHLD after it has written `Program` or `Delivered`.
+//! Either side wakes the other with SIGCHLD after it has written `Program`, `Delivered` or
+//! `RestartRequest`.
 
 use std::ffi::CStr;
 use std::time::Duration;
@@ -75,6 +77,10 @@ pub struct Wrapper {
     pub warn_signal: Option<Signal>,
     /// The signal that the program gets in place of SIGTERM.
     pub stop_signal: Signal,
+    /// The time after the stop signal at which the wrapper kills the program.
+    pub stop_timeout: Option<Duration>,
+    /// `true` if the program is in [`Condition::Starting`] until it has shown that it works.
+    pub confirms_start: bool,
     /// The signals that stop the program for good, in addition to SIGTERM and SIGINT.
     pub end_signals: Vec<Signal>,
     /// `true` unless the user has chosen a restart delay.
@@ -84,6 +90,11 @@ pub struct Wrapper {
 }
 
 impl Wrapper {
+    /// Returns the signal that requests a restart, unless the user has made it an end signal.
+    pub fn restart_signal(&self) -> Option<Signal> {
+        restart_signal().filter(|signal| !self.end_signals.contains(signal))
+    }
+
     /// Returns the signal that the program receives when the wrapper is warned. A program that is
     /// stuck in its shutdown receives the stop signal again, which may select a faster shutdown.
     pub fn warn_signal_for(&self, is_stopping: bool) -> Option<Signal> {
@@ -100,6 +111,31 @@ impl Wrapper {
 /// signal.
 pub fn warning_signal() -> i32 {
     libc::SIGRTMAX() - 1
+}
+
+/// Returns the signal by which sam-restart asks the supervisor of a wrapper for a restart.
+///
+/// It is the one signal that the supervisor cannot forward anyway, because the wrapper would take it
+/// for a warning. Supervisors before 0.3.11 do forward it, so they must never be sent it.
+pub fn restart_signal() -> Option<Signal> {
+    Signal::from_number(warning_signal())
+}
+
+/// The supervisor's request to shut the program down for a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum RestartRequest {
+    Unwarned = 1,
+    /// A warning is in force. The wrapper cannot know that by itself, because a heartbeat does not
+    /// cancel the warning for a loss of quorum.
+    AfterWarning = 2,
+}
+
+impl RestartRequest {
+    pub fn from_number(number: u64) -> Option<RestartRequest> {
+        [RestartRequest::Unwarned, RestartRequest::AfterWarning]
+            .into_iter()
+            .find(|&request| request as u64 == number)
+    }
 }
 
 /// The condition of a wrapped program. In every condition but `Running`, the heartbeats may come
@@ -146,11 +182,16 @@ pub struct ExitReport {
     pub saw_hang_up: bool,
     /// The program had left the session, so the loss of the terminal does not concern it.
     pub had_left_session: bool,
+    /// The program exited, or could not be executed, before any [`RestartRequest`] had reached it.
+    pub precedes_restart_request: bool,
 }
 
 impl ExitReport {
     /// The report of a wrapper that has nothing to add.
     pub const NONE: ExitReport = ExitReport::from_bits(0);
+
+    /// The report of a wrapper that could not start its program.
+    pub const NOT_STARTED: ExitReport = ExitReport::from_bits(Self::PRECEDES_RESTART_REQUEST);
 
     // The bits of the word on the control page.
     const DUMPED_CORE: u8 = 1 << 0;
@@ -160,6 +201,7 @@ impl ExitReport {
     const HAS_CLEANED_UP: u8 = 1 << 4;
     const SAW_HANG_UP: u8 = 1 << 5;
     const HAD_LEFT_SESSION: u8 = 1 << 6;
+    const PRECEDES_RESTART_REQUEST: u8 = 1 << 7;
 
     pub const fn from_bits(bits: u8) -> ExitReport {
         ExitReport {
@@ -170,6 +212,7 @@ impl ExitReport {
             has_cleaned_up: bits & Self::HAS_CLEANED_UP != 0,
             saw_hang_up: bits & Self::SAW_HANG_UP != 0,
             had_left_session: bits & Self::HAD_LEFT_SESSION != 0,
+            precedes_restart_request: bits & Self::PRECEDES_RESTART_REQUEST != 0,
         }
     }
 
@@ -182,5 +225,9 @@ impl ExitReport {
             | bit_if(self.has_cleaned_up, Self::HAS_CLEANED_UP)
             | bit_if(self.saw_hang_up, Self::SAW_HANG_UP)
             | bit_if(self.had_left_session, Self::HAD_LEFT_SESSION)
+            | bit_if(
+                self.precedes_restart_request,
+                Self::PRECEDES_RESTART_REQUEST,
+            )
     }
 }

@@ -65,6 +65,7 @@ crate::common::runner::tests![
     run::sam_run_runs_program_on_the_quorate_side_only,
     run::sam_run_that_waits_for_quorum_starts_no_program_and_can_be_terminated,
     run::sam_run_shows_its_state_in_cmap,
+    run::planned_restart_neither_outlasts_quorum_nor_starts_without_it,
     watchdog::programs_that_need_not_send_heartbeats_are_not_reported,
     watchdog::program_that_stops_and_starts_health_checking_is_not_reported,
     watchdog::program_that_recovers_after_its_warning_is_not_reported,

@@ -93,3 +93,35 @@ pub fn sam_run_shows_its_state_in_cmap() {
     program.expect_exit(KilledBy(SIGINT));
     node.wait_for_no_keys();
 }
+
+pub fn planned_restart_neither_outlasts_quorum_nor_starts_without_it() {
+    let node = Node::alone();
+    let mut program = start_under_sam_run(&node, &["--quorum", "--cmap", "--interval", "2s"]);
+    program.wait_for_report("began");
+    let supervisor = wait_for_supervisor_in_state(&node, "running").to_string();
+    let sam_restart = prefix().join("bin/sam-restart");
+    let restart = || {
+        Program::start(
+            &node.namespace,
+            &[sam_restart.to_str().unwrap()],
+            &supervisor,
+        )
+    };
+
+    // The program ignores its stop signal, so only the loss of quorum ends its shutdown.
+    let first = restart();
+    program.wait_for_output("shutting down instance 1");
+    node.lose_quorum();
+    program.wait_for_output("died of SIGKILL after the loss of quorum");
+
+    wait_for_supervisor_in_state(&node, "waiting for quorum");
+    let second = restart();
+    program.wait_for_output("has no effect");
+    assert!(!program.has_unread_report("began"), "started too early");
+
+    node.regain_quorum();
+    for mut command in [first, second] {
+        command.wait_for_output("is running as instance 2");
+        command.expect_exit(Exit(0));
+    }
+}

@@ -4,7 +4,7 @@ import enum
 from dataclasses import dataclass, field
 
 from drop_in.corosync import ADMITTED, NOT_ADMITTED
-from harness.paths import SAM_RUN
+from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
 
 RESTART = 2
 QUORUM = RESTART | 8
@@ -111,6 +111,10 @@ SAM_RUN_STATES = [
     State("restarts for failing checks",
           sam_run(["--check", "false", "--interval", "300ms", "--check-start", "300ms", "--restart-delay", "50ms"]),
           lines_per_restart=HANG_LINES + SAM_RUN_LINES + 2),
+    State("shutdown for a restart",
+          sam_run(["--name", "held", "--check", "true", *OFTEN],
+                  f"trap '' TERM; {SAM_STATUS} --wait 1min held; {SAM_RESTART} held; exec sleep infinity"),
+          "stopping", logged="waiting for pid"),
     State("never ready", sam_run(["--ready", "--start-timeout", "24h"]), "starting"),
     State("missing pid file", sam_run(["--pid-file", "pid", "--start-timeout", "24h"], "sleep infinity &"), "starting"),
     State("crash loop", sam_run(["--restart-delay", "50ms"], "exit 1"), lines_per_restart=CRASH_LINES + SAM_RUN_LINES),

@@ -30,6 +30,8 @@ from harness.run import (
 )
 from harness.servers import IS_ROOT, NOBODY
 
+from .restarting import begin_restart
+
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 # Like a server that holds keys, this one is not dumpable, so hidepid hides it even from its own user.
 HIDDEN = "import ctypes; ctypes.CDLL(None).prctl(4, 0, 0, 0, 0)\n"
@@ -143,7 +145,7 @@ def test_pid_file_on_a_hung_mount_does_not_prevent_the_restart() -> None:
     assert run.end_by(SIGTERM) == -SIGTERM
 
 
-def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
+def start_that_waits_for_a_hung_mount() -> Run:
     run = run_in_mount_namespace(sh("echo up; exec sleep 1000"))
     run.says("up")
     program = run.program()
@@ -151,6 +153,18 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
     os.kill(program, SIGKILL)
     run.logged("restarted as instance 2")
     wait_for("the next agent", lambda: any(map(children, children(run.pid))))
+    return run
+
+
+def test_sam_restart_ends_a_start_that_waits_for_a_hung_mount() -> None:
+    run = start_that_waits_for_a_hung_mount()
+
+    begin_restart(run)
+    run.logged("giving up on the start of the program", "restarted as instance 3")
+
+
+def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
+    run = start_that_waits_for_a_hung_mount()
 
     assert run.end_by(SIGTERM) == -SIGKILL
     run.logged("giving up on the start of the program")

@@ -36,6 +36,8 @@ log_ids! {
     Stopping = "stopping", "6e35da8806a90cfd74f9cdf2a0d44fff";
     Stopped = "stopped", "7b0ced2957b0451eb32c178de8d15d3b";
     Lost = "lost", "8b303b14678bd780e0870cd1dff269c1";
+    /// sam-restart has asked for a restart.
+    RestartRequested = "restart-requested", "b06842a17002454094b863d868d88f49";
     Restarted = "restarted", "05fc79b3162e06d0ce668693e2e67039";
     Delayed = "delayed", "13b8f5322ec68c450943e25d96c34acf";
     GaveUp = "gave-up", "63994d780dedc36f6c9f488a73fca242";

@@ -26,7 +26,7 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
-use crate::wrapper::{Condition, ExitReport};
+use crate::wrapper::{Condition, ExitReport, RestartRequest};
 
 /// The name of the memfd that backs a control page.
 pub const FILE: &std::ffi::CStr = c"sam-control-page";
@@ -167,6 +167,12 @@ impl InstanceSide {
     pub fn take_delivered(&self) -> Option<Signal> {
         let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
         Signal::from_number(i32::try_from(number).ok()?)
+    }
+
+    /// Returns and clears the request that was stored by `SupervisorSide::request_restart`.
+    pub fn take_restart_request(&self) -> Option<RestartRequest> {
+        let number = self.0.words()[Word::RestartRequest as usize].swap(0, Ordering::AcqRel);
+        RestartRequest::from_number(number)
     }
 
     /// Records which descendant of the instance runs the program, for the log and sam-status. A
@@ -394,6 +400,11 @@ impl SupervisorSide {
     /// Informs a wrapper of a termination signal that its program may have received directly.
     pub fn note_delivered(&self, signal: Signal) {
         store(&self.0, Word::Delivered, signal.number() as u64);
+    }
+
+    /// Asks a wrapper to shut its program down for a restart.
+    pub fn request_restart(&self, request: RestartRequest) {
+        store(&self.0, Word::RestartRequest, request as u64);
     }
 
     /// Returns the pid stored by [`InstanceSide::claim`]. A hostile instance can store any pid.

@@ -87,9 +87,21 @@ status! {
     /// `true` if, when the instance is killed after `sam_finalize`, this supervisor can adopt the
     /// new supervisor under it. See `supervisor/upgrade.rs`.
     takes_successor: bool,
+    /// Under sam-run, `true` if the supervisor restarts the program on request. sam-restart signals
+    /// no other supervisor.
+    takes_restart_requests: bool,
+    /// Under sam-run, `true` if an instance counts as starting until it has shown that it works.
+    confirms_start: bool,
+    /// Under sam-run, the number of requests for a restart, including those without effect.
+    restart_requests: u64,
+    /// The id of the first instance whose program is started after the latest of those requests.
+    /// `None` if that request came too late for a restart.
+    requested_instance: u32,
+    /// When `--stop-timeout` ends the shutdown for a restart, on `CLOCK_MONOTONIC`.
+    shutdown_until_ns: u64,
     restarts: u64,
     recent_restarts: RecentRestarts,
-    /// The recent restarts, except those that followed a completed job.
+    /// The recent restarts, except those that followed a completed job or a requested shutdown.
     recent_failures: RecentRestarts,
     /// The id of the instance that exited last.
     end_instance: u32,
@@ -154,6 +166,12 @@ impl<Text: Display> Status<Text> {
 /// Returns `true` if two consecutive reads of a page are identical and no update was in progress.
 pub fn is_settled(before: &[u8], after: &[u8]) -> bool {
     before == after && !before.starts_with(WRITING)
+}
+
+/// Returns the instance id that follows `id`. It wraps around early, so that it always fits into a
+/// C `int`.
+pub fn next_id(id: u32) -> u32 {
+    if id >= i32::MAX as u32 { 0 } else { id + 1 }
 }
 
 /// The activity of a supervisor, as sam-status shows it.

@@ -44,6 +44,11 @@ impl RestartPacer {
         }
     }
 
+    /// Forgets how the previous instances ran.
+    pub fn reset(&mut self) {
+        *self = RestartPacer::new(self.delay);
+    }
+
     /// Records `run`, and returns the delay before the next instance.
     pub fn delay_after(&mut self, run: Run) -> Duration {
         let delay = self.delay;

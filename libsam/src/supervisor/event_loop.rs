@@ -66,8 +66,13 @@ impl Supervisor {
         }
 
         let system_error = |errno: Errno| Error::System(errno as i32);
-        let signals =
-            SignalQueue::open(rules.settings.end_signals(), program_mask).map_err(system_error)?;
+        let settings = &rules.settings;
+        let signals = SignalQueue::open(
+            settings.end_signals(),
+            settings.restart_signal(),
+            program_mask,
+        )
+        .map_err(system_error)?;
         let children = Children::new().map_err(system_error)?;
 
         let mut machine = Machine::new(rules, warn_signal);

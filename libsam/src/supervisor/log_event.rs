@@ -38,6 +38,23 @@ pub enum ForwardOutcome {
     NoInstance,
 }
 
+/// What a request for a restart does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestartOutcome {
+    ShutsDown,
+    /// The program has already exited. If that leads to a restart, there is no delay.
+    FollowsExit,
+    EndsDelay,
+    /// Nothing, because the instance is already shutting down for a restart.
+    Joins,
+    /// Nothing, because the instance has yet to start its program, as while it waits for quorum.
+    NotStartedYet,
+    /// Nothing, because the program is stopping for good.
+    Stopping,
+    /// Nothing, because of `--restart never`.
+    NeverRestarts,
+}
+
 /// An event that the supervisor writes to the log, such as the exit of an instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogEvent {
@@ -113,6 +130,10 @@ pub enum LogKind {
         delivery: ForwardOutcome,
     },
     TerminalGone,
+    RestartRequested {
+        sender: Option<Pid>,
+        outcome: RestartOutcome,
+    },
     PassedOn {
         signal: Signal,
         sender: Option<Pid>,

@@ -15,6 +15,7 @@ mod exit;
 mod health;
 mod limits;
 mod quorum;
+mod restart_request;
 mod signal_forwarding;
 mod spare;
 mod stalls;
@@ -28,6 +29,7 @@ use self::cmap::CmapRequests;
 pub use self::daemonized::{DaemonizedChild, ExitedInstance, Orphan};
 pub use self::health::PendingWarning;
 use self::health::{Health, WatchedInstance};
+use self::restart_request::RestartRequests;
 use self::spare::Spare;
 use super::crash_loop::RestartPacer;
 use super::log_event::{LogEvent, LogKind};
@@ -40,7 +42,7 @@ use crate::shared::control_page::View;
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::time::{Backoff, MonotonicTime};
-use crate::wrapper::NEW_INSTANCE_AGE;
+use crate::wrapper::{NEW_INSTANCE_AGE, RestartRequest};
 
 /// The maximum number of effects of one event. The event loop reserves memory for that many.
 pub const MAX_EFFECTS: usize = 16;
@@ -85,6 +87,10 @@ pub enum Event {
     /// The watchdog of the service manager has sent SIGABRT to the supervisor, because the
     /// supervisor was late.
     Aborted,
+    /// sam-restart asks for a restart. This happens only under a wrapper.
+    RestartRequested {
+        sender: Option<Pid>,
+    },
     /// A signal for the program has arrived.
     Signal {
         received: Received,
@@ -132,6 +138,8 @@ pub enum Effect {
     CleanUp(u32),
     /// Notify a wrapper of a termination signal that its program may have received directly.
     NoteDelivered(Signal),
+    /// Ask a wrapper to shut its program down for a restart.
+    RequestRestart(RestartRequest),
     /// Stop the supervisor with this signal, because a terminal has stopped the program. The shell
     /// can then continue both.
     Suspend(Signal),
@@ -210,6 +218,7 @@ pub struct Machine {
     lost_at: Option<MonotonicTime>,
     pub restart_limiter: RestartLimiter,
     restart_pacer: RestartPacer,
+    pub restart_requests: RestartRequests,
     /// The pauses between attempts to launch an instance, or to find its daemonized child.
     retry: Backoff,
     last_status: ExitStatus,
@@ -339,6 +348,7 @@ impl Machine {
                 let shared = false;
                 self.handle_signal(Received::by_supervisor(Signal::TERM), shared, cx)
             }
+            (_, Event::RestartRequested { sender }) => self.handle_restart_request(sender, cx),
             (_, Event::Signal { received, shared }) => self.handle_signal(received, shared, cx),
             (_, Event::HangUp { received, shared }) => self.handle_hang_up(received, shared, cx),
             // The event concerns an instance that has already exited, or is a tick before the

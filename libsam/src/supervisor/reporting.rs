@@ -281,10 +281,13 @@ impl Reporter {
             InstanceLabel(Some(machine.id), pid)
         });
         let expects_heartbeats = machine.rules.interval.is_some() && view.phase == Phase::Started;
+        let is_running =
+            instance.is_some() && view.phase == Phase::Started && !view.starting && !view.stopping;
         let status = ServiceStatus {
             status: self.history.line(label, machine.restarted),
             stage: program_stage(machine, instance.map(|_| view.phase)),
             has_started: machine.has_started,
+            is_start_unproven: machine.restart_requests.count > 0 && !is_running,
             last_heartbeat: if expects_heartbeats {
                 view.heartbeat
             } else {
@@ -351,6 +354,11 @@ impl Reporter {
             control_page_inode,
             end_is_final: Some(current.end_is_final),
             takes_successor: Some(true),
+            takes_restart_requests: wrapper.map(|_| machine.takes_restart_requests()),
+            confirms_start: wrapper.map(|wrapper| wrapper.confirms_start),
+            restart_requests: wrapper.map(|_| machine.restart_requests.count),
+            requested_instance: machine.restart_requests.instance,
+            shutdown_until_ns: machine.shutdown_deadline().map(MonotonicTime::as_ns),
             restarts: Some(machine.restarted),
             recent_restarts: Some(self.history.recent_restarts),
             recent_failures: Some(self.history.recent_failures),

@@ -94,8 +94,8 @@ pub fn disarm_timers() {
 /// read from one of these two descriptors, see signalfd(2).
 #[derive(Debug)]
 pub struct SignalQueue {
-    /// Signals that are read immediately: those that terminate, suspend or continue the program,
-    /// SIGCHLD, and SIGABRT, which the service manager's watchdog sends.
+    /// Signals that are read immediately: those that terminate, restart, suspend or continue the
+    /// program, SIGCHLD, and SIGABRT, which the service manager's watchdog sends.
     pub urgent: OwnedFd,
     /// All other signals, which stay pending until an instance is ready for them.
     pub deferred: OwnedFd,
@@ -111,11 +111,16 @@ pub struct SignalQueue {
 impl SignalQueue {
     /// Opens the queue. `end_signals` stop the program in addition to [`Signal::TERMINATION`].
     /// `program_mask` is the signal mask with which the program called `sam_register`.
-    pub fn open(end_signals: &'static [Signal], program_mask: &SigSet) -> nix::Result<SignalQueue> {
+    pub fn open(
+        end_signals: &'static [Signal],
+        restart_signal: Option<Signal>,
+        program_mask: &SigSet,
+    ) -> nix::Result<SignalQueue> {
         let always_urgent =
             SIGTERM | SIGINT | SIGQUIT | SIGABRT | SIGCHLD | SIGCONT | SIGTSTP | SIGTTIN | SIGTTOU;
         let numbers = always_urgent.iter().map(|signal| signal as i32);
         let numbers = numbers.chain(end_signals.iter().map(|signal| signal.number()));
+        let numbers = numbers.chain(restart_signal.map(Signal::number));
         let (urgent, deferred) = partition(numbers);
 
         let ignored = Signal::TERMINATION.map(|signal| is_ignored(signal).then_some(signal));

@@ -20,7 +20,7 @@ use libsam::engine::control_page::InstanceSide;
 use libsam::engine::process::{ProcessHandle, exit_now};
 use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
 use libsam::engine::signal::{Received, Signal};
-use libsam::engine::wrapper::{ExitReport, NOTIFY_RETRY_PAUSE};
+use libsam::engine::wrapper::{ExitReport, NOTIFY_RETRY_PAUSE, RestartRequest};
 use nix::sys::prctl;
 use nix::sys::signalfd::{SignalFd, siginfo};
 use nix::unistd::Pid;
@@ -64,6 +64,8 @@ struct Agent {
     is_first_instance: bool,
     main: MainProcess,
     stage: Stage,
+    /// A request that the state machine has not been given yet, see `deliver_restart_request`.
+    restart_request: Option<RestartRequest>,
     check: Option<Check>,
     pid_file: Option<PidFile>,
     evidence: Evidence,
@@ -88,6 +90,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
             if error.is_final(&rules) {
                 link.channel.send(Request::Stop);
             }
+            link.channel.send(Request::Report(ExitReport::NOT_STARTED));
             exit_now(error.code)
         }
     };
@@ -108,6 +111,7 @@ pub fn run(setup: &'static Setup, rules: Rules, link: Link, notify: &'static Not
         state: State::new(rules),
         main: MainProcess::new(ProcessHandle::open(pid)),
         stage: Stage::Running,
+        restart_request: None,
         check,
         pid_file: setup.options.pid_file.as_deref().map(PidFile::new),
         evidence: Evidence::default(),
@@ -157,6 +161,20 @@ impl Agent {
             if has_child_changed || self.main.has_unhandled_exit() {
                 self.reap();
             }
+            self.deliver_restart_request();
+        }
+    }
+
+    /// Hands a request for a restart to the state machine, unless the main process has exited and
+    /// may have a successor. The request must not change how that exit is judged.
+    fn deliver_restart_request(&mut self) {
+        let must_wait =
+            matches!(self.stage, Stage::Daemonizing { .. }) || self.state.delays_restart();
+        if must_wait {
+            return;
+        }
+        if let Some(request) = self.restart_request.take() {
+            self.handle(Event::RestartRequested(request));
         }
     }
 
@@ -170,6 +188,8 @@ impl Agent {
             manager.send_unsent();
         }
         self.advance_exit();
+        // That may have ended the wait for a successor.
+        self.deliver_restart_request();
         self.read_pid_file_if_due();
     }
 
@@ -320,6 +340,7 @@ impl Agent {
                 }
                 Ok(Some(Notice::Signal(signal))) => self.handle(Event::Signal(signal)),
                 Ok(Some(Notice::Delivered(signal))) => self.handle(Event::Delivered(signal)),
+                Ok(Some(Notice::Restart(request))) => self.restart_request = Some(request),
                 Ok(None) => return,
                 Err(Closed) => self.exit_without_guard(),
             }

@@ -35,17 +35,18 @@ use crate::sys::{self, process};
 /// be started at once, and needs the program's ports.
 const ORPHAN_GRACE: Duration = Duration::from_millis(500);
 
-/// The time after a stop request in which the agent has to finish starting the program. It may be
-/// waiting for a hung mount that holds the program's file or working directory.
+/// The time after a request to stop or restart in which the agent has to finish starting the
+/// program. It may be waiting for a hung mount that holds the program's file or working directory.
 const START_GRACE: Duration = Duration::from_secs(5);
 
 /// The agent's progress in starting the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
     Pending,
-    /// A stop was requested, but the agent cannot act on it until the start is complete.
+    /// A shutdown was requested, but the agent cannot act on it until the start is complete.
     Unwanted {
         deadline: Instant,
+        for_restart: bool,
     },
     Complete,
 }
@@ -83,6 +84,9 @@ pub fn run(setup: &'static Setup, session: &'static Session, instance: u32) -> !
             error.report(&rules, &mut setup.log());
             if error.is_final(&rules) {
                 let _ = session.stop();
+            }
+            if let Some(page) = session.page() {
+                page.report_exit(ExitReport::NOT_STARTED);
             }
             exit_now(error.code)
         }
@@ -185,10 +189,12 @@ impl Guard {
     }
 
     fn watch(&mut self) -> ! {
+        // The wait comes last, because the SIGCHLD that announces a request for a restart is lost if
+        // it arrives before the guard has blocked that signal.
         loop {
-            self.wait();
             self.serve_requests();
             self.forward_signals();
+            self.forward_restart_request();
 
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
@@ -196,13 +202,14 @@ impl Guard {
             if self.deadline().is_some_and(|at| Instant::now() >= at) {
                 self.give_up();
             }
+            self.wait();
         }
     }
 
     /// Returns the time at which the guard stops waiting for the agent.
     fn deadline(&self) -> Option<Instant> {
         match self.start {
-            Start::Unwanted { deadline } => self.kill_deadline.or(Some(deadline)),
+            Start::Unwanted { deadline, .. } => self.kill_deadline.or(Some(deadline)),
             Start::Pending | Start::Complete => self.kill_deadline,
         }
     }
@@ -214,6 +221,16 @@ impl Guard {
                 "giving up on the start of the program: its file or its working directory may be \
                  on a file system that does not answer",
             );
+        }
+        if matches!(
+            self.start,
+            Start::Unwanted {
+                for_restart: true,
+                ..
+            }
+        ) {
+            // Only a supervised instance is restarted. The call fails if it already is one.
+            let _ = self.session.start();
         }
         self.finish(ExitStatus::SIGKILL)
     }
@@ -272,11 +289,31 @@ impl Guard {
         }
     }
 
+    fn forward_restart_request(&mut self) {
+        if let Some(request) = self.page.take_restart_request() {
+            // A warning that has preceded the request must reach the agent first.
+            self.forward_signals();
+            self.channel.try_send(Notice::Restart(request));
+            let for_restart = true;
+            self.set_start_deadline(for_restart);
+        }
+    }
+
     /// Sets a deadline for a start that is still under way, if `signal` is a stop request.
     fn limit_start(&mut self, signal: Signal) {
-        if self.start == Start::Pending && self.end_signals.contains(&signal) {
+        if self.end_signals.contains(&signal) {
+            let for_restart = false;
+            self.set_start_deadline(for_restart);
+        }
+    }
+
+    fn set_start_deadline(&mut self, for_restart: bool) {
+        if self.start == Start::Pending {
             let deadline = Instant::now() + START_GRACE;
-            self.start = Start::Unwanted { deadline };
+            self.start = Start::Unwanted {
+                deadline,
+                for_restart,
+            };
         }
     }
 

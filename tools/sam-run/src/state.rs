@@ -7,6 +7,7 @@
 //! - `health`: heartbeats, and the supervisor's warning
 //! - `silence`: when the program need not send heartbeats
 //! - `signals` and `quit`: which signals are forwarded, and which of them stop the program for good
+//! - `restart`: the shutdown that sam-restart requests
 //! - `deadlines`: timers, and killing a program that misses a deadline
 //! - `exit`: whether an exit is final
 //! - `daemon`: whether the program continues in another process after an exit
@@ -21,6 +22,7 @@ mod handover;
 mod health;
 mod notifications;
 mod quit;
+mod restart;
 mod rules;
 mod signals;
 mod silence;
@@ -32,7 +34,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE};
+use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE, RestartRequest};
 
 pub use self::daemon::may_be_daemon;
 use self::first_pid::FirstPid;
@@ -40,6 +42,7 @@ pub use self::first_pid::is_clean_end;
 use self::handover::Handover;
 use self::health::Health;
 use self::quit::{Probe, Quit};
+use self::restart::PlannedRestart;
 pub use self::rules::Rules;
 use self::silence::{Excuse, Warning};
 use crate::notify::message::Notification;
@@ -64,6 +67,8 @@ pub enum Event {
     Delivered(Signal),
     /// The supervisor has sent its warning.
     Warned,
+    /// The program is to shut down for a restart, see [`State::delays_restart`].
+    RestartRequested(RestartRequest),
     /// The current hold on the program, if any. The agent repeats this event while a hold lasts.
     Held(Option<Hold>),
     /// Time has passed, see [`State::next_tick`].
@@ -131,7 +136,7 @@ enum Phase {
     Running,
     /// The agent has sent the hang signal or SIGKILL.
     Killed {
-        /// `None` if the program was killed because a requested stop took too long.
+        /// `None` if the program was killed because a requested shutdown took too long.
         fault: Option<Fault>,
         /// `None` once SIGKILL has been sent.
         sigkill_at: Option<Time>,
@@ -165,10 +170,13 @@ pub struct State {
     phase: Phase,
     is_supervised: bool,
     is_stop_requested: bool,
+    restart: PlannedRestart,
     /// The time at which a stopping program is killed.
     stop_deadline: Option<Time>,
     health: Health,
     warning: Warning,
+    /// The signal of the last warning.
+    warned_with: Option<Signal>,
     /// The time of the last warning whose signal asks the program to shut down.
     terminated_at: Option<Time>,
     /// The interval that the program has requested with WATCHDOG_USEC.
@@ -212,9 +220,11 @@ impl State {
             phase,
             is_supervised: rules.is_supervised_from_start,
             is_stop_requested: false,
+            restart: PlannedRestart::None,
             stop_deadline: None,
             health: Health::default(),
             warning: Warning::None,
+            warned_with: None,
             terminated_at: None,
             watchdog_interval: None,
             expects_watchdog: rules.watchdog,
@@ -236,7 +246,7 @@ impl State {
 
     /// Returns the condition that sam-status shows before the first event.
     pub fn initial_condition(rules: &Rules) -> Condition {
-        if rules.needs_startup_confirmation() || rules.pid_file {
+        if rules.wrapper.confirms_start {
             Condition::Starting
         } else {
             Condition::Running
@@ -272,12 +282,18 @@ impl State {
             | Event::Held(_) => !self.has_exited(),
             // A program that shuts down may need more time, and so may what it has left behind.
             Event::Notified(Notification::Extend(_)) => !self.is_killed(),
-            // The health of a program no longer matters once it has to exit, or has exited.
-            Event::Notified(_) | Event::CheckPassed { .. } | Event::CheckFailed | Event::Warned => {
-                let has_to_exit = self.is_stop_requested || self.is_killed();
-                !has_to_exit && !self.has_exited()
+            Event::RestartRequested(_) => !self.is_told_to_exit(),
+            // During the shutdown for a restart, the program can still fail, but not recover.
+            Event::Warned | Event::Notified(Notification::Trigger) => self.health_matters(),
+            Event::Notified(_) | Event::CheckPassed { .. } | Event::CheckFailed => {
+                self.health_matters() && !self.is_restarting()
             }
         }
+    }
+
+    /// Returns `false` once the program is stopping for good, has been killed, or has exited.
+    fn health_matters(&self) -> bool {
+        !self.is_stop_requested && !self.is_killed() && !self.has_exited()
     }
 
     fn dispatch(&mut self, now: Time, event: Event) {
@@ -296,12 +312,13 @@ impl State {
             Event::CheckPassed { started } => self.on_check_passed(now, started),
             Event::CheckFailed => self.finish_probe(now, Probe::Failed),
             Event::Warned => self.on_warning(now),
+            Event::RestartRequested(request) => self.on_restart_request(now, request),
         }
     }
 
     /// Returns `true` while the check has to run.
     pub fn wants_checks(&self) -> bool {
-        self.rules.check && self.phase == Phase::Running && !self.is_stop_requested
+        self.rules.check && self.phase == Phase::Running && !self.is_told_to_exit()
     }
 
     /// Returns `true` if `hold` stops the clock.
@@ -318,6 +335,11 @@ impl State {
         self.is_stop_requested
     }
 
+    /// Returns `true` if the program was told to shut down, for a stop or for a restart.
+    pub fn is_told_to_exit(&self) -> bool {
+        self.is_stop_requested || self.is_restarting()
+    }
+
     /// Returns the signals that the program may be sent as a request to stop.
     pub fn stop_signals(&self) -> impl Iterator<Item = Signal> {
         let end_signals = self.rules.end_signals.iter().copied();
@@ -326,7 +348,7 @@ impl State {
 
     /// Returns `true` if the program has been given a reason to exit.
     pub fn is_expected_to_exit(&self) -> bool {
-        self.is_stop_requested || self.is_killed() || self.quit.is_pending()
+        self.is_told_to_exit() || self.is_killed() || self.quit.is_pending()
     }
 
     fn is_killed(&self) -> bool {
@@ -339,7 +361,7 @@ impl State {
 
     /// Returns what sam-status shows, unless the supervisor has warned the program.
     fn condition(&self, now: Time) -> Condition {
-        let is_stopping = self.is_stop_requested
+        let is_stopping = self.is_told_to_exit()
             || self.is_killed()
             || self.has_exited()
             || self.stopping.is_some()

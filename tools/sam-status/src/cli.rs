@@ -17,6 +17,7 @@ const AFTER_HELP: &str = "\
 To restart a program:   kill -KILL $(sam-status --pid PROGRAM)
 To stop it permanently: kill $(sam-status --supervisor PROGRAM)
 Do not use SIGTERM for a restart: a program that shuts down cleanly stays down.
+For a program under sam-run, sam-restart PROGRAM is a graceful restart.
 
 Exit status:
   0  all listed programs are healthy
@@ -92,7 +93,7 @@ pub enum Request {
 /// List the programs that libsam-rs supervises on this machine
 #[derive(Parser)]
 #[command(name = "sam-status", version, after_help = AFTER_HELP)]
-struct Options {
+pub struct Options {
     /// Print a JSON array
     #[arg(long, group = "form")]
     json: bool,
@@ -118,7 +119,7 @@ struct Options {
     #[arg(long, value_name = "PROGRAM", value_parser = lossy_string(), groups = ["form", "mode"])]
     supervisor: Option<String>,
     /// Select the programs of USER (a name or UID); by default, names refer to your own programs
-    #[arg(long, value_parser = user::uid)]
+    #[arg(long, value_parser = |text: &str| user::uid(text, "sam-status"))]
     user: Option<Uid>,
     /// A program's name or its supervisor's pid [default: all programs]
     #[arg(value_name = "PROGRAM", value_parser = lossy_string())]
@@ -143,7 +144,7 @@ impl Options {
 }
 
 /// Returns a parser that replaces invalid UTF-8 in the same way as the status page's reader.
-fn lossy_string() -> impl TypedValueParser<Value = String> {
+pub fn lossy_string() -> impl TypedValueParser<Value = String> {
     OsStringValueParser::new().map(|word| word.to_string_lossy().into_owned())
 }
 
@@ -153,13 +154,8 @@ fn lossy_string() -> impl TypedValueParser<Value = String> {
 ///
 /// Fails if the command line is invalid, or asks for the help or the version.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, Wanted), Error> {
-    let arguments: Vec<OsString> = arguments
-        .into_iter()
-        .map(|word| values::without_carriage_return(&word))
-        .collect();
-    let options = Options::try_parse_from(&arguments)
-        .map_err(suggest_long_options)
-        .map_err(with_visible_words)?;
+    let arguments = without_carriage_returns(arguments);
+    let options: Options = parse_options(&arguments)?;
     let format = options.format();
     let mut programs = options.programs;
 
@@ -184,6 +180,25 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<(Request, 
 
     let user = options.user;
     Ok((request, Wanted { user, programs }))
+}
+
+/// Removes the carriage returns that a script with DOS line endings leaves on its words.
+pub fn without_carriage_returns(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    arguments
+        .into_iter()
+        .map(|word| values::without_carriage_return(&word))
+        .collect()
+}
+
+/// Like [`Parser::try_parse_from`], with more helpful messages.
+///
+/// # Errors
+///
+/// Fails if the command line is invalid, or asks for the help or the version.
+pub fn parse_options<T: Parser>(arguments: &[OsString]) -> Result<T, Error> {
+    T::try_parse_from(arguments)
+        .map_err(suggest_long_options::<T>)
+        .map_err(with_visible_words)
 }
 
 /// Returns `true` for the value in `--watch 5` or `--watch=x`, and `false` for the one in
@@ -215,12 +230,12 @@ fn parse_pause(text: &str) -> Result<Duration, Error> {
 
 /// Extends the error about an unknown short option with the long options that begin with its
 /// letter.
-fn suggest_long_options(mut error: Error) -> Error {
+fn suggest_long_options<T: CommandFactory>(mut error: Error) -> Error {
     let Some(given) = error.get(ContextKind::InvalidArg).map(ToString::to_string) else {
         return error;
     };
 
-    let suggestions: Vec<String> = Options::command()
+    let suggestions: Vec<String> = T::command()
         .get_arguments()
         .filter_map(Arg::get_long)
         .filter(|long| given.strip_prefix('-') == long.get(..1))
@@ -257,9 +272,6 @@ fn with_visible_words(mut error: Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-    use std::fs;
-
     use super::OutputFormat::{Json, Metrics, Table, Wide};
     use super::*;
     use crate::metrics::Format::{OpenMetrics, Prometheus};
@@ -391,54 +403,5 @@ mod tests {
         assert!(parsed(&["-j"]).is_err());
         assert!(parsed(&["--json=yes"]).is_err());
         assert!(parsed(&["--json", "--metrics"]).is_err());
-    }
-
-    /// Returns the long options that `--help` shows.
-    fn visible_options(command: &mut clap::Command) -> BTreeSet<String> {
-        // This adds --help and --version.
-        command.build();
-
-        command
-            .get_arguments()
-            .filter(|option| !option.is_hide_set())
-            .filter_map(Arg::get_long)
-            .map(str::to_owned)
-            .collect()
-    }
-
-    /// Returns the options in a completion script of `tool`, where each one follows `marker`.
-    fn completed_options(tool: &str, file: &str, marker: &str) -> BTreeSet<String> {
-        let path = format!(
-            "{}/../{tool}/completions/{file}",
-            env!("CARGO_MANIFEST_DIR")
-        );
-        let script = fs::read_to_string(path).unwrap();
-
-        script
-            .split(marker)
-            .skip(1)
-            .filter_map(|rest| rest.split([' ', '=', '[', '}']).next())
-            .filter(|option| !option.is_empty())
-            .map(str::to_owned)
-            .collect()
-    }
-
-    /// The scripts for bash need no test, because they take the options from `--help`.
-    #[test]
-    fn completions_of_sam_status_and_sam_run_have_the_visible_options() {
-        for mut command in [
-            Options::command(),
-            sam_run::cli::options::Options::command(),
-        ] {
-            let visible = visible_options(&mut command);
-            let tool = command.get_name();
-
-            // A long option is written as `--name` for zsh, and as `-l name` for fish.
-            let zsh = completed_options(tool, &format!("_{tool}"), "--");
-            assert_eq!(zsh, visible, "{tool} in zsh");
-
-            let fish = completed_options(tool, &format!("{tool}.fish"), " -l ");
-            assert_eq!(fish, visible, "{tool} in fish");
-        }
     }
 }

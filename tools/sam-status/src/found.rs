@@ -37,7 +37,10 @@ pub struct Found {
     /// The pid of the instance or, under sam-run, of the program's main process.
     pub instance: Option<u32>,
     pub published: PublishedInstance,
+    /// Whether there is an instance, and it is sam-run's guard.
+    pub has_guard: bool,
     pub spare: Option<u32>,
+    pub status_page: PageLocation,
     pub status: Status<String>,
     /// The contents of the instance's control page, if it has one that could be read.
     pub view: Option<View>,
@@ -57,6 +60,14 @@ pub enum PublishedInstance {
     Gone,
 }
 
+/// Where a supervisor has one of its pages open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct PageLocation {
+    pub fd: i32,
+    /// Shows whether the descriptor, or the supervisor's pid, has been reused.
+    pub inode: u64,
+}
+
 /// A status page, its control page and the clocks, all read at the same moment.
 struct Snapshot {
     status: Status<String>,
@@ -65,7 +76,7 @@ struct Snapshot {
 }
 
 /// Reads the pages of other processes.
-pub struct Reader {
+pub(crate) struct Reader {
     memfds: MemfdOpener,
     current_process: Process,
 }
@@ -89,6 +100,7 @@ impl Reader {
         fd_dir: &OwnedFd,
         fd: impl Arg,
     ) -> Option<Found> {
+        let fd_number = fd.as_str().ok()?.parse().ok()?;
         let page = self.memfds.open(fd_dir, fd)?;
         let Snapshot {
             status,
@@ -105,7 +117,8 @@ impl Reader {
         // The page must belong to the process's user. A set-user-ID program may have inherited a
         // page that its caller has forged.
         let user = process.user()?;
-        if page.metadata().ok()?.uid() != user.as_raw() {
+        let metadata = page.metadata().ok()?;
+        if metadata.uid() != user.as_raw() {
             return None;
         }
 
@@ -135,7 +148,12 @@ impl Reader {
             library_was_replaced: library_was_replaced(process, &mappings, has_guard),
             instance,
             published,
+            has_guard,
             spare: spare.map(|spare| spare.pid()),
+            status_page: PageLocation {
+                fd: fd_number,
+                inode: metadata.ino(),
+            },
             status,
             view,
             seen_at,
@@ -174,19 +192,22 @@ impl Reader {
         // Without an instance, the page is left over from the previous one.
         status.pid?;
 
-        let file = self
-            .memfds
-            .open(fd_dir, DecInt::new(status.control_page_fd?))?;
-        // The supervisor may have reused the descriptor since it wrote the status.
-        if file.metadata().ok()?.ino() != status.control_page_inode? {
-            return None;
-        }
-        View::read(&file)
+        let location = PageLocation {
+            fd: status.control_page_fd?,
+            inode: status.control_page_inode?,
+        };
+        View::read(&self.open_page(fd_dir, location)?)
+    }
+
+    /// Opens a page of a supervisor, unless it is no longer at `location`.
+    pub fn open_page(&self, fd_dir: &OwnedFd, location: PageLocation) -> Option<File> {
+        let file = self.memfds.open(fd_dir, DecInt::new(location.fd))?;
+        (file.metadata().ok()?.ino() == location.inode).then_some(file)
     }
 }
 
 /// Returns the contents of a status page, or `None` if nothing has been written to it yet.
-fn read_page(file: &File) -> Option<Vec<u8>> {
+pub(crate) fn read_page(file: &File) -> Option<Vec<u8>> {
     let mut page = vec![0; MAX_PAGE_BYTES];
     let length = file.read_at(&mut page, 0).ok()?;
     page.truncate(length);

@@ -11,9 +11,10 @@ use nix::unistd::Uid;
 use crate::cli::Wanted;
 use crate::process::Process;
 use crate::report::Report;
+use crate::screen::Screen;
 use crate::search::{self, Search, Unfinished};
 use crate::state::State;
-use crate::user;
+use crate::{table, user};
 
 /// How similar a name must be to a misspelt one to be suggested, from 0 to 1.
 const MIN_SIMILARITY: f64 = 0.8;
@@ -30,6 +31,22 @@ pub enum Verdict {
     Error = 2,
     /// No program is listed, or a named one was not found.
     Missing = 3,
+}
+
+impl Verdict {
+    /// Prints an error of clap, which may also be the help or the version, and returns its verdict.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the text cannot be written.
+    pub fn after_printing(message: &clap::Error) -> io::Result<Verdict> {
+        message.print()?;
+        Ok(if message.use_stderr() {
+            Verdict::Error
+        } else {
+            Verdict::Healthy
+        })
+    }
 }
 
 #[derive(Debug)]
@@ -86,6 +103,36 @@ impl Listing {
     /// Returns all messages for standard error.
     pub fn messages(&self) -> Vec<String> {
         self.notes.iter().chain(&self.incomplete).cloned().collect()
+    }
+
+    /// Returns the one program that is wanted, and passes any messages to `warn`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the exit status if the program is missing or its name is ambiguous.
+    pub fn single(&self, wanted: &Wanted, warn: fn(&str)) -> Result<&Report, Verdict> {
+        if self.reports.is_empty() {
+            for message in self.messages() {
+                warn(&message);
+            }
+            return Err(Verdict::Missing);
+        }
+        if let Some(warning) = &self.incomplete {
+            warn(warning);
+        }
+        if let [report] = self.reports.as_slice() {
+            return Ok(report);
+        }
+
+        let is_wide = false;
+        let style = Screen::new(&io::stderr()).table_style(is_wide);
+        warn(&format!(
+            "{} programs are named {:?}; choose one by the pid of its supervisor:\n{}",
+            self.reports.len(),
+            wanted.programs.concat(),
+            table::lines(&self.reports, style).join("\n").trim_end()
+        ));
+        Err(Verdict::Error)
     }
 
     /// Keeps the wanted reports, adds notes about missing or unreadable programs, and decides the

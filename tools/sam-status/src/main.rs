@@ -2,29 +2,16 @@
 
 #![forbid(unsafe_code)]
 
-mod cli;
-mod clocks;
-mod found;
-mod listing;
-mod memfd;
-mod metrics;
-mod process;
-mod report;
-mod screen;
-mod search;
-mod state;
-mod table;
-mod user;
-
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cli::{OutputFormat, Request, Wanted};
-use listing::{Listing, Verdict};
-use report::Report;
-use screen::Screen;
+use sam_status::cli::{OutputFormat, Request, Wanted};
+use sam_status::listing::{Listing, Verdict};
+use sam_status::report::Report;
+use sam_status::screen::Screen;
+use sam_status::{cli, metrics, poll, table};
 
 /// The pause between two searches of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -63,15 +50,7 @@ fn report_error(error: Error) {
 fn run() -> Result<Verdict, Error> {
     let (request, wanted) = match cli::parse(std::env::args_os()) {
         Ok(parsed) => parsed,
-        // clap also returns the help and the version as errors.
-        Err(message) => {
-            message.print().map_err(Error::Output)?;
-            return Ok(if message.use_stderr() {
-                Verdict::Error
-            } else {
-                Verdict::Healthy
-            });
-        }
+        Err(message) => return Verdict::after_printing(&message).map_err(Error::Output),
     };
 
     match request {
@@ -90,14 +69,12 @@ fn run() -> Result<Verdict, Error> {
 
 /// Prints the list as soon as all wanted programs are healthy, or once `timeout` has passed.
 fn list_once(format: OutputFormat, timeout: Duration, wanted: &Wanted) -> Result<Verdict, Error> {
-    let deadline = Instant::now() + timeout;
-    let listing = loop {
-        let listing = Listing::search(wanted).map_err(Error::Search)?;
-        if listing.verdict == Verdict::Healthy || Instant::now() >= deadline {
-            break listing;
-        }
-        thread::sleep(POLL_INTERVAL);
-    };
+    let listing = poll::until(
+        timeout,
+        POLL_INTERVAL..=POLL_INTERVAL,
+        || Listing::search(wanted).map_err(Error::Search),
+        |listing| listing.verdict == Verdict::Healthy,
+    )?;
 
     warn_all(&listing.messages());
     let mut text = render(&listing.reports, format, &Screen::new(&io::stdout()));
@@ -164,18 +141,15 @@ fn summary(programs: usize, unhealthy: usize) -> String {
 /// Searches for the wanted program, and again while its supervisor may be about to publish a new
 /// instance.
 fn search_for_instance(wanted: &Wanted) -> io::Result<Listing> {
-    let deadline = Instant::now() + PUBLICATION_TIMEOUT;
-    loop {
-        let listing = Listing::search(wanted)?;
-        let may_appear = match listing.reports.as_slice() {
-            [report] => report.may_have_unpublished_instance(),
-            _ => false,
-        };
-        if !may_appear || Instant::now() >= deadline {
-            return Ok(listing);
-        }
-        thread::sleep(PUBLICATION_POLL_INTERVAL);
-    }
+    poll::until(
+        PUBLICATION_TIMEOUT,
+        PUBLICATION_POLL_INTERVAL..=PUBLICATION_POLL_INTERVAL,
+        || Listing::search(wanted),
+        |listing| match listing.reports.as_slice() {
+            [report] => !report.may_have_unpublished_instance(),
+            _ => true,
+        },
+    )
 }
 
 /// Prints a pid of the wanted program. Prints none if the name is ambiguous.
@@ -184,27 +158,9 @@ fn print_pid(
     wanted: &Wanted,
     pid_of: fn(&Report) -> Option<u32>,
 ) -> Result<Verdict, Error> {
-    if listing.reports.is_empty() {
-        warn_all(&listing.messages());
-        return Ok(Verdict::Missing);
-    }
-    if let Some(warning) = &listing.incomplete {
-        warn(warning);
-    }
-
-    let [report] = listing.reports.as_slice() else {
-        let table = render(
-            &listing.reports,
-            OutputFormat::Table,
-            &Screen::new(&io::stderr()),
-        );
-        warn(&format!(
-            "{} programs are named {:?}; choose one by the pid of its supervisor:\n{}",
-            listing.reports.len(),
-            wanted.programs.concat(),
-            table.trim_end()
-        ));
-        return Ok(Verdict::Error);
+    let report = match listing.single(wanted, warn) {
+        Ok(report) => report,
+        Err(verdict) => return Ok(verdict),
     };
     let Some(pid) = pid_of(report) else {
         warn(&format!(

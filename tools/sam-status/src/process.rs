@@ -199,7 +199,7 @@ impl Process {
     }
 
     /// Returns the pids of the children, or none if the kernel lacks CONFIG_PROC_CHILDREN.
-    fn children(&self) -> Vec<u32> {
+    pub fn children(&self) -> Vec<u32> {
         let Ok(threads) = open(&self.dir, "task", OFlags::DIRECTORY).and_then(Dir::new) else {
             return Vec::new();
         };
@@ -248,6 +248,11 @@ impl Child {
         name.is_some_and(|name| name.as_bytes() == GUARD_NAME.to_bytes())
     }
 
+    /// Returns the agent of a guard, which is its child.
+    pub fn agent(&self) -> Option<Process> {
+        Process::open(*self.process.children().first()?)
+    }
+
     /// Returns the pid of the program that this instance stands for.
     ///
     /// Under sam-run that is the descendant with the pid `main_pid` in its own PID namespace.
@@ -256,8 +261,7 @@ impl Child {
             return Some(self.pid());
         }
 
-        // The guard's child is the agent.
-        let agent = Process::open(*self.process.children().first()?)?;
+        let agent = self.agent()?;
         match main_pid {
             Some(main_pid) => agent.descendant(main_pid),
             // Older versions of sam-run publish no pid. Their agent's first child is the program.

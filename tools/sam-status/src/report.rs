@@ -8,7 +8,7 @@ use nix::unistd::Uid;
 use serde::Serialize;
 
 use crate::clocks::{Now, ms_to_ns, ns_to_ms};
-use crate::found::{Found, PublishedInstance};
+use crate::found::{Found, PageLocation, PublishedInstance};
 use crate::state::{State, Urgency};
 
 /// A program is failing once it has failed this often within five minutes.
@@ -56,6 +56,8 @@ pub struct Report {
     pub has_other_clocks: bool,
     #[serde(skip)]
     pub published: PublishedInstance,
+    #[serde(skip)]
+    pub status_page: PageLocation,
 }
 
 /// The last notable event that the supervisor logged.
@@ -128,6 +130,7 @@ impl Report {
             uid: found.user,
             has_other_clocks: found.clocks.is_none(),
             published: found.published,
+            status_page: found.status_page,
         };
 
         if let Some(offsets) = found.clocks {
@@ -360,6 +363,7 @@ impl Report {
             uid: Uid::from_raw(33),
             has_other_clocks: false,
             published: PublishedInstance::Exists,
+            status_page: PageLocation::default(),
         }
     }
 }

@@ -16,8 +16,8 @@ pub fn name(uid: Uid) -> String {
     uid.to_string()
 }
 
-/// Parses a user name or a UID.
-pub fn uid(text: &str) -> Result<Uid, String> {
+/// Parses a user name or a UID on the command line of `tool`.
+pub fn uid(text: &str, tool: &str) -> Result<Uid, String> {
     let text = text.trim();
     if CAN_LOOK_UP_USERS {
         match User::from_name(text) {
@@ -30,6 +30,6 @@ pub fn uid(text: &str) -> Result<Uid, String> {
     match text.parse() {
         Ok(uid) => Ok(Uid::from_raw(uid)),
         Err(_) if CAN_LOOK_UP_USERS => Err("no such user".to_owned()),
-        Err(_) => Err("the static sam-status accepts only numeric user IDs".to_owned()),
+        Err(_) => Err(format!("the static {tool} accepts only numeric user IDs")),
     }
 }

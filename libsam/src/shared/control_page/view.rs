@@ -69,6 +69,7 @@ pub enum Word {
     StartRefused = 23,
     /// Set to 1 by the supervisor once no restart can follow.
     NoRestart = 24,
+    RestartRequest = 25,
     /// The first word of a wrapper's evidence, which takes up all remaining words.
     Evidence = 192,
 }

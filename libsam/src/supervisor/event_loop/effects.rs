@@ -58,7 +58,12 @@ impl Supervisor {
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
             Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
-            Effect::NoteDelivered(signal) => self.notify_wrapper(signal),
+            Effect::NoteDelivered(signal) => {
+                self.notify_wrapper(|page| page.note_delivered(signal))
+            }
+            Effect::RequestRestart(request) => {
+                self.notify_wrapper(|page| page.request_restart(request))
+            }
             Effect::Suspend(signal) => signals::stop_self(signal),
             Effect::Publish(record) => self.publish(record, events),
             Effect::Log(event) => {
@@ -134,10 +139,10 @@ impl Supervisor {
         }
     }
 
-    /// Puts a termination signal on the wrapper's control page, and wakes the wrapper with SIGCHLD.
-    fn notify_wrapper(&self, signal: Signal) {
+    /// Lets `write` put a message on the wrapper's control page, and wakes the wrapper with SIGCHLD.
+    fn notify_wrapper(&self, write: impl FnOnce(&SupervisorSide)) {
         if let Some(page) = self.control_page() {
-            page.note_delivered(signal);
+            write(page);
             let _ = self.children.forward(Received::by_supervisor(Signal::CHLD));
         }
     }

@@ -119,6 +119,9 @@ impl Supervisor {
         for received in self.signals.read(&self.signals.urgent).take(BATCH) {
             if self.reporter.is_abort(received) {
                 events.push_back(Event::Aborted);
+            } else if Some(received.signal) == self.machine.rules.settings.restart_signal() {
+                let sender = received.sender;
+                events.push_back(Event::RestartRequested { sender });
             } else {
                 events.push_back(self.signal_event(received));
             }

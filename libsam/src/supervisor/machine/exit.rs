@@ -9,6 +9,7 @@ use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::Phase;
+use crate::shared::status_page::next_id;
 use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::crash_loop::Run;
 use crate::supervisor::log_event::{LogKind, WarnReason};
@@ -37,6 +38,8 @@ struct Exit {
     marked_failed: bool,
     /// `true` if the instance exited in response to a termination signal.
     on_request: bool,
+    /// `true` if the instance exited during the shutdown for a requested restart.
+    for_restart: bool,
     /// `true` if the instance died of the SIGHUP of a terminal that has hung up.
     with_terminal: bool,
     /// `true` if the instance answered a warning with `Instance::end`.
@@ -68,11 +71,6 @@ impl Exit {
     }
 }
 
-/// Returns the id that follows `id`. It wraps around early, so that it always fits into a C `int`.
-fn next_id(id: u32) -> u32 {
-    if id >= i32::MAX as u32 { 0 } else { id + 1 }
-}
-
 impl Machine {
     /// Logs the exit of the instance, and either restarts it or lets the supervisor exit.
     pub(super) fn handle_exit(&mut self, status: ExitStatus, cx: &mut EventContext) {
@@ -85,21 +83,25 @@ impl Machine {
         if decision == Decision::TerminalGone {
             self.log(LogKind::TerminalGone, cx);
         }
+        if decision != Decision::Restart {
+            self.log_cancelled_restart(cx);
+        }
         let lost = LogKind::Lost {
             status: exit.status,
             phase: exit.phase,
             reason: exit.reason,
-            planned: decision == Decision::Finish && exit.is_intended(),
+            planned: self.is_planned(&exit, decision),
             restarts: decision == Decision::Restart,
         };
         self.log(lost, cx);
 
         cx.effects.push(Effect::CleanUp(self.id));
+        let is_restart_requested = self.watch.pending_restart.is_some();
         self.watch = WatchedInstance::default();
         self.retry = Backoff::default();
 
         match decision {
-            Decision::Restart => self.begin_restart(&exit, cx),
+            Decision::Restart => self.begin_restart(&exit, is_restart_requested, cx),
             Decision::LimitReached(limit) => {
                 self.log(LogKind::LimitReached { limit }, cx);
                 self.close(self.final_status(&exit), CmapState::Failed, cx);
@@ -110,18 +112,34 @@ impl Machine {
         }
     }
 
+    /// Returns `true` if `exit` is not reported as the loss of an instance.
+    fn is_planned(&self, exit: &Exit, decision: Decision) -> bool {
+        match (decision, self.rules.settings.wrapper) {
+            (Decision::Finish, _) => exit.is_intended(),
+            (Decision::Restart, Some(wrapper)) if exit.for_restart => {
+                let died_of_stop_signal = exit.status.signal() == Some(wrapper.stop_signal);
+                exit.reason.is_none() && (died_of_stop_signal || !exit.has_crashed())
+            }
+            _ => false,
+        }
+    }
+
     /// Returns `true` if the policy would call for a restart after an exit with `status` now.
     pub(super) fn would_restart(&self, status: ExitStatus, cx: &EventContext) -> bool {
         self.wants_restart(&self.describe_exit(status, cx))
     }
 
-    /// Decides whether a restart follows `exit`, and if so, counts it towards the restart limit.
+    /// Decides whether a restart follows `exit`, and if so, counts it towards the restart limit
+    /// unless it was requested.
     fn decide_restart(&mut self, exit: &Exit, now: MonotonicTime) -> Decision {
         if !self.wants_restart(exit) {
             return Decision::Finish;
         }
         if exit.with_terminal {
             return Decision::TerminalGone;
+        }
+        if exit.for_restart {
+            return Decision::Restart;
         }
         match self.restart_limiter.count(now) {
             Ok(()) => Decision::Restart,
@@ -162,7 +180,10 @@ impl Machine {
         };
 
         let phase = self.watch.phase(cx.view);
-        let answers_quit = if report.has_judged_quit {
+        let for_restart = self.watch.pending_restart.is_some() && !report.precedes_restart_request;
+        let answers_quit = if for_restart {
+            false
+        } else if report.has_judged_quit {
             // The wrapper enters the phase Stopped if it considers the exit an answer to SIGQUIT.
             self.quit_at.is_some() && phase == Phase::Stopped
         } else {
@@ -185,6 +206,7 @@ impl Machine {
             reason,
             marked_failed: cx.view.marked_failed,
             on_request: self.end_is_final() || answers_quit,
+            for_restart,
             with_terminal: has_lost_terminal && status.signal() == Some(Signal::HUP),
             ended_after_warning: matches!(self.watch.health, Health::ShuttingDown { .. }),
             healthy_for: healthy_until.saturating_since(self.watch.born),
@@ -224,7 +246,7 @@ impl Machine {
     }
 
     /// Launches the next instance, now or after the restart delay.
-    fn begin_restart(&mut self, exit: &Exit, cx: &mut EventContext) {
+    fn begin_restart(&mut self, exit: &Exit, is_requested: bool, cx: &mut EventContext) {
         let stopped = CmapRecord {
             state: CmapState::Stopped,
             last_updated: None,
@@ -235,7 +257,12 @@ impl Machine {
         self.forget_quit();
         self.id = next_id(self.id);
 
-        let pause = self.restart_delay(exit);
+        let pause = if is_requested {
+            self.restart_pacer.reset();
+            Duration::ZERO
+        } else {
+            self.restart_delay(exit)
+        };
         if pause.is_zero() {
             self.launch(cx);
         } else {

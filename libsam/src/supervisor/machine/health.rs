@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::limits::{INSPECTION_LEAD, inspection_time};
+use super::restart_request::PendingRestart;
 use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
@@ -114,6 +115,7 @@ pub(super) struct WatchedInstance {
     pub(super) last_warning: Option<Warning>,
     /// The time at which the supervisor last received a termination signal.
     pub(super) stop_requested_at: Option<MonotonicTime>,
+    pub(super) pending_restart: Option<PendingRestart>,
     /// `true` if the last SIGHUP for the instance has reported that its terminal is gone.
     pub(super) has_lost_terminal: bool,
     /// The time at which the supervisor decided to kill the instance. Later signs of life do not

@@ -220,8 +220,8 @@ impl Machine {
             self.quit_at = None;
             return !was_final;
         }
-        // A later SIGQUIT must not take the place of a final signal.
-        if was_final {
+        // A later SIGQUIT must not take the place of a final signal, or cancel a restart.
+        if was_final || self.watch.pending_restart.is_some() {
             return false;
         }
 

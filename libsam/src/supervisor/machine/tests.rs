@@ -21,6 +21,8 @@ mod limits;
 #[cfg(test)]
 mod quorum;
 #[cfg(test)]
+mod restart_request;
+#[cfg(test)]
 mod restarts;
 #[cfg(test)]
 mod search;

@@ -49,13 +49,15 @@ pub struct Flood {
     held: Vec<LogEvent>,
 }
 
-/// Returns `true` for an exit with 0 that no warning has caused, and that leads to a restart.
+/// Returns `true` for an exit with 0 that no warning or request has caused, and that leads to a
+/// restart.
 fn is_clean_exit(kind: LogKind) -> bool {
     matches!(
         kind,
         LogKind::Lost {
             status: ExitStatus::Exited(0),
             reason: None,
+            planned: false,
             restarts: true,
             ..
         }

@@ -17,7 +17,7 @@ pub struct EventHistory {
     /// The last exit of an instance.
     pub last_exit: Option<(LogEvent, Duration)>,
     pub recent_restarts: RecentRestarts,
-    /// The recent restarts, except those that followed a completed job.
+    /// The recent restarts, except those that followed a completed job or a requested shutdown.
     pub recent_failures: RecentRestarts,
     /// The time at which the latest instance was started.
     born: Duration,
@@ -45,7 +45,7 @@ impl EventHistory {
             LogKind::Restarted { .. } => {
                 self.waiting_for = None;
                 self.recent_restarts.record(now);
-                if !self.last_instance_completed_job() {
+                if !self.last_instance_succeeded() {
                     self.recent_failures.record(now);
                 }
                 self.born = since_boot;
@@ -64,17 +64,24 @@ impl EventHistory {
         }
     }
 
-    /// Returns `true` if the last instance exited with 0, unwarned, after a run of some length.
-    fn last_instance_completed_job(&self) -> bool {
+    /// Returns `true` if the last instance shut down on request, or exited with 0, unwarned, after
+    /// a run of some length.
+    fn last_instance_succeeded(&self) -> bool {
         let Some((exit, exited_at)) = self.last_exit else {
             return false;
         };
-        let LogKind::Lost { status, reason, .. } = exit.kind else {
+        let LogKind::Lost {
+            status,
+            reason,
+            planned,
+            ..
+        } = exit.kind
+        else {
             return false;
         };
 
         let has_succeeded = status == ExitStatus::Exited(0) && reason.is_none();
-        has_succeeded && exited_at.saturating_sub(self.born) >= SHORTEST_JOB
+        planned || (has_succeeded && exited_at.saturating_sub(self.born) >= SHORTEST_JOB)
     }
 
     /// Returns the line that `systemctl status` shows.

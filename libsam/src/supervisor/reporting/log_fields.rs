@@ -91,6 +91,7 @@ fn classify(kind: LogKind) -> (Priority, LogId) {
         LogKind::GroupEnded { survived: 0, .. } => (Notice, LogId::GroupEnded),
         LogKind::GroupEnded { .. } => (Warning, LogId::GroupEnded),
 
+        LogKind::RestartRequested { .. } => (Notice, LogId::RestartRequested),
         LogKind::Restarted { .. } => (Notice, LogId::Restarted),
         LogKind::Delayed { .. } => (Notice, LogId::Delayed),
         LogKind::LaunchFailed { .. } => (Error, LogId::Delayed),
@@ -169,7 +170,9 @@ fn signal_field(kind: LogKind) -> Option<Signal> {
 /// Returns the value of `SAM_SENDER_PID`.
 fn sender_field(kind: LogKind) -> Option<Pid> {
     match kind {
-        LogKind::StopRequested { sender, .. } | LogKind::PassedOn { sender, .. } => sender,
+        LogKind::StopRequested { sender, .. }
+        | LogKind::RestartRequested { sender, .. }
+        | LogKind::PassedOn { sender, .. } => sender,
         _ => None,
     }
 }

@@ -7,7 +7,7 @@ use crate::error::describe;
 use crate::settings::RestartLimit;
 use crate::shared::control_page::Phase;
 use crate::signal::{Pid, Signal};
-use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
+use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, RestartOutcome, WarnReason};
 
 /// An instance's id and pid, shown as `instance 4 (pid 456)`.
 #[derive(Clone, Copy)]
@@ -250,10 +250,14 @@ impl LogEvent {
                 planned,
                 restarts,
             } => {
-                if planned {
+                if planned && !restarts {
                     f.write_str("stopped: ")?;
                 }
-                let circumstance = circumstance(phase, reason, planned, self.is_wrapped);
+                let circumstance = if planned && restarts {
+                    " after the restart request"
+                } else {
+                    circumstance(phase, reason, planned, self.is_wrapped)
+                };
                 write!(f, "{subject}{status}{circumstance}")?;
                 match form {
                     Form::Line if restarts => f.write_str(" and is restarted"),
@@ -291,6 +295,16 @@ impl LogEvent {
             }
 
             // Restarts.
+            LogKind::RestartRequested { sender, outcome } => {
+                f.write_str("restart requested")?;
+                if let Some(sender) = sender {
+                    write!(f, " by process {sender}")?;
+                }
+                match form {
+                    Form::Line => write_restart_outcome(f, &instance, outcome),
+                    Form::Summary => Ok(()),
+                }
+            }
             LogKind::Restarted { took } => {
                 let tenths = took.subsec_micros() % 1000 / 100;
                 write!(
@@ -405,6 +419,25 @@ fn write_delivery(
         f.write_str(", no restart will follow if it exits or dies of that")
     } else {
         f.write_str(", no restart will follow when it ends")
+    }
+}
+
+fn write_restart_outcome(
+    f: &mut Formatter<'_>,
+    instance: &InstanceLabel,
+    outcome: RestartOutcome,
+) -> fmt::Result {
+    match outcome {
+        RestartOutcome::ShutsDown => write!(f, ": shutting down {instance}"),
+        RestartOutcome::FollowsExit => write!(f, ": {instance} has already exited"),
+        RestartOutcome::EndsDelay => write!(f, ": starting {instance} without further delay"),
+        RestartOutcome::Joins => write!(f, " has no effect: {instance} is already being restarted"),
+        RestartOutcome::NotStartedYet => write!(
+            f,
+            " has no effect: {instance} has not started the program yet"
+        ),
+        RestartOutcome::Stopping => f.write_str(" has no effect: the program is stopping for good"),
+        RestartOutcome::NeverRestarts => f.write_str(" has no effect (--restart never)"),
     }
 }
 

@@ -127,7 +127,7 @@ impl SdNotifyState {
 
         // An instance may have started and exited between two checks.
         let has_started = current.has_started || current.stage == ProgramStage::Started;
-        if self.state == StartingUp && has_started {
+        if self.state == StartingUp && has_started && !current.is_start_unproven {
             *message += "READY=1\n";
             self.state = Ready;
         }
@@ -180,6 +180,9 @@ pub struct ServiceStatus {
     pub stage: ProgramStage,
     /// `true` once any instance has returned from `sam_start`.
     pub has_started: bool,
+    /// `true` if `sam_start` does not show that the program is ready. Once a restart has been
+    /// requested, sam-run calls it without waiting for the program's READY=1.
+    pub is_start_unproven: bool,
     /// The time of the last heartbeat, or the present time if no heartbeat is due.
     pub last_heartbeat: Option<MonotonicTime>,
 }
@@ -379,6 +382,7 @@ mod tests {
         ServiceStatus {
             status: String::new(),
             stage,
+            is_start_unproven: false,
             has_started: false,
             last_heartbeat: None,
         }
@@ -409,6 +413,18 @@ mod tests {
 
             assert_eq!(state.next_message(at(1), &status), expected);
         }
+    }
+
+    #[test]
+    fn start_that_is_part_of_a_requested_restart_is_not_reported_as_ready() {
+        let mut state = manager(Notify::Readiness, "").last_sent;
+        let unproven = ServiceStatus {
+            is_start_unproven: true,
+            ..in_stage(Started)
+        };
+
+        assert_eq!(state.next_message(at(1), &unproven), "");
+        assert_eq!(state.next_message(at(2), &in_stage(Started)), "READY=1\n");
     }
 
     #[test]

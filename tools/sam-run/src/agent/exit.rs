@@ -142,7 +142,7 @@ impl Agent {
         ));
         self.handle(Event::MainNamed);
 
-        if self.state.is_stop_requested() {
+        if self.state.is_told_to_exit() {
             // The stop signal went to the previous main process.
             let stop_signal = self.setup.wrapper.stop_signal;
             self.main.send(stop_signal, &mut self.log);
@@ -179,7 +179,7 @@ impl Agent {
                 // A stop request or EXTEND_TIMEOUT_USEC may have moved the deadline.
                 leftovers.kill_deadline = self.state.cleanup_deadline().unwrap_or(now);
                 if now >= leftovers.kill_deadline {
-                    leftovers.log_survivors(self.state.is_stop_requested(), &mut self.log);
+                    leftovers.log_survivors(self.state.is_told_to_exit(), &mut self.log);
                     // The guard would kill them too, but it may be killed itself before then.
                     leftovers::kill(self.link.guard);
                     process::exit_as(status);

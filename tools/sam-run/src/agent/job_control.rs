@@ -46,7 +46,7 @@ impl Agent {
     fn signal_for_daemon(&self, signal: Signal) -> Signal {
         let is_stop_request =
             signal == Signal::INT && !self.setup.signals.ignored.contains(&signal);
-        let is_first_request = is_stop_request && !self.state.is_stop_requested();
+        let is_first_request = is_stop_request && !self.state.is_told_to_exit();
 
         if is_first_request && self.main.is_successor_deaf_to_sigint() {
             Signal::TERM

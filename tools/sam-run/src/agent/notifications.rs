@@ -70,10 +70,15 @@ impl Agent {
     }
 
     /// Forwards the lines of `message` that concern the service manager.
-    fn relay(&mut self, message: Message) {
+    fn relay(&mut self, mut message: Message) {
         let Some(manager) = &mut self.service_manager else {
             return;
         };
+
+        // A program that gets its stop signal during its start may still complete that start.
+        if self.state.is_restarting() {
+            message.withhold_ready();
+        }
 
         // To the service manager, a program that is going to be restarted is not stopping.
         let is_final =

@@ -1,7 +1,7 @@
 //! The messages between the guard and the agent, and their encoding.
 
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Condition, ExitReport};
+use libsam::engine::wrapper::{Condition, ExitReport, RestartRequest};
 
 /// An encoded message: its kind, and a value.
 pub type Packet = [i32; 2];
@@ -39,6 +39,8 @@ pub enum Notice {
     Signal(Signal),
     /// The program may have received this termination signal directly.
     Delivered(Signal),
+    /// The program is to shut down for a restart.
+    Restart(RestartRequest),
 }
 
 impl Encode for Request {
@@ -80,6 +82,7 @@ impl Encode for Notice {
             Notice::Warning => [1, 0],
             Notice::Signal(signal) => [2, signal.number()],
             Notice::Delivered(signal) => [3, signal.number()],
+            Notice::Restart(request) => [4, request as i32],
         }
     }
 
@@ -88,6 +91,7 @@ impl Encode for Notice {
             [1, 0] => Some(Notice::Warning),
             [2, number] => Signal::from_number(number).map(Notice::Signal),
             [3, number] => Signal::from_number(number).map(Notice::Delivered),
+            [4, number] => RestartRequest::from_number(number as u64).map(Notice::Restart),
             _ => None,
         }
     }
@@ -107,8 +111,8 @@ mod tests {
             Request::SetProgram(i32::MAX),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
-        // Every combination of the seven flags of a report.
-        requests.extend((0..128).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+        // Every combination of the eight flags of a report.
+        requests.extend((0..=u8::MAX).map(|bits| Request::Report(ExitReport::from_bits(bits))));
 
         for request in requests {
             assert_eq!(Request::decode(request.encode()), Some(request));
@@ -121,6 +125,8 @@ mod tests {
             Notice::Warning,
             Notice::Signal(Signal::HUP),
             Notice::Delivered(Signal::TERM),
+            Notice::Restart(RestartRequest::Unwarned),
+            Notice::Restart(RestartRequest::AfterWarning),
         ] {
             assert_eq!(Notice::decode(notice.encode()), Some(notice));
         }
@@ -133,8 +139,8 @@ mod tests {
             assert_eq!(Request::decode(packet), None);
         }
 
-        // Kinds 0 and 4 do not exist. The others have a number that is not a signal.
-        for packet in [[0, 0], [2, 0], [3, 999], [4, 15]] {
+        // Kinds 0 and 5 do not exist. The others have a value that does not fit their kind.
+        for packet in [[0, 0], [2, 0], [3, 999], [4, 15], [5, 1]] {
             assert_eq!(Notice::decode(packet), None);
         }
     }

@@ -429,6 +429,11 @@ impl Options {
         Wrapper {
             warn_signal,
             stop_signal: self.stop_signal.unwrap_or(Signal::TERM),
+            stop_timeout: self.stop_timeout,
+            confirms_start: self.ready
+                || self.watchdog
+                || self.has_check()
+                || self.pid_file.is_some(),
             end_signals,
             has_default_delay,
             alias: self.alias(variable),

@@ -78,6 +78,16 @@ impl Message {
         Some(message)
     }
 
+    /// Removes READY=1 from the lines for the service manager.
+    pub fn withhold_ready(&mut self) {
+        let lines = self.relayed.split_inclusive(|&byte| byte == b'\n');
+        self.relayed = lines
+            .filter(|line| *line != b"READY=1\n")
+            .flatten()
+            .copied()
+            .collect();
+    }
+
     fn add_line(&mut self, line: &[u8]) {
         let Some(equals_sign) = line.iter().position(|&byte| byte == b'=') else {
             return;

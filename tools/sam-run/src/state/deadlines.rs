@@ -129,7 +129,7 @@ impl State {
         self.effects.push(Effect::Log(reason));
 
         // Only a shutdown that nobody has requested counts as a fault.
-        if self.is_stop_requested {
+        if self.is_told_to_exit() {
             self.send_sigkill(None);
         } else {
             self.send_sigkill(Some(Fault::Silent));

@@ -20,7 +20,7 @@ impl State {
     pub(super) fn on_exit(&mut self, now: Time, status: ExitStatus) {
         let fault = if let Phase::Killed { fault, .. } = self.phase {
             fault
-        } else if self.is_stop_requested {
+        } else if self.is_told_to_exit() {
             None
         } else {
             self.on_unrequested_exit(now, status)
@@ -30,10 +30,11 @@ impl State {
             was_silent: fault == Some(Fault::Silent),
             was_unhealthy: fault == Some(Fault::Unhealthy),
             has_judged_quit: self.quit.was_seen(),
+            precedes_restart_request: !self.is_restarting(),
             ..ExitReport::NONE
         }));
 
-        let cleanup_until = if self.is_stop_requested {
+        let cleanup_until = if self.is_told_to_exit() {
             self.cleanup_deadline_after_stop(now)
         } else {
             self.within_stop_timeout(now + CLEANUP_TIME)

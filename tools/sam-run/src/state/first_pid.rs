@@ -117,7 +117,7 @@ impl State {
     /// started is still running. A handover has a deadline of its own, and so does a shutdown.
     pub(super) fn first_pid_deadline(&self) -> Option<Time> {
         let is_running = self.phase == Phase::Running && self.handover.is_none();
-        let is_stopping = self.is_stop_requested || self.stopping.is_some();
+        let is_stopping = self.is_told_to_exit() || self.stopping.is_some();
         if self.lacks_first_pid() && is_running && !is_stopping {
             self.first_pid.deadline()
         } else {

@@ -43,6 +43,12 @@ impl State {
         is_wanted && deadline.is_some_and(|deadline| now < deadline)
     }
 
+    /// Returns `true` if a request for a restart has to wait for the end of a handover, which decides
+    /// whether the program has exited. A start can take long, so a request interrupts that.
+    pub fn delays_restart(&self) -> bool {
+        self.handover.is_some_and(|handover| !handover.is_start)
+    }
+
     /// Returns `true` while the program is starting, and its main process has not been named yet.
     ///
     /// The pid file of a program in the foreground names the process that sam-run has started. That
@@ -100,7 +106,7 @@ impl State {
 
         // The process that has sent STOPPING=1 has exited, and its successor keeps running. Silence
         // was excused meanwhile, so the last sign of health may be old.
-        if self.stopping.is_some() && !self.is_stop_requested {
+        if self.stopping.is_some() && !self.is_told_to_exit() {
             self.cancel_announced_shutdown(now);
             self.health.is_successor_unproven = true;
         }

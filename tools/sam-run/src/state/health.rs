@@ -157,6 +157,7 @@ impl State {
         if signal == Signal::TERM || signal == self.rules.wrapper.stop_signal {
             self.terminated_at = Some(now);
         }
+        self.warned_with = Some(signal);
         self.effects.push(Effect::Send(signal));
     }
 

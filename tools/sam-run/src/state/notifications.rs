@@ -146,7 +146,7 @@ impl State {
             self.stop_deadline = self.stop_deadline.map(|deadline| deadline.max(until));
         }
 
-        let may_be_stopping = self.is_stop_requested
+        let may_be_stopping = self.is_told_to_exit()
             || self.stopping.is_some()
             || self.quit.is_pending()
             || self.warning != Warning::None;

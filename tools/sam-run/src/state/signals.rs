@@ -3,6 +3,7 @@
 use libsam::engine::signal::Signal;
 
 use super::quit::Probe;
+use super::restart::PlannedRestart;
 use super::{Effect, Phase, State, Time};
 
 impl State {
@@ -24,7 +25,7 @@ impl State {
             self.request_stop(now);
             self.effects.push(Effect::Send(forwarded));
             self.effects.push(Effect::Continue);
-        } else if self.rules.is_ambiguous_quit(signal) {
+        } else if self.may_be_stop_request(signal) {
             self.on_quit(now);
         } else if self.must_defer(signal) {
             self.deferred_signals.push(forwarded);
@@ -41,15 +42,21 @@ impl State {
             self.finish_probe(now, Probe::NoAnswer);
             self.request_stop(now);
             self.effects.push(Effect::Continue);
-        } else if self.rules.is_ambiguous_quit(signal) {
+        } else if self.may_be_stop_request(signal) {
             self.on_delivered_quit(now);
         }
+    }
+
+    /// Returns `true` for a SIGQUIT whose meaning depends on the program's reaction. Once a restart
+    /// has been requested, the program exits anyway, so its exit says nothing about the signal.
+    fn may_be_stop_request(&self, signal: Signal) -> bool {
+        self.rules.is_ambiguous_quit(signal) && self.restart == PlannedRestart::None
     }
 
     fn on_signal_after_exit(&mut self, now: Time, signal: Signal) {
         // SIGQUIT is a request to stop here, as it is during a restart delay, because there is no
         // program that could survive it.
-        if self.rules.is_stop_request(signal) || self.rules.is_ambiguous_quit(signal) {
+        if self.rules.is_stop_request(signal) || self.may_be_stop_request(signal) {
             self.request_stop(now);
         }
     }
@@ -58,7 +65,7 @@ impl State {
     /// would be lost because there is no main process at the moment.
     fn must_defer(&self, signal: Signal) -> bool {
         let is_job_control = signal == Signal::CONT || Signal::JOB_CONTROL.contains(&signal);
-        let is_stopping = self.is_stop_requested || self.stopping.is_some();
+        let is_stopping = self.is_told_to_exit() || self.stopping.is_some();
         let is_too_early = self.may_lack_handlers() && !is_stopping;
         (is_too_early || self.handover.is_some()) && !is_job_control
     }
@@ -85,14 +92,19 @@ impl State {
         }
         self.is_stop_requested = true;
 
-        // STOPPING=1 may have set a deadline already. Keep it if it comes from --stop-timeout, and
-        // drop it if it comes from --start-timeout.
-        let timeout = self.rules.stop_timeout;
-        self.stop_deadline = timeout.map(|timeout| self.stop_deadline.unwrap_or(now + timeout));
+        self.set_stop_deadline(now);
         self.effects.push(Effect::Stop);
 
         // If the sender signals every process, a wrapper script may exit before the request arrives
         // here.
         self.extend_cleanup(self.cleanup_deadline_after_stop(now));
+    }
+
+    /// Sets the deadline of a shutdown that is requested `now`.
+    pub(super) fn set_stop_deadline(&mut self, now: Time) {
+        // STOPPING=1 or a restart may have set a deadline already. Keep it if it comes from
+        // --stop-timeout, and drop it if it comes from --start-timeout.
+        let timeout = self.rules.stop_timeout;
+        self.stop_deadline = timeout.map(|timeout| self.stop_deadline.unwrap_or(now + timeout));
     }
 }

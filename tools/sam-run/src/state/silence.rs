@@ -45,6 +45,9 @@ pub enum Reason {
     /// nginx does. The only deadline is `--stop-timeout`, but sam-status does not report the
     /// program as healthy.
     Draining,
+    /// The program is shutting down for a requested restart. As at a stop, the only deadline is
+    /// `--stop-timeout`, because any other limit could cut a save short.
+    Restart,
     /// The program has asked for more time to shut down with EXTEND_TIMEOUT_USEC.
     Extended,
     /// The program has exited, and the processes that it left behind are being terminated.
@@ -102,9 +105,14 @@ impl State {
     /// Returns the excuses that were granted for a possible shutdown, even if they have expired.
     fn shutdown_excuses(&self) -> impl Iterator<Item = Excuse> {
         let stopping = self.stopping.and_then(|stopping| stopping.excuse);
-        [stopping, self.quit.excuse(), self.extension]
-            .into_iter()
-            .flatten()
+        [
+            stopping,
+            self.quit.excuse(),
+            self.restart_excuse(),
+            self.extension,
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// Returns the excuse of `--check-start`, which applies until the first heartbeat.

@@ -12,6 +12,7 @@ mod handover;
 mod health;
 mod notifications;
 mod quit;
+mod restart;
 mod search;
 mod signals;
 mod silence;

@@ -66,6 +66,8 @@ fn supervisor(activity: Activity, view: Option<View>) -> Found {
         pid: 123,
         user: Uid::from_raw(33),
         clocks: Some(ClockOffsets::default()),
+        has_guard: false,
+        status_page: PageLocation::default(),
         program: "daemon".to_owned(),
         service: None,
         library_was_replaced: false,

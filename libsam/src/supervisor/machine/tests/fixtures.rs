@@ -3,17 +3,19 @@
 //! Times are given as plain numbers of milliseconds. Unless a test says otherwise, instance 1 is
 //! launched at 1000 ms, the interval is 100 ms, and the warning signal is SIGTERM.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::{Policy, Recovery};
-use crate::settings::{HangSignal, Rules, Settings};
+use crate::settings::{HangSignal, RestartDelay, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
 use crate::time::MonotonicTime;
+use crate::wrapper::{ExitReport, Wrapper};
 
 pub const INTERVAL: Duration = ms(100);
 pub const PID: Pid = Pid::from_raw(4711);
@@ -27,6 +29,7 @@ pub const CRASHED: ExitStatus = ExitStatus::Killed {
 
 pub const TERM: Event = termination(Signal::TERM);
 pub const QUIT: Event = termination(Signal::QUIT);
+pub const RESTART: Event = Event::RestartRequested { sender: None };
 
 /// The result of an inspection that finds the instance writing its core file.
 pub const FOUND_DYING: Event = Event::Inspected {
@@ -277,6 +280,36 @@ impl Machine {
 
     pub fn wake_at_ms(&self) -> Option<u64> {
         self.wake_at().map(|at| at.as_ns() / 1_000_000)
+    }
+}
+
+pub static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
+    warn_signal: Some(Signal::TERM),
+    stop_signal: Signal::TERM,
+    stop_timeout: None,
+    confirms_start: true,
+    end_signals: vec![Signal::WINCH],
+    has_default_delay: true,
+    alias: None,
+});
+
+pub fn wrapper_settings() -> Settings {
+    Settings {
+        wrapper: Some(&WRAPPER),
+        restart_delay: RestartDelay::NONE,
+        ..Settings::default()
+    }
+}
+
+pub fn wrapped(recovery: Recovery) -> Machine {
+    machine_of(rules(recovery, wrapper_settings()))
+}
+
+/// Returns the control page of a started wrapper that has left `exit_report` there.
+pub fn reporting(exit_report: ExitReport) -> View {
+    View {
+        exit_report,
+        ..started(1001)
     }
 }
 

@@ -7,11 +7,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use super::fixtures::HANG_UP;
+use super::fixtures::{HANG_UP, RESTART, WRAPPER};
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
-use crate::settings::{RestartDelay, Rules, Settings};
+use crate::settings::{RestartDelay, RestartLimit, Rules, Settings};
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::{DaemonizedChild, Event};
@@ -103,6 +103,12 @@ const TERMINAL: &[Act] = &[
         core: false,
     }),
 ];
+const REQUESTS: &[Act] = &[
+    Act::Event(RESTART),
+    Act::ReportExit,
+    Act::Enter(Phase::Stopped, NOW),
+    exit(ExitStatus::Exited(1)),
+];
 const FORKS: &[Act] = &[
     Act::Fork(false),
     Act::Fork(true),
@@ -157,7 +163,12 @@ fn with_start_timeout(mut rules: Rules) -> Rules {
     rules
 }
 
-fn themes() -> [Theme; 8] {
+fn wrapped(mut rules: Rules) -> Rules {
+    rules.settings.wrapper = Some(&WRAPPER);
+    rules
+}
+
+fn themes() -> [Theme; 10] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -165,6 +176,11 @@ fn themes() -> [Theme; 8] {
     quit.policy.recovery = Recovery::Quit;
     let mut debug_hold = plain;
     debug_hold.settings.debug_hold = true;
+    let mut limited = plain;
+    limited.settings.restart_limit = Some(RestartLimit {
+        restarts: 1,
+        window: FAR,
+    });
 
     [
         Theme {
@@ -216,6 +232,20 @@ fn themes() -> [Theme; 8] {
             acts: &[STOPS, FORKS],
             rules: vec![with_restart_delay(Some(true)), with_restart_delay(None)],
             depth: 8,
+        },
+        Theme {
+            name: "planned restarts",
+            acts: &[REQUESTS, FORKS],
+            rules: [limited, quit, with_restart_delay(None)]
+                .map(wrapped)
+                .to_vec(),
+            depth: 7,
+        },
+        Theme {
+            name: "planned, with quorum",
+            acts: &[REQUESTS, CLUSTER],
+            rules: vec![wrapped(clustered(plain))],
+            depth: 7,
         },
     ]
 }

@@ -34,6 +34,7 @@ const ONE_INSTANCE: &str = "there is at most one instance and one spare";
 const NEXT_ID: &str = "the next instance has the next id";
 const RESTART: &str = "a started instance is restarted exactly if the policy calls for it";
 const TERMINATION: &str = "no restart follows a termination signal";
+const REQUEST: &str = "a requested restart follows at once, whatever the limit and the delay";
 const EXIT_STATUS: &str = "the supervisor exits with the status of its last instance";
 const CMAP: &str = "cmap shows only real heartbeats and real failures";
 
@@ -61,6 +62,8 @@ pub enum Act {
     Heartbeat(Duration),
     Unhealthy(Duration),
     MarkFailed,
+    /// A wrapper reports that its program has exited before any request for a restart.
+    ReportExit,
     /// The instance stores these values on its control page.
     Store(View),
     /// The kernel wakes the supervisor for this event.
@@ -124,6 +127,8 @@ pub struct World {
     warned_at: MonotonicTime,
     /// The supervisor may postpone the next step until this time.
     extended_until: MonotonicTime,
+    /// A request for a restart rules out a warning for silence before this time.
+    excused_until: MonotonicTime,
     /// `true` if the deadline has been extended after lateness or SIGCONT, which is allowed once
     /// per step.
     extension_used: bool,
@@ -136,6 +141,10 @@ pub struct World {
 
     // The world's own account of the last exit.
     stop_requested: bool,
+    /// `true` from a request for a restart until the next attempt to launch an instance.
+    restart_requested: bool,
+    /// The restarts that count towards the limit, whose window outlasts every sequence.
+    counted_restarts: usize,
     /// `true` if the last SIGHUP for this instance came from a terminal that has hung up.
     has_lost_terminal: bool,
     last_status: ExitStatus,
@@ -191,6 +200,7 @@ impl World {
             Act::Heartbeat(offset) => self.page.heartbeat = Some(self.now + offset),
             Act::Unhealthy(offset) => self.page.unhealthy = Some(self.now + offset),
             Act::MarkFailed => self.page.marked_failed = true,
+            Act::ReportExit => self.page.exit_report.precedes_restart_request = true,
             Act::Store(view) => self.page = view,
         }
     }
@@ -208,6 +218,7 @@ impl World {
             | Act::Heartbeat(_)
             | Act::Unhealthy(_)
             | Act::MarkFailed
+            | Act::ReportExit
             | Act::Store(_) => self.program_can_act(),
             _ => true,
         }
@@ -315,6 +326,7 @@ impl World {
             }
             Event::HangUp { .. } => self.has_lost_terminal = true,
             Event::Aborted => self.stop_requested = true,
+            Event::RestartRequested { .. } => self.restart_requested |= self.can_be_restarted(),
             Event::SpareLost => self.has_spare = false,
             Event::Inspected { traced, .. } => {
                 if !self.is_dying {
@@ -332,6 +344,19 @@ impl World {
         if matches!(event, Event::Signal { received, .. } if received.signal == Signal::CONT) {
             self.allow_extension();
         }
+    }
+
+    /// Returns `true` if a request for a restart finds a program to shut down, or a delay to end.
+    fn can_be_restarted(&self) -> bool {
+        let has_program = matches!(self.page.phase, Phase::Registered | Phase::Started);
+        let may_restart =
+            self.machine.rules.policy.recovery == Recovery::Restart && !self.stop_requested;
+        may_restart
+            && if self.has_instance {
+                has_program
+            } else {
+                self.restart_announced
+            }
     }
 
     fn note_launch(&mut self) {
@@ -419,7 +444,10 @@ impl World {
     fn due(&self) -> Option<MonotonicTime> {
         let interval = self.machine.rules.interval;
         let wait = match self.stage {
-            Stage::Healthy => self.start_timeout().or(interval)?,
+            Stage::Healthy => {
+                let limit = self.start_timeout().or(interval)?;
+                limit.max(self.excused_until.saturating_since(self.stage_since))
+            }
             Stage::Warned if self.is_late_to_start => interval.unwrap_or(SECOND),
             Stage::Warned => interval?,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
@@ -456,6 +484,8 @@ impl World {
 
         // Without an instance, no pause in this world is longer than a second.
         if !self.has_instance {
+            let is_delayed = self.restart_announced && !self.stop_requested;
+            assert!(!(is_delayed && self.restart_requested), "{REQUEST}");
             assert!(
                 wakes_by(self.now + SECOND),
                 "{WAKE_UP}: {wake:?}, no instance"
@@ -500,6 +530,7 @@ impl World {
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
             }),
             Effect::Send(Signal::KILL) => self.kill(),
+            Effect::RequestRestart(_) => self.request_restart(),
             Effect::Send(_) | Effect::Forward(_) => assert!(self.has_instance, "{NO_STRAY_SIGNAL}"),
             Effect::Publish(record) => {
                 self.publish(record);
@@ -531,6 +562,7 @@ impl World {
         assert_eq!(id, self.id + 1, "{NEXT_ID}");
         assert!(self.restart_announced, "{RESTART}: none was announced");
         assert!(!self.stop_requested, "{TERMINATION}");
+        self.restart_requested = false;
 
         let can_launch = self.has_spare || self.fork_succeeds;
         if !can_launch {
@@ -538,6 +570,16 @@ impl World {
         }
         self.has_spare = false;
         Event::Launched(PID)
+    }
+
+    fn request_restart(&mut self) {
+        assert!(self.has_instance, "{NO_STRAY_SIGNAL}");
+        assert!(!self.stop_requested, "{TERMINATION}");
+        assert!(self.restart_requested, "{REQUEST}: there was no request");
+
+        if self.stage == Stage::Healthy {
+            self.excused_until = self.in_an_interval();
+        }
     }
 
     fn make_spare(&mut self) -> Event {
@@ -691,6 +733,9 @@ impl World {
                     self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
                 assert_eq!(restarts, self.expects_restart(), "{RESTART}: {event}");
                 self.restart_announced = restarts;
+                if restarts && self.limit_for_exit().is_some() {
+                    self.counted_restarts += 1;
+                }
             }
             _ => {}
         }
@@ -708,6 +753,13 @@ impl World {
         self.enter(Stage::Warned, self.now);
     }
 
+    /// Returns the restart limit, unless there is none or the instance has exited on request.
+    fn limit_for_exit(&self) -> Option<usize> {
+        let limit = self.machine.rules.settings.restart_limit?;
+        let is_exempt = self.restart_requested && !self.page.exit_report.precedes_restart_request;
+        (!is_exempt).then_some(limit.restarts)
+    }
+
     fn expects_restart(&self) -> bool {
         let needs_recovery =
             self.counts_as_started() || self.page.phase == Phase::Waiting || self.is_late_to_start;
@@ -716,6 +768,9 @@ impl World {
         self.machine.rules.policy.recovery == Recovery::Restart
             && needs_recovery
             && !ends_with_terminal
+            && self
+                .limit_for_exit()
+                .is_none_or(|limit| self.counted_restarts < limit)
             && !self.stop_requested
             && !self.page.marked_failed
     }

@@ -1,43 +1,13 @@
 //! The decisions that differ under sam-run.
 
-use std::sync::LazyLock;
-
 use super::fixtures::*;
 use crate::policy::Recovery;
-use crate::settings::{RestartDelay, Settings};
+use crate::settings::Settings;
 use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::machine::{Effect, Event, Machine};
-use crate::wrapper::{ExitReport, Wrapper};
-
-static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
-    warn_signal: Some(Signal::TERM),
-    stop_signal: Signal::TERM,
-    end_signals: vec![Signal::WINCH],
-    has_default_delay: true,
-    alias: None,
-});
-
-fn wrapper_settings() -> Settings {
-    Settings {
-        wrapper: Some(&WRAPPER),
-        restart_delay: RestartDelay::NONE,
-        ..Settings::default()
-    }
-}
-
-fn wrapped(recovery: Recovery) -> Machine {
-    machine_of(rules(recovery, wrapper_settings()))
-}
-
-/// Returns the control page of a started wrapper that has left `exit_report` there.
-fn reporting(exit_report: ExitReport) -> View {
-    View {
-        exit_report,
-        ..started(1001)
-    }
-}
+use crate::wrapper::ExitReport;
 
 #[test]
 fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {

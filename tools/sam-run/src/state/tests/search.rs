@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::Condition;
+use libsam::engine::wrapper::{Condition, RestartRequest};
 
 use super::fixtures::{CRASH, SUCCESS};
 use super::{ms, new_state};
@@ -31,6 +31,8 @@ const HANDOVER_ENDS: &str = "a program without a main process is soon given up";
 const FAILURE_IS_RESTARTED: &str =
     "a program that has crashed, hung or failed to start is restarted";
 const END_IS_FINAL: &str = "a program that was told to stop, or has finished, is not restarted";
+const REQUEST_RESTARTS: &str = "only a stop keeps a requested restart from following";
+const SAVE_HAS_TIME: &str = "only a warning or --stop-timeout limits the shutdown for a restart";
 const CLEANUP_ENDS: &str = "leftover processes get their time, and no more";
 
 const SECOND: Duration = ms(1000);
@@ -60,6 +62,7 @@ enum Action {
     Signal(Signal),
     /// The terminal sends the signal to the program.
     TerminalSignal(Signal),
+    RequestRestart,
     /// A debugger holds the program for a while.
     AttachDebugger,
     /// The main process exits, and leaves other processes behind.
@@ -91,6 +94,7 @@ const ACTIONS: &[Action] = &[
     Action::Signal(Signal::QUIT),
     Action::TerminalSignal(Signal::QUIT),
     Action::Signal(Signal::TERM),
+    Action::RequestRestart,
     Action::AttachDebugger,
     Action::Exit(SUCCESS),
     Action::Exit(CRASH),
@@ -124,6 +128,9 @@ struct World {
     extended_until: Time,
     is_watchdog_off: bool,
     is_stop_requested: bool,
+    is_restart_requested: bool,
+    /// `true` while a request for a restart waits for the end of a handover.
+    is_request_delayed: bool,
     last_quit: Option<Time>,
     /// The time of a SIGQUIT that followed a passing check, until a later check passes.
     draining_since: Option<Time>,
@@ -149,6 +156,8 @@ impl World {
             extended_until: Time::ZERO,
             is_watchdog_off: false,
             is_stop_requested: false,
+            is_restart_requested: false,
+            is_request_delayed: false,
             last_quit: None,
             draining_since: None,
             main_exited_at: None,
@@ -169,12 +178,14 @@ impl World {
             Action::FailCheck => self.fail_check(),
             Action::Signal(signal) => self.signal(signal, Event::Signal(signal)),
             Action::TerminalSignal(signal) => self.signal(signal, Event::Delivered(signal)),
+            Action::RequestRestart => self.is_request_delayed = true,
             Action::AttachDebugger => self.attach_and_detach_debugger(),
             Action::Exit(status) => self.exit_main(status),
             Action::LoseDaemon => self.lose_daemon(),
             Action::WritePidFile => self.write_pid_file(),
             Action::NameFailingDaemon => self.name_failing_daemon(),
         }
+        self.deliver_restart_request();
         self.handle(Event::Tick);
         self.check_handover();
 
@@ -189,6 +200,29 @@ impl World {
             assert!(self.warned_at.is_some(), "{WARNING_PERSISTS}");
         }
         assert!(self.is_final || !self.is_stop_requested, "{END_IS_FINAL}");
+    }
+
+    /// Hands a request to the state machine as soon as the agent would.
+    fn deliver_restart_request(&mut self) {
+        if !self.is_request_delayed || self.state.delays_restart() {
+            return;
+        }
+        self.is_request_delayed = false;
+        self.is_restart_requested = true;
+
+        let request = match self.warned_at {
+            Some(_) => RestartRequest::AfterWarning,
+            None => RestartRequest::Unwarned,
+        };
+        let effects = self.handle(Event::RestartRequested(request));
+        if self.is_stop_requested || self.exited_at.is_some() {
+            assert_eq!(effects, [], "{END_IS_FINAL}");
+        } else {
+            assert!(
+                self.last_heartbeat.is_some(),
+                "{REQUEST_RESTARTS}: it is not supervised"
+            );
+        }
     }
 
     fn notify(&mut self, notification: Notification) {
@@ -208,7 +242,8 @@ impl World {
         let follows_quit = self
             .last_quit
             .is_some_and(|at| self.now <= at + QUIT_ANSWER_TIME);
-        let may_answer = self.warned_at.is_none() && self.exited_at.is_none();
+        let may_answer =
+            self.warned_at.is_none() && self.exited_at.is_none() && !self.is_restart_requested;
         if notification == Notification::Stopping && follows_quit && may_answer {
             self.is_stop_requested = true;
         }
@@ -301,6 +336,7 @@ impl World {
 
         let effects = self.state.handle(self.now, Event::Exited(status));
         let stops = effects.contains(&Effect::Stop);
+        assert!(!stops || !self.is_restart_requested, "{REQUEST_RESTARTS}");
         let is_finished = self.state.rules.restart == Restart::OnFailure;
 
         let may_be_final = status == SUCCESS
@@ -314,11 +350,13 @@ impl World {
             .is_some_and(|at| self.last_activity < at + SECOND);
         let must_be_final = status == SUCCESS
             && !self.has_been_warned
+            && !self.is_restart_requested
             && (answers_quit || (is_finished && !may_have_failed_to_start));
         assert!(stops || self.is_final || !must_be_final, "{END_IS_FINAL}");
 
         self.is_stop_requested |= stops;
         self.carry_out(&effects);
+        self.deliver_restart_request();
     }
 
     /// Gives up a handover as the agent would, and asserts that none lasts longer than a start.
@@ -337,9 +375,9 @@ impl World {
     }
 
     /// Sends `signal` by means of `event`. Every signal in `ACTIONS` is a stop request, except
-    /// SIGQUIT while there is a program that could survive it.
+    /// SIGQUIT while there is a program that could survive it, or a restart has been requested.
     fn signal(&mut self, signal: Signal, event: Event) {
-        if signal == Signal::QUIT && self.exited_at.is_none() {
+        if signal == Signal::QUIT && (self.exited_at.is_none() || self.is_restart_requested) {
             self.last_quit = Some(self.now);
         } else {
             self.is_stop_requested = true;
@@ -357,7 +395,10 @@ impl World {
     fn carry_out(&mut self, effects: &[Effect]) {
         for &effect in effects {
             match effect {
-                Effect::Start => self.last_heartbeat = Some(self.now),
+                Effect::Start => {
+                    assert!(!self.is_final, "{END_IS_FINAL}");
+                    self.last_heartbeat = Some(self.now);
+                }
                 Effect::Stop => {
                     assert!(
                         self.is_stop_requested,
@@ -477,6 +518,7 @@ impl World {
 
     /// Asserts that the program is killed if it does nothing from now on.
     fn fall_silent(mut self) {
+        let may_save = self.is_restart_requested && self.warned_at.is_none();
         let stop_timeout = self.state.rules.stop_timeout.unwrap_or_default();
         let longest_excuse = GRACE.max(self.allowed_silence).max(stop_timeout);
 
@@ -484,8 +526,12 @@ impl World {
         self.wait_until(self.now + SECOND + longest_excuse + 2 * INTERVAL);
 
         // A requested stop or a drain may take any time, unless --stop-timeout limits it.
-        let is_shutting_down = self.is_stop_requested || self.draining_since.is_some();
+        let is_shutting_down = self.is_stop_requested || may_save || self.draining_since.is_some();
         let is_exempt = is_shutting_down && self.state.rules.stop_timeout.is_none();
+        assert!(
+            !(may_save && is_exempt && self.is_killed),
+            "{SAVE_HAS_TIME}"
+        );
         assert!(
             self.is_killed || self.exited_at.is_some() || is_exempt || self.is_unwatched(),
             "{SILENT_IS_KILLED}"
@@ -510,8 +556,12 @@ impl World {
 
     /// Asserts that the program is left alone if it is healthy from now on.
     fn stay_healthy(mut self) {
-        // A limit that the user has set applies to a healthy program too.
-        if self.state.stop_deadline.is_some() {
+        // A limit that the user has set applies to a healthy program too. The health of a program
+        // that is to be restarted no longer counts.
+        if self.state.stop_deadline.is_some()
+            || self.is_restart_requested
+            || self.is_request_delayed
+        {
             return;
         }
         self.apply(Action::WritePidFile);

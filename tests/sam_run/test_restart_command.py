@@ -1,0 +1,155 @@
+"""What sam-restart refuses, prints and returns."""
+
+import os
+import re
+from pathlib import Path
+from signal import SIGCONT, SIGINT, SIGKILL, SIGRTMAX, SIGTERM
+
+import pytest
+from harness.basics import capture, sh
+from harness.paths import PYTHON, SAM_RESTART
+from harness.processes import is_pending, stop
+from harness.run import IDLE, SLEEP, Run, acting
+
+from .restarting import begin_restart, finish_saving, restart, saving
+
+LIBRARY_PROGRAM = """
+import ctypes, signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMAX - 1])
+sam = ctypes.CDLL("libsam.so.4")
+assert sam.sam_initialize(0, 2) == sam.sam_register(None) == sam.sam_start() == 1
+while True:
+    print(signal.sigwait([signal.SIGRTMAX - 1]), flush=True)
+"""
+
+
+@pytest.mark.parametrize("options, command, reason", [
+    (None, [PYTHON, "-c", LIBRARY_PROGRAM], "uses the library"),
+    ("--restart never", SLEEP, "--restart never"),
+    ("--end-signal RTMAX-1", SLEEP, "--end-signal"),
+], ids=["library", "never", "end signal"])
+def test_refusal_names_a_remedy_and_sends_nothing(options, command, reason):
+    run = Run(options, command)
+    run.shown(state="running")
+    # A signal would stay pending.
+    stop(run.pid)
+
+    result = restart(run)
+
+    assert result.returncode == 1 and reason in result.stderr and f"kill {run.pid}" in result.stderr
+    assert not is_pending(run.pid, SIGRTMAX - 1)
+
+
+def test_program_that_uses_the_library_still_gets_the_signal_of_the_request():
+    run = Run(None, [PYTHON, "-c", LIBRARY_PROGRAM])
+    run.shown(state="running")
+
+    os.kill(run.pid, SIGRTMAX - 1)
+
+    run.says(str(SIGRTMAX - 1))
+
+
+def test_program_that_is_stopping_is_refused():
+    run = saving()
+    os.kill(run.pid, SIGTERM)
+    run.shown(state="told to end")
+
+    result = restart(run)
+
+    assert result.returncode == 1 and "stopping for good" in result.stderr
+
+
+def test_name_has_to_select_one_program():
+    name = f"twin{os.getpid()}"
+    assert capture(SAM_RESTART, name).returncode == 3
+
+    first = acting(f"--name {name}")
+    assert capture(SAM_RESTART, "--user", "4000000001", name).returncode == 3
+    assert capture(SAM_RESTART, "--wait", "5", name).returncode == 2
+    assert capture(SAM_RESTART, name, name).returncode == 2
+    assert capture(SAM_RESTART, f"{name}\r").returncode == 0
+
+    second = acting(f"--name {name}")
+    result = capture(SAM_RESTART, name)
+    assert result.returncode == 2 and "2 programs are named" in result.stderr
+    assert [run.status()["restarts"] for run in [first, second]] == [1, 0]
+
+
+def test_success_without_a_check_says_so():
+    run = Run()
+    run.shown(state="running")
+
+    result = restart(run)
+
+    assert result.returncode == 0 and "health was not checked" in result.stdout
+    assert run.status()["uptime_ms"] >= 1000
+
+
+@pytest.mark.parametrize("options, outlook", [
+    ("--restart-delay 1h", "keeps trying"),
+    ("--no-restart-on 3", "does not try again"),
+])
+def test_failure_of_the_new_instance_is_reported_with_its_cause(options, outlook):
+    run = Run(f"--ready {options}", sh(f"[ ! -e broken ] || exit 3; {IDLE}"))
+    run.says("ready")
+    run.shown(state="starting")
+    Path("broken").touch()
+
+    result = restart(run)
+
+    assert result.returncode == 1 and "instance 2 exited 3" in result.stderr and outlook in result.stderr
+
+
+def test_command_follows_the_successor_of_a_later_request():
+    run = Run("--check 'test -e healthy' --check-every 100ms --check-start 1h")
+    run.shown(state="starting")
+
+    commands = []
+    for instance in [2, 3]:
+        commands.append(begin_restart(run))
+        run.shown(instance=instance)
+    Path("healthy").touch()
+
+    for command in commands:
+        command.ends(0)
+        assert "instance 3" in command.output()
+
+
+def test_restart_continues_after_ctrl_c_and_after_wait():
+    run = saving()
+
+    command = begin_restart(run)
+    run.says("saving")
+    assert command.end_by(SIGINT) == -SIGINT and "the restart continues" in command.log()
+    begin_restart(run, "--wait", "50ms").ends(1, "the restart continues")
+
+    finish_saving(run)
+    run.says("up")
+
+
+def test_death_of_the_supervisor_is_reported():
+    run = saving()
+    command = begin_restart(run)
+    run.says("saving")
+
+    os.kill(run.pid, SIGKILL)
+
+    command.ends(1, "was killed during the restart")
+
+
+def test_after_five_seconds_the_command_says_what_is_in_the_way():
+    frozen, unlimited = acting(""), saving()
+    wrapped = Run("--stop-timeout 1h", sh("(trap '' TERM; echo ready; exec sleep 1000); true"))
+    wrapped.says("ready")
+    wrapped.shown(state="running")
+    stop(frozen.pid)
+
+    untaken, *waiting = map(begin_restart, [frozen, unlimited, wrapped])
+
+    untaken.ends(1, "has not taken the request within 5 s")
+    os.kill(frozen.pid, SIGCONT)
+    frozen.says("up")
+    for command, limit in zip(waiting, ["with no limit", "s more (--stop-timeout)"]):
+        command.logged(limit, "\n")
+        assert capture(*sh(re.search("kill -KILL .*", command.log())[0])).returncode == 0
+        command.ends(0)

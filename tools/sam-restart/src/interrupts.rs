@@ -1,0 +1,22 @@
+//! Catches Ctrl-C and SIGTERM, so that the command can say that the restart continues without it.
+
+use libsam::engine::signal::{Signal, is_ignored};
+use nix::sys::signal::{SIGINT, SIGTERM, SigSet};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+
+pub struct Interrupts(SignalFd);
+
+impl Interrupts {
+    pub fn catch() -> nix::Result<Interrupts> {
+        let signals: SigSet = SIGINT | SIGTERM;
+        signals.thread_block()?;
+        SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK).map(Interrupts)
+    }
+
+    /// Returns a signal that has arrived, if any.
+    pub fn take(&self) -> Option<Signal> {
+        let info = self.0.read_signal().ok()??;
+        // The kernel queues a blocked signal even if it is ignored, as SIGINT is in a background job.
+        Signal::from_number(info.ssi_signo as i32).filter(|&signal| !is_ignored(signal))
+    }
+}

@@ -1,0 +1,192 @@
+//! Decides from a supervisor's pages whether a restart may be requested, and how far it has got.
+
+use std::time::Duration;
+
+use libsam::engine::control_page::Phase;
+use libsam::engine::status_page::{Activity, Status, next_id};
+use libsam::engine::wrapper::{DAEMON_GRACE, NEW_INSTANCE_AGE};
+use sam_status::found::{Found, PublishedInstance};
+use sam_status::state::State;
+
+/// The time in which the supervisor has to take the request.
+pub const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// The reason for which no request is sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    Library,
+    OlderSupervisor,
+    /// Between two instances, these two look alike.
+    LibraryOrOlderSupervisor,
+    NeverRestarts,
+    /// `--end-signal` names the signal of the request.
+    SignalInUse,
+    Stopping,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// The supervisor has not taken the request yet.
+    Sent,
+    /// The old instance is still there.
+    ShuttingDown,
+    Starting,
+    /// The new instance is running, but nothing checks its health, and it may still fail at once.
+    OnProbation,
+    Complete,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    NotTaken,
+    /// The program is stopping for good, or has stopped.
+    Stopped,
+    SupervisorKilled,
+    CannotFork,
+    /// The new instance has exited, and sam-run starts another one.
+    Retrying,
+    /// The new instance has exited, and so does sam-run.
+    GaveUp,
+}
+
+/// A request for a restart. Its times count from the moment at which it was sent.
+#[derive(Debug, PartialEq)]
+pub struct Request {
+    /// The number of requests that the supervisor had taken before this one.
+    earlier_requests: Option<u64>,
+    running: Option<Sighting>,
+}
+
+/// The time at which an instance was first seen running.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Sighting {
+    instance: u32,
+    at: Duration,
+}
+
+impl Request {
+    /// Prepares a request to the supervisor `found`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request would have no effect, or would do harm.
+    pub fn new(found: &Found) -> Result<Request, Refusal> {
+        let status = &found.status;
+        let never_restarts = status
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.starts_with("quit"));
+
+        match status.takes_restart_requests {
+            None if found.has_guard => Err(Refusal::OlderSupervisor),
+            None if found.published == PublishedInstance::Exists => Err(Refusal::Library),
+            None => Err(Refusal::LibraryOrOlderSupervisor),
+            Some(false) if never_restarts => Err(Refusal::NeverRestarts),
+            Some(false) => Err(Refusal::SignalInUse),
+            Some(true) if is_stopping_for_good(found) => Err(Refusal::Stopping),
+            Some(true) => Ok(Request {
+                earlier_requests: status.restart_requests,
+                running: None,
+            }),
+        }
+    }
+
+    /// Returns how far the restart has got at `now`.
+    ///
+    /// # Errors
+    ///
+    /// Fails once it is clear that the restart does not succeed.
+    pub fn progress(&mut self, found: &Found, now: Duration) -> Result<Progress, Failure> {
+        let status = &found.status;
+        if status.end_is_final == Some(true) || status.activity == Some(Activity::Over) {
+            return Err(self.final_failure(status));
+        }
+        if !self.is_taken(status) {
+            return if now < ANSWER_TIME {
+                Ok(Progress::Sent)
+            } else {
+                Err(Failure::NotTaken)
+            };
+        }
+
+        // This is the instance for the latest request, so overlapping commands follow the same one.
+        let requested = status.requested_instance.ok_or(Failure::Stopped)?;
+        if status.instance.map(next_id) == Some(requested) {
+            return if is_stopping_for_good(found) {
+                Err(Failure::Stopped)
+            } else {
+                Ok(Progress::ShuttingDown)
+            };
+        }
+        if status.instance != Some(requested) {
+            return Err(Failure::Retrying);
+        }
+
+        let has_program = found.view.is_some_and(|view| view.program.is_some());
+        match State::new(status, found.view) {
+            // No restart delay precedes this instance.
+            State::Delayed => Err(Failure::CannotFork),
+            State::Running if has_program => Ok(self.progress_of_running(requested, found, now)),
+            _ => Ok(Progress::Starting),
+        }
+    }
+
+    fn progress_of_running(&mut self, instance: u32, found: &Found, now: Duration) -> Progress {
+        let earlier = self.running.filter(|seen| seen.instance == instance);
+        let first_seen = earlier.unwrap_or(Sighting { instance, at: now });
+        self.running = Some(first_seen);
+
+        let mut probation = Duration::ZERO;
+        if found.status.confirms_start != Some(true) {
+            probation += NEW_INSTANCE_AGE;
+        }
+        if found.instance.is_none() {
+            // Either /proc hides the main process, or it has exited and sam-run looks for a daemon.
+            probation += DAEMON_GRACE;
+        }
+
+        if now >= first_seen.at + probation {
+            Progress::Complete
+        } else {
+            Progress::OnProbation
+        }
+    }
+
+    /// Returns the failure for a supervisor that has exited with this `status`, or is going to.
+    pub fn final_failure(&self, status: &Status<String>) -> Failure {
+        if status.end_is_final == Some(true) {
+            return Failure::Stopped;
+        }
+        if status.activity != Some(Activity::Over) {
+            return Failure::SupervisorKilled;
+        }
+
+        let was_restarted = self.is_taken(status)
+            && status.requested_instance.is_some()
+            && !old_instance_exited_last(status);
+        if was_restarted {
+            Failure::GaveUp
+        } else {
+            Failure::Stopped
+        }
+    }
+
+    fn is_taken(&self, status: &Status<String>) -> bool {
+        status.restart_requests > self.earlier_requests
+    }
+}
+
+/// Returns `true` if the instance that exited last is the one before the requested instance.
+fn old_instance_exited_last(status: &Status<String>) -> bool {
+    status.end_instance.map(next_id) == status.requested_instance
+}
+
+fn is_stopping_for_good(found: &Found) -> bool {
+    // After Ctrl-C or a final exit code, only the control page shows it.
+    found.status.end_is_final == Some(true)
+        || found.status.activity == Some(Activity::Over)
+        || found.view.is_some_and(|view| view.phase == Phase::Stopped)
+}
+
+#[cfg(test)]
+mod tests;

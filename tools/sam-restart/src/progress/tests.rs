@@ -1,0 +1,131 @@
+use libsam::engine::control_page::View;
+use nix::unistd::Uid;
+use sam_status::clocks::Now;
+use sam_status::found::PageLocation;
+
+use super::*;
+
+/// Instance 4 is running, as the result of the first request.
+const BEFORE: &str = "policy restart, activity watched, instance 4, end_instance 3, \
+    takes_restart_requests true, confirms_start true, restart_requests 1, requested_instance 4";
+
+/// Returns a supervisor whose status page has these lines. Later ones replace earlier ones.
+fn supervisor(lines: &str) -> Found {
+    Found {
+        pid: 100,
+        user: Uid::from_raw(33),
+        clocks: None,
+        program: "web".to_owned(),
+        service: None,
+        library_was_replaced: false,
+        instance: Some(103),
+        published: PublishedInstance::Exists,
+        has_guard: true,
+        spare: None,
+        status_page: PageLocation::default(),
+        status: Status::read(lines.replace(", ", "\n").as_bytes()),
+        view: Some(View {
+            phase: Phase::Started,
+            program: Some(103),
+            ..View::NO_INSTANCE
+        }),
+        seen_at: Now::read(),
+    }
+}
+
+fn request() -> Request {
+    Request::new(&supervisor(BEFORE)).unwrap()
+}
+
+/// Returns the supervisor after it has taken the request, and after `changes`.
+fn after(changes: &str) -> Found {
+    supervisor(&format!(
+        "{BEFORE}, restart_requests 2, requested_instance 5, {changes}"
+    ))
+}
+
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+#[test]
+fn supervisor_without_the_key_is_refused_whatever_its_version() {
+    let mut found = supervisor("library 9.9.9, policy restart, activity watched");
+    assert_eq!(Request::new(&found), Err(Refusal::OlderSupervisor));
+
+    found.has_guard = false;
+    assert_eq!(Request::new(&found), Err(Refusal::Library));
+
+    found.published = PublishedInstance::None;
+    assert_eq!(Request::new(&found), Err(Refusal::LibraryOrOlderSupervisor));
+}
+
+#[test]
+fn result_of_an_earlier_request_does_not_count() {
+    let found = supervisor(BEFORE);
+
+    assert_eq!(request().progress(&found, ms(4999)), Ok(Progress::Sent));
+    assert_eq!(request().progress(&found, ms(5000)), Err(Failure::NotTaken));
+}
+
+#[test]
+fn only_the_instance_of_the_latest_request_completes_the_restart() {
+    for (changes, expected) in [
+        ("instance 4", Ok(Progress::ShuttingDown)),
+        (
+            "instance 2147483647, requested_instance 0",
+            Ok(Progress::ShuttingDown),
+        ),
+        ("instance 5", Ok(Progress::Complete)),
+        ("instance 5, activity warned", Ok(Progress::Starting)),
+        ("instance 5, activity pausing", Err(Failure::CannotFork)),
+        (
+            "instance 5, requested_instance 6",
+            Ok(Progress::ShuttingDown),
+        ),
+        ("instance 6, requested_instance 6", Ok(Progress::Complete)),
+        ("instance 6", Err(Failure::Retrying)),
+        ("instance 5, end_is_final true", Err(Failure::Stopped)),
+        ("activity over, end_instance 4", Err(Failure::Stopped)),
+        ("activity over, end_instance 5", Err(Failure::GaveUp)),
+    ] {
+        assert_eq!(
+            request().progress(&after(changes), ms(1)),
+            expected,
+            "{changes}"
+        );
+    }
+}
+
+#[test]
+fn each_unchecked_instance_has_to_survive_a_second() {
+    let first = after("confirms_start false, instance 5");
+    let second = after("confirms_start false, instance 6, requested_instance 6");
+    let mut request = request();
+
+    assert_eq!(request.progress(&first, ms(100)), Ok(Progress::OnProbation));
+    assert_eq!(
+        request.progress(&second, ms(900)),
+        Ok(Progress::OnProbation)
+    );
+    assert_eq!(
+        request.progress(&second, ms(1899)),
+        Ok(Progress::OnProbation)
+    );
+    assert_eq!(request.progress(&second, ms(1900)), Ok(Progress::Complete));
+}
+
+#[test]
+fn invisible_main_process_counts_once_a_search_for_a_daemon_would_be_over() {
+    let found = Found {
+        instance: None,
+        ..after("instance 5")
+    };
+    let mut request = request();
+
+    assert_eq!(request.progress(&found, ms(0)), Ok(Progress::OnProbation));
+    assert_eq!(
+        request.progress(&found, DAEMON_GRACE),
+        Ok(Progress::Complete)
+    );
+}

@@ -1,0 +1,131 @@
+//! Waits for the result of a request, and tells the user about it.
+
+use std::io::{self, Write};
+use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
+
+use libsam::engine::process::die_of;
+use sam_status::found::Found;
+use sam_status::listing::Verdict;
+use sam_status::poll;
+use sam_status::report::Report;
+use sam_status::supervisor::Supervisor;
+
+use crate::interrupts::Interrupts;
+use crate::messages::{self, warn};
+use crate::progress::{Progress, Request};
+
+/// A small server is back within milliseconds, and a database may need minutes.
+const PAUSES: RangeInclusive<Duration> = Duration::from_micros(500)..=Duration::from_millis(50);
+
+/// How long the shutdown or the start may take before the command says what it waits for.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub struct Wait<'a> {
+    /// The program as it was before the request.
+    before: &'a Report,
+    supervisor: Supervisor,
+    request: Request,
+    sent_at: Instant,
+    progress: Progress,
+    /// When to explain the wait, unless there is progress first. `None` once that is done.
+    explain_at: Option<Duration>,
+}
+
+impl Wait<'_> {
+    /// Begins the wait for a request that has just been sent.
+    pub fn new(before: &Report, supervisor: Supervisor, request: Request) -> Wait<'_> {
+        Wait {
+            before,
+            supervisor,
+            request,
+            sent_at: Instant::now(),
+            progress: Progress::Sent,
+            explain_at: None,
+        }
+    }
+
+    /// Waits up to `timeout`, and prints the result.
+    pub fn finish(mut self, timeout: Duration, interrupts: &Interrupts) -> Verdict {
+        let look = || {
+            self.exit_if_interrupted(interrupts);
+            self.look()
+        };
+
+        match poll::until(timeout, PAUSES, look, |&progress| {
+            progress == Progress::Complete
+        }) {
+            Ok(Progress::Complete) => return Verdict::Healthy,
+            Ok(progress) => warn(&messages::unfinished(
+                "--wait has expired",
+                progress,
+                self.before,
+            )),
+            Err(message) => warn(&message),
+        }
+        Verdict::NeedsAttention
+    }
+
+    /// Dies of a signal that has arrived, so that a shell script stops after Ctrl-C too.
+    fn exit_if_interrupted(&self, interrupts: &Interrupts) {
+        if let Some(signal) = interrupts.take() {
+            warn(&messages::unfinished(
+                "interrupted",
+                self.progress,
+                self.before,
+            ));
+            die_of(signal);
+        }
+    }
+
+    /// Reads the supervisor's pages once. The error is the message about a failed restart.
+    fn look(&mut self) -> Result<Progress, String> {
+        // The clock comes first, so that a stall of this process cannot outdate the pages.
+        let now = self.sent_at.elapsed();
+        let Some(found) = self.supervisor.read() else {
+            let status = self.supervisor.last_status();
+            let failure = self.request.final_failure(&status);
+            return Err(messages::failure(failure, &status, self.before));
+        };
+
+        let progress = self
+            .request
+            .progress(&found, now)
+            .map_err(|failure| messages::failure(failure, &found.status, self.before))?;
+        if progress != self.progress {
+            self.progress = progress;
+            self.explain_at = Some(now + PATIENCE);
+        }
+
+        if progress == Progress::Complete {
+            self.announce_success(&found);
+        } else if self.explain_at.is_some_and(|at| now >= at) {
+            self.explain_at = None;
+            self.explain(&found);
+        }
+        Ok(progress)
+    }
+
+    fn explain(&self, found: &Found) {
+        if self.progress != Progress::ShuttingDown {
+            warn(&messages::slow_start(found));
+            return;
+        }
+
+        let pids = match found.instance {
+            Some(pid) => vec![pid],
+            None => self.supervisor.remains_of_instance(&found.status),
+        };
+        if !pids.is_empty() {
+            warn(&messages::slow_shutdown(found, &pids));
+        }
+    }
+
+    fn announce_success(&self, found: &Found) {
+        if let Some(message) = messages::forced_shutdown(&found.status, self.before) {
+            warn(&message);
+        }
+        // The exit status must report the restart, even if nobody reads this line.
+        let _ = writeln!(io::stdout(), "{}", messages::success(found));
+    }
+}

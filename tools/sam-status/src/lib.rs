@@ -1,0 +1,21 @@
+//! Finds supervisors, and reads what they publish, for sam-status(8) and sam-restart(8).
+//!
+//! Nothing here signals a process or writes to one. This is not a stable interface.
+
+#![forbid(unsafe_code)]
+
+pub mod cli;
+pub mod clocks;
+pub mod found;
+pub mod listing;
+mod memfd;
+pub mod metrics;
+pub mod poll;
+mod process;
+pub mod report;
+pub mod screen;
+mod search;
+pub mod state;
+pub mod supervisor;
+pub mod table;
+pub mod user;

@@ -1,0 +1,69 @@
+//! Follows one supervisor that a search has found.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::OwnedFd;
+
+use libsam::engine::status_page::Status;
+use rustix::path::DecInt;
+
+use crate::found::{Found, PageLocation, Reader, read_page};
+use crate::process::Process;
+use crate::report::Report;
+
+/// A handle to a supervisor. It never refers to another process, even if the pid is reused.
+pub struct Supervisor {
+    reader: Reader,
+    process: Process,
+    fd_dir: OwnedFd,
+    location: PageLocation,
+    page: File,
+}
+
+impl Supervisor {
+    /// Opens the supervisor of `report`. Returns `None` if it has exited since the search.
+    ///
+    /// # Errors
+    ///
+    /// Fails if /proc does not show this process or a memfd cannot be created.
+    pub fn open(report: &Report) -> io::Result<Option<Supervisor>> {
+        Reader::new().map(|reader| Supervisor::open_with(reader, report))
+    }
+
+    fn open_with(reader: Reader, report: &Report) -> Option<Supervisor> {
+        let process = Process::open(report.supervisor)?;
+        let fd_dir = process.fd_dir()?;
+        let location = report.status_page;
+        let page = reader.open_page(&fd_dir, location)?;
+        Some(Supervisor {
+            reader,
+            process,
+            fd_dir,
+            location,
+            page,
+        })
+    }
+
+    /// Reads the supervisor's pages. Returns `None` once it has exited.
+    pub fn read(&self) -> Option<Found> {
+        let fd = DecInt::new(self.location.fd);
+        self.reader.read_supervisor(&self.process, &self.fd_dir, fd)
+    }
+
+    /// Returns what a supervisor that has exited has left on its status page.
+    pub fn last_status(&self) -> Status<String> {
+        Status::read(&read_page(&self.page).unwrap_or_default())
+    }
+
+    /// Returns the processes that keep an instance of sam-run alive after its main process has
+    /// exited: the children of the agent, or else the guard itself.
+    pub fn remains_of_instance(&self, status: &Status<String>) -> Vec<u32> {
+        let Some(guard) = status.pid.and_then(|pid| self.process.child(pid)) else {
+            return Vec::new();
+        };
+        match guard.agent().map(|agent| agent.children()) {
+            Some(children) if !children.is_empty() => children,
+            _ => vec![guard.pid()],
+        }
+    }
+}
