@@ -48,7 +48,7 @@ library = $(built)/linked/libsam.so
 archive = $(built)/archive/libsam.a
 # Holds the installed libsam.a and the static tools.
 static  = $(built)/static
-programs = sam-run sam-status
+programs = sam-restart sam-run sam-status
 # The C compiler links the library, because rustc cannot set symbol versions. --gc-sections drops half of the standard
 # library. Panics need --eh-frame-hdr, which musl-gcc omits. libpthread and libdl are needed before glibc 2.34.
 exports = src/capi/exports.map
@@ -125,7 +125,7 @@ static-library:
 	    --package libsam-c --lib --crate-type staticlib
 	CC='$(CC)' OBJCOPY='$(OBJCOPY)' scripts/build/static-library $(static)/archive/libsam.a $(static)/libsam.a
 
-# Statically linked sam-run and sam-status, which run in any container. They need the static C library (libc6-dev on
+# Statically linked tools, which run in any container. They need the static C library (libc6-dev on
 # Debian, glibc-static on Fedora). cargo locks a target directory, so they have their own, and do not hold up another build.
 static: ## build statically linked tools, for containers
 	$(with_static) scripts/build/cargo-build $(static) $(CARGO) build --profile $(PROFILE) --target $(platform) \
@@ -153,7 +153,7 @@ header: ## regenerate the C headers
 # running programs, which the static scripts of clap_complete cannot do, and its dynamic completion is still unstable. This
 # goal checks that they offer every option.
 completions:
-	$(CARGO) test --quiet --package sam-status completions
+	$(CARGO) test --quiet --package sam-restart completions
 
 # Installs into the target directory, for the tests.
 stage: all python-library
@@ -354,7 +354,7 @@ check-musl:
 	CARGO='$(CARGO)' scripts/ci/check-musl $(abspath $(target))
 
 # The commits that count as releases. Version 0.2.0 has a different status page.
-OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3 af24fef 5e5e58a ed0d4d6 ba1d486 41fbc76 91bc04e 1e34cfe6
+OLD = dfe09fb 8951aa7 39f683c f9e6ec1 8dd83e3 af24fef 5e5e58a ed0d4d6 ba1d486 41fbc76 91bc04e 1e34cfe6 1116e245
 version_0_2 = ccf7286
 check-upgrade: stage ## test together with earlier releases
 	tests/upgrade/run '$(OLD)' $(abspath $(target)) '$(stage)'

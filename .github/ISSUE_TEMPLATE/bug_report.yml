@@ -1,5 +1,5 @@
 name: Bug report
-description: A supervised program, a call or sam-status does not do what the documentation says.
+description: A supervised program, a call or a tool does not do what the documentation says.
 labels: [bug]
 body:
   - type: markdown

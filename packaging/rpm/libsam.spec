@@ -121,10 +121,11 @@ Suggests:       resource-agents
 Enhances:       pacemaker
 
 %description    -n sam-tools
-sam-run, which supervises programs that do not use libsam; sam-status, which
-lists what libsam supervises on this machine; their completions; the Pacemaker
-resource agent ocf:libsam:supervised; and the page about the environment
-variables of programs that use libsam.
+sam-run, which supervises programs that do not use libsam; sam-restart, which
+restarts such a program on request; sam-status, which lists what libsam
+supervises on this machine; their completions; the Pacemaker resource agent
+ocf:libsam:supervised; and the page about the environment variables of programs
+that use libsam.
 
 %if %{with static_tools}
 %package        -n sam-run-static
@@ -157,8 +158,9 @@ Provides:       bundled(crate(unicode-width)) = 0.2.3
 Provides:       bundled(crate(zmij)) = 1.0.23
 
 %description    -n sam-run-static
-sam-run and sam-status as single files, which run in every container and on every
-machine of the same architecture. They need neither a C library nor a shell there.
+sam-run, sam-restart and sam-status as single files, which run in every
+container and on every machine of the same architecture. They need neither a C
+library nor a shell there.
 %endif
 
 %prep
@@ -231,6 +233,7 @@ grep -x 'instance 2 is done' target/daemon.log
 
 %files -n sam-tools
 %license LICENSE LICENSE.dependencies
+%{_bindir}/sam-restart
 %{_bindir}/sam-run
 %{_bindir}/sam-status
 %dir %{_prefix}/lib/ocf
@@ -239,6 +242,7 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_mandir}/man1/sam-run.1*
 %{_mandir}/man7/ocf_libsam_supervised.7*
 %{_mandir}/man7/sam_environment.7*
+%{_mandir}/man8/sam-restart.8*
 %{_mandir}/man8/sam-status.8*
 %{_datadir}/bash-completion/completions/sam-*
 %{_datadir}/fish/vendor_completions.d/sam-*

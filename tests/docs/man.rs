@@ -55,6 +55,7 @@ const FUNCTIONS: [Function; 12] = [
 
 const SAM_RUN: &str = "man1/sam-run.1";
 const ENVIRONMENT: &str = "man7/sam_environment.7";
+const SAM_RESTART: &str = "man8/sam-restart.8";
 const SAM_STATUS: &str = "man8/sam-status.8";
 const RESOURCE_AGENT: &str = "man7/ocf_libsam_supervised.7";
 
@@ -72,7 +73,8 @@ fn library_pages() -> BTreeSet<String> {
 /// Returns all pages except the alias sam_overview(8).
 fn all_pages() -> BTreeSet<String> {
     let mut pages = library_pages();
-    pages.extend([SAM_RUN, ENVIRONMENT, SAM_STATUS, RESOURCE_AGENT].map(str::to_owned));
+    pages.extend([SAM_RESTART, SAM_RUN, SAM_STATUS].map(str::to_owned));
+    pages.extend([ENVIRONMENT, RESOURCE_AGENT].map(str::to_owned));
     pages
 }
 
@@ -122,12 +124,16 @@ fn long_options_in(text: &str) -> BTreeSet<&str> {
 }
 
 fn tools_pages_explain_the_options_that_help_lists() {
-    for (tool, page) in [("bin/sam-status", SAM_STATUS), ("bin/sam-run", SAM_RUN)] {
+    for (tool, page) in [
+        ("bin/sam-restart", SAM_RESTART),
+        ("bin/sam-run", SAM_RUN),
+        ("bin/sam-status", SAM_STATUS),
+    ] {
         let help = output(cmd!(prefix().join(tool), "--help"));
         let documentation = section(page, "OPTIONS");
 
         let options = long_options_in(&help);
-        assert!(options.len() > 8, "found too few options in:\n{help}");
+        assert!(options.len() > 3, "found too few options in:\n{help}");
         assert_eq!(long_options_in(&documentation), options);
     }
 }

@@ -9,9 +9,10 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 HERE = REPOSITORY / "tests/harness/programs"
 TARGET = os.path.abspath(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target")
 PREFIX = os.path.abspath(os.environ.get("SAM_PREFIX") or f"{TARGET}/prefix")
+SAM_RESTART = os.path.join(PREFIX, "bin/sam-restart")
 SAM_RUN = os.path.join(PREFIX, "bin/sam-run")
 SAM_STATUS = os.path.join(PREFIX, "bin/sam-status")
-# The folder of the static sam-run and sam-status.
+# The directory of the static tools.
 STATIC = os.path.abspath(os.environ.get("STATIC") or f"{TARGET}/release/static")
 ROOT = os.path.join(TARGET, "programs")
 STATIC_SERVER = f"{ROOT}/server"

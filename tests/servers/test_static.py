@@ -6,7 +6,7 @@ import subprocess
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
-from harness.basics import require
+from harness.basics import PATIENCE, require
 from harness.network import free_port, pid_at
 from harness.paths import STATIC, STATIC_SERVER
 from harness.processes import is_alive, wait_for_end
@@ -53,6 +53,12 @@ def test_program_of_static_sam_run_is_shown_by_sam_status() -> None:
     sam_status_prints(run.first, "--pid", str(run.pid))
 
 
+def test_program_of_static_sam_run_is_restarted_by_static_sam_restart() -> None:
+    run = bare("--watchdog")
+    subprocess.check_call([f"{STATIC}/sam-restart", str(run.pid)], timeout=PATIENCE)
+    assert pid_at(run.port) != run.first
+
+
 def test_program_of_static_sam_run_leaves_an_orphan() -> None:
     run, other = bare(), free_port()
     run.tell(f"start {other}")
@@ -71,13 +77,13 @@ def test_static_sam_run_says_what_it_lacks(option: str, lacks: str) -> None:
     Run(option, ["/server"], sam_run=bare_sam_run()).ends(125, lacks)
 
 
-@pytest.mark.parametrize("name", ["sam-run", "sam-status"])
+@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status"])
 def test_static_programs_need_no_file(name: str) -> None:
     shown = subprocess.check_output(["readelf", "-ldW", f"{STATIC}/{name}"], text=True)
     assert "NEEDED" not in shown and "INTERP" not in shown, shown
 
 
-@pytest.mark.parametrize("name", ["sam-run", "sam-status"])
+@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status"])
 def test_static_programs_have_the_unwind_index_that_a_backtrace_needs(name: str) -> None:
     shown = subprocess.check_output(["readelf", "-lW", f"{STATIC}/{name}"], text=True)
     # 32-bit Arm has its own format.
