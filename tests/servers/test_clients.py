@@ -1,21 +1,31 @@
 """With --listen, real servers refuse no client while they reload or restart."""
 
 import os
+import subprocess
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
 from harness import guide, servers
-from harness.basics import wait_for
+from harness.basics import PATIENCE, read, wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
-from harness.processes import descendants, handles, send
+from harness.paths import SAM_RESTART
+from harness.processes import descendants, handles, is_alive, send
 from harness.run import GUARD, Run
-from harness.servers import Server
+from harness.servers import Server, write
+
+
+def enable_draining(server: Server) -> None:
+    """Makes Node.js and PHP-FPM finish their requests when they stop, as the other web servers do by default."""
+    if server.name == "Node.js":
+        write("server.js", f"const server = {read('server.js')}; process.on('SIGTERM', () => server.close())")
+    elif server.name == "PHP-FPM":
+        write("fpm.conf", read("fpm.conf").replace("[www]", "process_control_timeout = 2s\n[www]"))
 
 
 @pytest.mark.parametrize("server", servers.SERVERS, ids=lambda server: server.name)
 def test_refuses_no_client(server: Server) -> None:
-    """Reloads, crashes, hangs and restarts a server, and ends it."""
+    """Restarts a server on request. Then reloads, crashes, hangs and terminates it, and stops sam-run."""
     folder, port = os.getcwd(), free_port()
     os.chmod(folder, 0o777)
     listen, own = f"--listen 127.0.0.1:{port}", port
@@ -24,7 +34,9 @@ def test_refuses_no_client(server: Server) -> None:
         Run(listen, guide.haproxy_before(own))
         listen = ""
     options, reload = guide.options(server, own), guide.reload_signal(server)
-    run = Run(f"{listen} {server.options} {options} -i3s", server.command(unpacked, folder, own), guide.environment(server))
+    command = server.command(unpacked, folder, own)
+    enable_draining(server)
+    run = Run(f"{listen} {server.options} {options} -i3s", command, guide.environment(server))
 
     def answer_of_next(last_guard: int | None) -> list[int]:
         wait_for("the next instance", lambda: run.chain()[GUARD] != last_guard)
@@ -34,6 +46,16 @@ def test_refuses_no_client(server: Server) -> None:
         run.shown(state="running")
         return run.chain()
     _, guard, _, main = answer_of_next(None)
+
+    with clients(port, server.question, server.answer) as counts:
+        wait_for("answers", lambda: counts["answered"] > 10)
+        subprocess.check_call([SAM_RESTART, str(run.pid)], timeout=PATIENCE)
+        assert not is_alive(main) and run.status()["state"] == "running"
+        _, guard, _, main = answer_of_next(guard)
+    # A server that closes its own socket resets the connections in its backlog. MariaDB does not drain its connections.
+    if not server.is_behind_haproxy and server.name != "MariaDB":
+        assert counts["cut off"] == 0, counts
+
     with clients(port, server.question, server.answer) as counts:
         if reload:
             os.kill(run.pid, reload)

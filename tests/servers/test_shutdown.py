@@ -1,37 +1,50 @@
-"""Real servers that answer a warning with STOPPING=1, or drain after SIGQUIT."""
+"""Real servers that answer a warning with STOPPING=1, drain after SIGQUIT, or shut down for sam-restart."""
 
 import os
+import shutil
 import socket
 import struct
+import subprocess
 import time
 from pathlib import Path
 from signal import SIGQUIT
 
 import pytest
 from harness import servers
-from harness.basics import PATIENCE, cleanup, wait_for
-from harness.network import free_port
+from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness.network import ask, free_port
 from harness.packages import unpacked
+from harness.paths import ROOT, SAM_RESTART
 from harness.run import Run
 
 
-def test_postgresql_that_stalls_with_an_idle_client_is_restarted() -> None:
-    port = free_port()
-    is_ready = f"{unpacked('usr/lib/postgresql/*/bin/pg_isready')} -h 127.0.0.1 -p {port} -U test -d postgres"
-    run = Run(f"--check '[ ! -e stalled ] && {is_ready}' -i 4s", servers.postgres(unpacked, os.getcwd(), port))
-    run.shown(state="running")
-
-    # On SIGTERM, PostgreSQL sends STOPPING=1 and waits for this client to leave.
+def open_postgresql_session(port: int) -> None:
     client = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
     parameters = b"user\0test\0database\0postgres\0\0"
     client.sendall(struct.pack("!IHH", 8 + len(parameters), 3, 0) + parameters)
     assert client.recv(1) == b"R"
+
+
+def test_postgresql_with_an_idle_client_is_restarted_after_a_stall_and_on_request() -> None:
+    port = free_port()
+    is_ready = f"{unpacked('usr/lib/postgresql/*/bin/pg_isready')} -h 127.0.0.1 -p {port} -U test -d postgres"
+    run = Run(f"--check '[ ! -e stalled ] && {is_ready}' -i 4s --stop-signal INT", servers.postgres(unpacked, os.getcwd(), port))
+    run.shown(state="running")
+
+    # On SIGTERM, PostgreSQL sends STOPPING=1 and waits for this client to leave.
+    open_postgresql_session(port)
 
     Path("stalled").touch()
     run.logged("received smart shutdown request", "still silent after", "restarted as instance 2")
     assert "recovered after" not in run.log()
     os.remove("stalled")
     assert run.shown(state="running") == 0
+
+    # Unlike the warning, a planned restart uses the stop signal, on which PostgreSQL closes its sessions.
+    open_postgresql_session(port)
+    subprocess.check_call([SAM_RESTART, str(run.pid)], timeout=PATIENCE)
+    open_postgresql_session(port)
+    run.logged("received fast shutdown request", "terminating connection due to administrator command")
 
 
 @pytest.mark.parametrize("options", ["", "--end-signal QUIT"])
@@ -56,3 +69,42 @@ def test_nginx_finishes_a_download_after_sigquit(options: str) -> None:
         assert len(response.read()) == size
     run.ends(0)
     assert "silent" not in run.log()
+
+
+def npm() -> str:
+    """Returns the path of npm. If it is not installed, corepack fetches it, because Debian's npm needs over 300 packages."""
+    if installed := shutil.which("npm"):
+        return installed
+
+    home, script = Path(ROOT, "corepack"), "npm-cli.js"
+    if not any(home.rglob(script)):
+        require(shutil.which("corepack"), "neither npm nor corepack is installed")
+        environment = os.environ | {"COREPACK_HOME": str(home)}
+        result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
+        require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
+    return str(next(home.rglob(script)))
+
+
+def test_server_behind_npm_start_finishes_a_slow_shutdown_before_it_is_restarted() -> None:
+    port = free_port()
+    Path("package.json").write_text('{"scripts": {"start": "node server.js"}}')
+    Path("state").write_text("initial")
+    # The shutdown outlasts both the interval and the five seconds that the server would get without --stop-timeout.
+    Path("server.js").write_text("""
+        const fs = require('fs');
+        const state = fs.readFileSync('state', 'utf8');
+        const server = require('http').createServer((request, response) => response.end(state));
+        process.on('SIGTERM', () => {
+            server.close();
+            setTimeout(() => fs.writeFileSync('state', 'saved'), 6000);
+        });
+        server.listen(process.env.PORT, '127.0.0.1');
+        """)
+    environment = {"PORT": str(port), "HOME": os.getcwd(), "npm_config_update_notifier": "false", "npm_config_offline": "true"}
+    run = Run(f"--check-http http://127.0.0.1:{port}/ -i 3s --stop-timeout 1min", [npm(), "start"], environment)
+    run.shown(state="running")
+    assert ask(port, servers.HTTP, timeout=PATIENCE).endswith(b"initial")
+
+    subprocess.check_call([SAM_RESTART, str(run.pid)], timeout=PATIENCE)
+
+    assert ask(port, servers.HTTP, timeout=PATIENCE).endswith(b"saved")
