@@ -189,9 +189,11 @@ impl Guard {
     }
 
     fn watch(&mut self) -> ! {
-        // The wait comes last, because the SIGCHLD that announces a request for a restart is lost if
-        // it arrives before the guard has blocked that signal.
+        // The SIGCHLD that announces a request is lost if it arrives before it is blocked.
+        self.forward_restart_request();
+
         loop {
+            self.wait();
             self.serve_requests();
             self.forward_signals();
             self.forward_restart_request();
@@ -202,7 +204,6 @@ impl Guard {
             if self.deadline().is_some_and(|at| Instant::now() >= at) {
                 self.give_up();
             }
-            self.wait();
         }
     }
 
