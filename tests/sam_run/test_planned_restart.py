@@ -1,15 +1,17 @@
 """What sam-run does when sam-restart asks for a restart."""
 
 import os
+import shutil
 import socket
+import subprocess
 import time
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import PATIENCE, sh
+from harness.basics import PATIENCE, require, sh
 from harness.network import unix_socket
-from harness.paths import PYTHON, SAM_RUN
+from harness.paths import PYTHON, REPOSITORY, SAM_RUN
 from harness.processes import stop, wait_for_end
 from harness.run import AGENT, GUARD, IDLE, NOTIFY, Run, acting
 from harness.terminal import Terminal
@@ -44,6 +46,24 @@ def test_stop_timeout_ends_the_shutdown_and_that_is_a_failure():
         result = restart(run)
         assert result.returncode == 0 and "was killed before it had shut down" in result.stderr
     run.shown(instance=4, failing=True)
+
+
+def test_server_that_is_killed_behind_a_wrapper_is_reported():
+    run = Run("--stop-timeout 1s", sh("(trap '' TERM; echo ready; exec sleep 1000); true"))
+    run.says("ready")
+    run.shown(state="running")
+
+    assert "was killed before it had shut down" in restart(run).stderr
+
+
+def test_late_request_does_not_replace_the_exit_status_of_sam_run():
+    require(shutil.which("cc"), "cc is not installed")
+    subprocess.check_call(["cc", "-shared", "-fPIC", REPOSITORY / "c-tests/preload/late_request.c", "-o", "late.so"])
+
+    run = Run("--no-restart-on 7", sh("exit 7"), {"LD_PRELOAD": os.path.abspath("late.so")})
+
+    run.says("late request")
+    run.ends(7)
 
 
 @pytest.mark.parametrize("options, handlers", [

@@ -230,6 +230,11 @@ fn disposition(signal: Signal) -> Option<libc::sighandler_t> {
     }
 }
 
+pub fn ignore(signal: Signal) {
+    // SAFETY: an ignored signal runs no code.
+    unsafe { libc::signal(signal.number(), libc::SIG_IGN) };
+}
+
 pub fn is_ignored(signal: Signal) -> bool {
     disposition(signal) == Some(libc::SIG_IGN)
 }

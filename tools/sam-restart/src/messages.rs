@@ -155,7 +155,11 @@ fn shutdown_limit(found: &Found) -> String {
         (Some((until_ns, cause)), Some(offsets)) => {
             let now_ns = found.seen_at.shifted_by(offsets).monotonic;
             let seconds = ns_to_ms(until_ns.saturating_sub(now_ns)).div_ceil(1000);
-            format!("for up to {seconds} s more ({cause})")
+            if seconds == 0 {
+                format!("although its time is up ({cause})")
+            } else {
+                format!("for up to {seconds} s more ({cause})")
+            }
         }
         (Some((_, cause)), None) => format!("until sam-run kills it ({cause})"),
         (None, _) if found.instance.is_none() => {

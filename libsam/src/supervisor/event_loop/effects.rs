@@ -323,6 +323,10 @@ impl Supervisor {
         }
         // The application's exit handlers must not receive any that are left.
         signals::discard_pending();
+        // Nor may a late request for a restart kill the supervisor, and replace its exit status.
+        if let Some(signal) = self.machine.rules.settings.restart_signal() {
+            signals::ignore(signal);
+        }
 
         self.children.kill_spare();
         // In another PID namespace, PID 1 cannot exit before the spare is reaped

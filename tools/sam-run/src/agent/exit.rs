@@ -179,9 +179,13 @@ impl Agent {
                 // A stop request or EXTEND_TIMEOUT_USEC may have moved the deadline.
                 leftovers.kill_deadline = self.state.cleanup_deadline().unwrap_or(now);
                 if now >= leftovers.kill_deadline {
-                    leftovers.log_survivors(self.state.is_told_to_exit(), &mut self.log);
+                    let has_survivors =
+                        leftovers.log_survivors(self.state.is_told_to_exit(), &mut self.log);
                     // The guard would kill them too, but it may be killed itself before then.
                     leftovers::kill(self.link.guard);
+                    if has_survivors {
+                        process::exit_as(self.state.status_after_killing_leftovers(status));
+                    }
                     process::exit_as(status);
                 }
                 leftovers.advance(now, &mut self.log);

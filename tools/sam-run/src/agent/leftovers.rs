@@ -110,13 +110,14 @@ impl Leftovers {
     }
 
     /// Logs the processes that [`kill`] is about to kill.
-    pub fn log_survivors(&self, is_stop_requested: bool, log: &mut Log) {
+    /// Returns `true` if there are any.
+    pub fn log_survivors(&self, is_stop_requested: bool, log: &mut Log) -> bool {
         let survivors: Vec<_> = descendants(&self.helpers)
             .into_iter()
             .map(Named::new)
             .collect();
         if survivors.is_empty() {
-            return;
+            return false;
         }
 
         let hint = if is_stop_requested {
@@ -128,6 +129,7 @@ impl Leftovers {
             "killing what the program left behind, which has not exited in time: {}{hint}",
             ProcessList(&survivors)
         ));
+        true
     }
 
     /// Sends SIGTERM to each process of `family` that `is_due` and has not had that signal yet, and

@@ -3,6 +3,7 @@
 //! The program sees the same as at a stop. But supervision goes on, so that the supervisor still
 //! enforces quorum and an earlier warning, and restarts the program however it exits.
 
+use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::RestartRequest;
 
 use super::quit::{Probe, Quit};
@@ -61,6 +62,21 @@ impl State {
         let is_warned =
             request == RestartRequest::AfterWarning || self.warning == Warning::Unanswered;
         is_warned && self.warned_with == Some(self.rules.wrapper.stop_signal)
+    }
+
+    /// Returns the status of an instance whose main process has exited with `status`, and whose
+    /// other processes had to be killed.
+    ///
+    /// One of those may be the real server, so a restart must not pass for a clean one.
+    pub fn status_after_killing_leftovers(&self, status: ExitStatus) -> ExitStatus {
+        let has_obeyed = status
+            .signal()
+            .is_none_or(|signal| signal == self.rules.wrapper.stop_signal);
+        if self.is_restarting() && !self.is_stop_requested && has_obeyed {
+            ExitStatus::SIGKILL
+        } else {
+            status
+        }
     }
 
     pub(super) fn restart_excuse(&self) -> Option<Excuse> {

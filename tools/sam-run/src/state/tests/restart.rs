@@ -90,6 +90,27 @@ fn program_can_still_declare_itself_failed() {
 }
 
 #[test]
+fn killed_leftovers_change_only_the_status_of_a_clean_restart() {
+    for (events, status, expected) in [
+        (vec![RESTART], SUCCESS, ExitStatus::SIGKILL),
+        (vec![RESTART], CRASH, CRASH),
+        (vec![RESTART, TERM], SUCCESS, SUCCESS),
+        (vec![Event::Exited(SUCCESS), RESTART], SUCCESS, SUCCESS),
+        (vec![], SUCCESS, SUCCESS),
+    ] {
+        let mut program = Program::first("");
+        for event in events {
+            program.handle(100, event);
+        }
+
+        assert_eq!(
+            program.state.status_after_killing_leftovers(status),
+            expected
+        );
+    }
+}
+
+#[test]
 fn no_exit_code_is_final() {
     for code in [0, 3] {
         let mut program = Program::first("--restart on-failure --no-restart-on 3");
