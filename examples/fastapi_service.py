@@ -48,8 +48,9 @@ def main() -> None:
     # Connections inherit this option. asyncio sets it only on sockets that it has created itself.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
+    # Without a limit, one client can keep a shutdown waiting forever. The limit must exceed the deadline plus the interval.
+    config = uvicorn.Config(app, log_level="warning", timeout_graceful_shutdown=15)
     # `load` imports uvicorn's protocols, which each instance would otherwise do again.
-    config = uvicorn.Config(app, log_level="warning")
     config.load()
     server = uvicorn.Server(config)
 

@@ -57,6 +57,7 @@
 //! use std::time::Duration;
 //!
 //! use libsam::{Instance, Signal, Started, Supervisor};
+//! use tokio::signal::unix::{SignalKind, signal};
 //! use tokio::sync::Mutex;
 //!
 //! # type State = u64;
@@ -71,13 +72,24 @@
 //!         .start()?;
 //!
 //!     let state = Arc::new(Mutex::new(State::default()));
-//!     tokio::runtime::Runtime::new()?.block_on(async {
+//!     let runtime = tokio::runtime::Runtime::new()?;
+//!     let result = runtime.block_on(async {
 //!         tokio::select! {
 //!             result = serve_until_sigterm(listener, Arc::clone(&state)) => Ok(result?),
+//!             result = limit_drain() => result,
 //!             result = send_heartbeats(&alive, &state) => result,
 //!         }
-//!     })?;
+//!     });
+//!
+//!     runtime.shutdown_background();
+//!     result?;
 //!     alive.end()
+//! }
+//!
+//! async fn limit_drain() -> libsam::Result<()> {
+//!     signal(SignalKind::terminate())?.recv().await;
+//!     tokio::time::sleep(Duration::from_secs(30)).await;
+//!     Ok(())
 //! }
 //!
 //! async fn send_heartbeats(alive: &Instance<Started>, state: &Mutex<State>) -> libsam::Result<()> {
@@ -88,6 +100,12 @@
 //!     }
 //! }
 //! ```
+//!
+//! A graceful shutdown, such as axum's, can wait forever for one client, and its heartbeats keep the
+//! supervisor from killing it. `limit_drain` ends that wait. Start its timer at every signal on which
+//! the server shuts down, and make it longer than the longest healthy request. `shutdown_background`
+//! abandons blocking tasks, for which dropping the runtime would wait without heartbeats, so await
+//! any that must finish.
 //!
 //! Connections that an instance has accepted are closed when it dies, while clients in the backlog
 //! are served by the next instance. `examples/tokio.rs` is a complete server with graceful

@@ -1,0 +1,72 @@
+"""The guide's model server and the FastAPI example stop although a request never finishes."""
+
+import re
+import signal
+from pathlib import Path
+
+import pytest
+from harness.network import free_port
+from harness.paths import REPOSITORY
+from harness.python_package import guide_program, run_python
+
+from .test_fastapi import install_fastapi, send_request
+from .test_python_development import SENTENCE_TRANSFORMERS
+
+SERVERS = pytest.mark.parametrize("source", [
+    pytest.param(guide_program("SentenceTransformer"), id="model server"),
+    pytest.param((REPOSITORY / "examples/fastapi_service.py").read_text(), id="example"),
+])
+
+MAIN = 'if __name__ == "__main__":'
+DRAIN_LIMIT = r"timeout_graceful_shutdown=(\d+)"
+
+ADDITIONS = """
+from fastapi.responses import Response, StreamingResponse
+
+@app.post("/events")
+async def events():
+    async def ticks():
+        while True:
+            yield "data: tick\\n\\n"
+            await asyncio.sleep(0.1)
+    return StreamingResponse(ticks(), media_type="text/event-stream")
+
+@app.post("/download")
+async def download():
+    return Response(bytes(16 << 20))  # more than the socket's buffers hold
+
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    yield
+    say("cleaned up")
+
+app.router.lifespan_context = lifespan
+"""
+
+
+@SERVERS
+def test_server_cleans_up_and_exits_despite_a_stream_and_a_client_that_does_not_read(source):
+    port = free_port()
+    source = re.sub(DRAIN_LIMIT, "timeout_graceful_shutdown=1", source)
+    source = source.replace("8000", str(port)).replace(MAIN, ADDITIONS + MAIN)
+    Path("sentence_transformers.py").write_text(SENTENCE_TRANSFORMERS)
+    run = run_python(source, {"PYTHONPATH": str(install_fastapi())})
+    run.shown(state="running")
+    for path in ["/events", "/download"]:
+        assert send_request(port, path).recv(4096).startswith(b"HTTP/1.1 200")
+
+    # After its shutdown, uvicorn raises the signal again.
+    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+
+    assert "cleaned up" in run.output()
+    run.logged("timeout graceful shutdown exceeded", "the supervisor ends")
+    assert not re.search("silent|restarted", run.log())
+
+
+@SERVERS
+def test_drain_lasts_until_a_hung_request_has_been_detected(source):
+    limit = int(re.search(DRAIN_LIMIT, source)[1])
+    deadline = max(map(float, re.findall(r"sam\.deadline\((.*?)\)", source)))
+    interval = float(re.search(r"interval=([\d.]+)", source)[1])
+
+    assert limit > deadline + interval
