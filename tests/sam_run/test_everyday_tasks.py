@@ -121,6 +121,7 @@ def test_server_runs_as_another_user_and_its_check_does_not():
     assert (server["uid"], server["gid"]) == (user.pw_uid, user.pw_gid)
     assert set(server["groups"]) == set(os.getgrouplist(user.pw_name, user.pw_gid))
     assert server["environment"]["HOME"] == user.pw_dir
+    assert server["environment"]["USER"] == server["environment"]["LOGNAME"] == user.pw_name
     reload_and_stop(run, server)
     assert set(read("check").split()) == {"0"}
 
