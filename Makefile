@@ -374,7 +374,7 @@ check-podman: test-packages stage static ## test under podman (needs root)
 # which the tests do not run, needs Ruby.
 try-pacemaker-packages: try-test-packages
 	@scripts/ci/unpack-packages --except='ruby|^puma$$|^rake$$' $(target)/pacemaker pacemaker pacemaker-cli-utils pcs \
-	    resource-agents libxml2-utils libsam4 || echo 'Continuing without those packages.'
+	    resource-agents libxml2-utils curl libsam4 || echo 'Continuing without those packages.'
 
 # Tests the resource agent, on its own and in a cluster of three nodes. Needs root. TEST=word selects tests by name.
 check-pacemaker: try-pacemaker-packages stage ## test under a real Pacemaker (needs root)

@@ -1,33 +1,86 @@
 //! The parameters that the guide and the man page recommend, when something goes wrong.
 
-use super::machine::install_script;
+use super::machine::{install_script, install_test_program};
 use super::resource::*;
 use crate::cluster::timing::observe_for;
-use crate::common::shell::read;
+use crate::common::runner::skip;
+use crate::common::shell::{assert_contains, read};
 use crate::common::wait_until;
 
 const GUIDE: &str = "docs/pacemaker.md";
 const MAN_PAGE: &str = "man/ocf_libsam_supervised.7";
 
-/// Returns the resource `name`, with the parameters that a shell passes to pcs for the page's
-/// command `pcs resource ACTION`.
-fn documented<'a>(machine: &'a Machine, name: &str, page: &str, action: &str) -> Resource<'a> {
-    let text = read(page)
+/// Returns the text of a page, with each command on one line and as a user would type it.
+fn text_of(page: &str) -> String {
+    read(page)
         .replace(r"\-", "-")
         .replace(r"\(aq", "'")
         .replace(r"\e", r"\")
-        .replace("\\\n", "");
-    let prefix = format!("pcs resource {action} ");
-    let arguments = text.lines().find_map(|line| line.strip_prefix(&prefix));
-    let words = machine.shell(&format!(r"printf '%s\n' {}", arguments.expect(&prefix)));
+        .replace("\\\n", "")
+}
+
+/// Returns the resource `name`, with the parameters that a shell passes to pcs for the page's first
+/// command that begins with `pcs resource ACTION`.
+fn documented<'a>(machine: &'a Machine, name: &str, page: &str, action: &str) -> Resource<'a> {
+    let text = text_of(page);
+    let prefix = format!("pcs resource {action}");
+    let command = text.lines().find(|line| line.starts_with(&prefix));
+    let words = machine.shell(&format!(r"printf '%s\n' {}", command.expect(&prefix)));
 
     let mut resource = machine.resource(name, "");
-    for word in words.lines().take_while(|&word| word != "meta") {
+    for word in words.lines().take_while(|&word| word != "op") {
         if let Some((parameter, value)) = word.split_once('=') {
             resource = resource.with(parameter, value);
         }
     }
     resource
+}
+
+/// pcs adds a missing monitor, so the test in the cluster would not notice one.
+pub fn every_example_has_a_monitor() {
+    for page in [GUIDE, MAN_PAGE] {
+        let text = text_of(page);
+        let examples: Vec<_> = text
+            .lines()
+            .filter(|line| line.starts_with("pcs resource create"))
+            .collect();
+
+        assert!(!examples.is_empty(), "found no example in {page}");
+        for example in examples {
+            assert_contains(example, &["op monitor interval=10s timeout=20s"]);
+        }
+    }
+}
+
+pub fn hold_file_keeps_a_server_that_does_not_answer() {
+    const TWO_INTERVALS_MS: u64 = 4000;
+    let machine = Machine::new();
+    if machine.shell("command -v curl || true").is_empty() {
+        skip("curl is missing: install curl");
+    }
+
+    install_test_program(&machine.namespace, "exclusive_server");
+    let server = "touch /run/events; exec exclusive_server /run/events http";
+    install_script(&machine.namespace, "server", server);
+    let resource = documented(&machine, "web", GUIDE, "update web command=");
+    resource.expect("start", SUCCESS);
+    let pid = machine.shell("sam-status --pid web");
+
+    machine.shell("touch /run/hold");
+    // A check that has missed the file would wait for the stopped server.
+    wait_until("the current check to finish", || {
+        let is_check = |line: &String| line.starts_with("curl") || line.contains("-c\0test -e");
+        !machine.processes().iter().any(is_check)
+    });
+    machine.shell(&format!("kill -STOP {pid}"));
+    observe_for(TWO_INTERVALS_MS);
+
+    resource.expect("monitor", SUCCESS);
+    assert_eq!(machine.shell("sam-status --pid web"), pid);
+    assert!(!machine.log().contains("silent"), "{}", machine.log());
+
+    machine.shell("rm /run/hold");
+    machine.wait_for_log("silent for");
 }
 
 pub fn server_starts_only_with_its_password() {

@@ -91,15 +91,22 @@ impl Pacemaker {
         output_of(&mut self.node(0).command(&["sh", "-ec", script]))
     }
 
+    /// Runs the first block of commands in docs/pacemaker.md that contains `text`.
+    pub fn run_documented(&self, text: &str) {
+        let guide = read("docs/pacemaker.md");
+        let commands = guide
+            .split("```sh\n")
+            .skip(1)
+            .map(|rest| rest.split_once("```").unwrap().0)
+            .find(|commands| commands.contains(text));
+        self.shell(commands.expect(text));
+    }
+
     /// Runs the first block of commands in docs/pacemaker.md, and then the script `adjustments`.
     /// The resources start only after that.
     pub fn create_documented_resources(&self, adjustments: &str) {
-        let guide = read("docs/pacemaker.md");
-        let (_, rest) = guide.split_once("```sh\n").unwrap();
-        let (commands, _) = rest.split_once("```").unwrap();
-
         self.shell("crm_attribute --name maintenance-mode --update true");
-        self.shell(commands);
+        self.run_documented("pcs resource create");
         self.shell(adjustments);
         self.shell("crm_attribute --name maintenance-mode --delete");
     }

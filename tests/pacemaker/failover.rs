@@ -8,8 +8,9 @@ use crate::cluster::timing::observe_for;
 use crate::common::shell::assert_contains;
 use crate::common::wait_until;
 
-/// The agent's defaults.
+/// As in the guide.
 const MONITOR_INTERVAL_MS: u64 = 10_000;
+/// The agent's default.
 const RESTART_LIMIT: usize = 5;
 
 /// Makes both resources prefer the first node and then the second. The scores are too small to
@@ -43,6 +44,7 @@ pub fn documented_resources_recover_locally_and_then_move() {
     restart_limit_moves_the_service(&pacemaker, services);
     killed_supervisor_moves_the_service(&pacemaker, services);
     stop_succeeds_although_the_program_hangs(&pacemaker, services);
+    service_can_be_stopped_for_maintenance(&pacemaker, &mut services[0]);
 
     // Without fencing, only a node that is cut off may overlap with its successor.
     for service in services.iter() {
@@ -142,6 +144,19 @@ fn stop_succeeds_although_the_program_hangs(pacemaker: &Pacemaker, services: &mu
 
     pacemaker.shell("crm_attribute --name stop-all-resources --delete");
     expect_start_on(0, pacemaker, services);
+}
+
+fn service_can_be_stopped_for_maintenance(pacemaker: &Pacemaker, web: &mut Service) {
+    pacemaker.run_documented("debug-stop");
+    assert!(!web.is_alive(web.current()));
+    pacemaker.shell("! sam-status --supervisor web");
+
+    pacemaker.run_documented("debug-start");
+    assert_eq!(web.wait_for_next_instance().node, 0);
+    pacemaker.settle();
+
+    assert!(web.is_alive(web.current()));
+    assert_no_failure(pacemaker);
 }
 
 fn quorum_loss_moves_the_service(pacemaker: &Pacemaker, services: &mut [Service]) {

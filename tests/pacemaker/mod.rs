@@ -22,6 +22,8 @@ mod stop;
 crate::common::runner::tests![
     threads: Some(3), // one for the cluster, and two for all other tests
     failover::documented_resources_recover_locally_and_then_move,
+    advice::every_example_has_a_monitor,
+    advice::hold_file_keeps_a_server_that_does_not_answer,
     advice::server_starts_only_with_its_password,
     advice::restart_delay_rides_out_a_short_outage,
     monitor::monitor_succeeds_during_a_restart,
