@@ -13,21 +13,31 @@ from harness.basics import capture, read, require, sh, wait_for
 from harness.network import free_port, pid_at
 from harness.paths import PYTHON, SAM_RUN, SAM_STATUS, STATIC_SERVER
 from harness.processes import descendants, is_alive, send, wait_for_end
-from harness.run import Run, Served, python_server
+from harness.run import Run, Served
 from harness.servers import write
 
 
 @pytest.mark.usefixtures("static_server")
 def test_program_that_is_stopped_with_its_supervisor_loses_no_time() -> None:
-    served, port = [Served("--watchdog -i2s"), Served(f"--check '{STATIC_SERVER} ask PORT' -i2s")], free_port()
-    # This one is stopped before it is ready.
-    late = Run("--ready --start-timeout=4s", sh('sleep 0.5; exec "$@"', *python_server(port)))
+    # On a busy host, Python can take longer to start than the options allow.
+    def server(port: int) -> list[str]:
+        return [STATIC_SERVER, str(port)]
+
+    served = [Served("--watchdog -i2s", server), Served(f"--check '{STATIC_SERVER} ask PORT' -i2s", server)]
+    # This one is stopped before it is ready. Its last sleep gives a wrong timeout the time to act.
+    port = free_port()
+    script = 'until [ -e stopped ]; do sleep 0.1; done; sleep 0.1; exec "$@"'
+    late = Run("--ready --start-timeout=4s", sh(script, *server(port)))
     first = late.program()
     everyone = [pid for run in [*served, late] for pid in [run.pid, *descendants(run.pid)]]
-    for sign in [SIGSTOP, signal.SIGCONT]:
-        send(sign, everyone)
-        # Longer than every time that the options allow.
-        time.sleep(4.5)
+
+    # Each pause is longer than every time that the options allow.
+    send(SIGSTOP, everyone)
+    time.sleep(4.5)
+    write("stopped", "")
+    send(signal.SIGCONT, everyone)
+    time.sleep(4.5)
+
     assert pid_at(port) == first and "restarted" not in late.log()
     assert all(pid_at(run.port) == run.first and "restarted" not in run.log() for run in served)
 

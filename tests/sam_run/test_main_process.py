@@ -59,15 +59,20 @@ def test_program_that_is_told_to_end_while_it_goes_into_the_background_ends() ->
 
 
 # Starts a child in a session of its own on SIGUSR1, and exits with 0 on SIGTERM. With the argument `exec`, the child
-# executes the same interpreter.
-PARENT = """import os, signal, sys, time
+# executes the same interpreter. On SIGUSR2, it exits as soon as such a child has called execve(2).
+PARENT = """import os, signal, subprocess, sys, time
 def start_child(*_):
     if os.fork() == 0:
         os.setsid()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         code = "import os, signal; print(os.getpid(), flush=True); signal.pause()"
         os.execv(sys.executable, [sys.executable, "-c", code]) if sys.argv[1] == "exec" else exec(code)
+def daemonize(*_):
+    child = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"], start_new_session=True)
+    os.write(1, b"%d\\n" % child.pid)
+    os._exit(0)
 signal.signal(signal.SIGUSR1, start_child)
+signal.signal(signal.SIGUSR2, daemonize)
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
 print("up", flush=True)
 while True:
@@ -101,4 +106,7 @@ def test_child_is_taken_for_a_daemon_only_if_the_program_may_still_be_starting()
     assert not is_adopted(with_session, session)
     assert is_adopted(waiting, awaited)
     waiting.logged("which is a guess. Use --pid-file, or keep the program in the foreground")
-    assert is_adopted(late, start_child(late))
+
+    # This child must be at most 2 s old when its parent exits, so the parent waits neither for Python nor for the test.
+    os.kill(late.program(), SIGUSR2)
+    late.logged(f"pid {int(late.line())} is the main process")

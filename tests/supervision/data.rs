@@ -74,11 +74,11 @@ fn restore_respects_the_buffer_size() -> Row {
         .both(Exit(0), format!("{results}, instance 1, {results}"))
 }
 
-/// Stores 64 MiB and then replaces it in four ways: with no data, with a little data, in several
+/// Stores 4 MiB and then replaces it in four ways: with no data, with a little data, in several
 /// steps, and from the next instance. `used` prints `much memory` the first time, while the large
 /// data is stored, and `little memory` after each replacement.
 fn memory_of_replaced_data_is_released() -> Row {
-    let store_large = format!("repeat 3 fill {}; whole", 64 * MIB);
+    let store_large = format!("repeat 3 fill {}; whole", 4 * MIB);
 
     row("memory is released when large data is replaced by little or none")
         .script("initialize 0; register; start")

@@ -1,5 +1,5 @@
 //! A small TCP server for the tests of sam-run, which is linked statically. Answers each line with `ok`, its pid and
-//! the line. Listens on the port that is its argument, or without one on the first socket of LISTEN_FDS. Sends the
+//! the line. Listens on the port that is its argument, or without one on the first socket of LISTEN_FDS. Sends READY=1 and the
 //! heartbeats of sd_notify(3) if it is asked for them. The line `exit N` ends it with that status, and `start PORT` starts
 //! another server that outlives it. A request of HTTP succeeds. With the arguments `ask PORT` it succeeds if the server there answers.
 
@@ -34,15 +34,17 @@ fn ask(port: &str) -> std::io::Result<()> {
     BufReader::new(stream).read_until(b'\n', &mut Vec::new()).map(drop)
 }
 
-/// Sends heartbeats, four per interval.
-fn beat() -> Option<()> {
-    let interval: u64 = std::env::var("WATCHDOG_USEC").ok()?.parse().ok()?;
+/// Sends READY=1, and then heartbeats, four per interval.
+fn notify() -> Option<()> {
     let name = std::env::var("NOTIFY_SOCKET").ok()?;
     let address = match name.strip_prefix('@') {
         Some(name) => SocketAddr::from_abstract_name(name).ok()?,
         None => SocketAddr::from_pathname(name).ok()?,
     };
     let socket = UnixDatagram::unbound().ok()?;
+    socket.send_to_addr(b"READY=1", &address).ok()?;
+
+    let interval: u64 = std::env::var("WATCHDOG_USEC").ok()?.parse().ok()?;
     loop {
         socket.send_to_addr(b"WATCHDOG=1", &address).ok()?;
         std::thread::sleep(std::time::Duration::from_micros(interval / 4));
@@ -55,7 +57,6 @@ fn main() {
         assert_eq!(word, "ask");
         return ask(port).expect("an answer");
     }
-    std::thread::spawn(beat);
     let listener = match arguments.get(1) {
         Some(port) => TcpListener::bind(format!("127.0.0.1:{port}")).expect("listen"),
         None => {
@@ -66,6 +67,7 @@ fn main() {
             unsafe { TcpListener::from_raw_fd(3) }
         }
     };
+    std::thread::spawn(notify);
     for stream in listener.incoming().flatten() {
         std::thread::spawn(|| serve(stream));
     }
