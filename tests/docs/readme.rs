@@ -159,7 +159,7 @@ fn other_program_survives_a_crash_and_a_hang() {
     let printed = Reader::new().paste_after_quick_start("ready.py", &commands);
 
     let replies = BTreeSet::from_iter(lines_starting_with("served by process ", &printed));
-    assert_eq!(replies.len(), 3, "{printed}");
+    assert_eq!(replies.len(), 4, "{printed}");
 }
 
 fn commands_to_install_for_all_users_and_to_uninstall_work() {

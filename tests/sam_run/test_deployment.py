@@ -4,7 +4,7 @@ import os
 import re
 from pathlib import Path
 
-from harness.basics import capture, read, sh, wait_for
+from harness.basics import PATIENCE, capture, read, sh, wait_for
 from harness.network import ask, clients, free_port
 from harness.paths import PREFIX, PYTHON, REPOSITORY
 from harness.run import Run
@@ -25,7 +25,7 @@ def install(version):
 
 
 def test_new_version_takes_over_the_socket_and_no_client_is_refused():
-    command = re.search(r"`sam-run --listen`.*?`(kill .*?)`", read(f"{REPOSITORY}/docs/operations.md"))[1]
+    command = re.search(r"`sam-run --listen`.*?`(sam-restart .*?)`", read(f"{REPOSITORY}/docs/operations.md"))[1]
     port = free_port()
     install(1)
     run = Run(f"--listen 127.0.0.1:{port}", ["./server"])
@@ -36,4 +36,4 @@ def test_new_version_takes_over_the_socket_and_no_client_is_refused():
         install(2)
         result = capture(*sh(command.replace("NAME", str(run.pid))), env={"PATH": f"{PREFIX}/bin:{os.defpath}"})
         assert result.returncode == 0, result.stderr
-        wait_for("the new version", lambda: ask(port, b"", b"version 2"))
+        assert ask(port, b"", b"version 2", timeout=PATIENCE)
