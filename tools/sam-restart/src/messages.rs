@@ -52,7 +52,7 @@ pub fn forced_shutdown(status: &Status<String>, before: &Report) -> Option<Strin
         status.end_instance == before.instance && status.end_signal.as_deref() == Some("SIGKILL");
     was_killed.then(|| {
         format!(
-            "{} of {} was killed before it had shut down",
+            "{} of {}, or a process that it left behind, was killed before it had shut down",
             instance(before),
             before.program
         )
