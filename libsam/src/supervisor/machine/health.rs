@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::limits::{INSPECTION_LEAD, inspection_time};
-use super::restart_request::PendingRestart;
 use super::{Effect, EventContext, Machine, State};
 use crate::settings::HEARTBEATS_PER_INTERVAL;
 use crate::shared::control_page::{Phase, View};
@@ -78,6 +77,13 @@ pub struct PendingWarning {
     pub due: MonotonicTime,
     /// The silence that leads to the warning: the interval, or the start timeout.
     pub limit: Duration,
+}
+
+/// A request for a restart that waits for the exit of the instance.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct PendingRestart {
+    pub(super) at: MonotonicTime,
+    pub(super) sender: Option<Pid>,
 }
 
 /// What the supervisor knows about the running instance: its health and its signs of life.

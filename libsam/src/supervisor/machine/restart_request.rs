@@ -3,7 +3,7 @@
 //! The wrapper shuts its program down, and keeps sending heartbeats meanwhile, so the instance is
 //! watched as at any other time. `exit.rs` then exempts the restart from the limit and the delay.
 
-use super::health::Health;
+use super::health::{Health, PendingRestart};
 use super::{Effect, EventContext, Machine, State};
 use crate::policy::Recovery;
 use crate::shared::control_page::{Phase, View};
@@ -19,13 +19,6 @@ pub struct RestartRequests {
     pub count: u64,
     /// The id of the first instance whose program is started after the latest request, if any.
     pub instance: Option<u32>,
-}
-
-/// A request that waits for the exit of the current instance.
-#[derive(Debug, Clone, Copy, Hash)]
-pub(super) struct PendingRestart {
-    at: MonotonicTime,
-    sender: Option<Pid>,
 }
 
 impl Machine {
