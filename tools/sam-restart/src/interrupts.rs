@@ -15,7 +15,10 @@ impl Interrupts {
 
     /// Returns a signal that has arrived, if any.
     pub fn take(&self) -> Option<Signal> {
-        let info = self.0.read_signal().ok()??;
+        let Ok(Some(info)) = self.0.read_signal() else {
+            return None;
+        };
+
         // The kernel queues a blocked signal even if it is ignored, as SIGINT is in a background job.
         Signal::from_number(info.ssi_signo as i32).filter(|&signal| !is_ignored(signal))
     }

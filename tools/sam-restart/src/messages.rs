@@ -16,12 +16,13 @@ pub fn warn(message: &str) {
 }
 
 pub fn refusal(refusal: Refusal, report: &Report) -> String {
+    let policy = report.policy.as_deref().unwrap_or_default();
     let reason = match refusal {
         Refusal::Library => "it uses the library instead of sam-run",
         Refusal::OlderSupervisor => "it runs under an older sam-run",
         Refusal::LibraryOrOlderSupervisor => "it uses the library, or runs under an older sam-run",
-        Refusal::NeverRestarts => "it runs with --restart never",
-        Refusal::SignalInUse => "its --end-signal names the signal that this command needs",
+        Refusal::Disabled if policy.starts_with("quit") => "it runs with --restart never",
+        Refusal::Disabled => "its --end-signal names the signal that this command needs",
         Refusal::Stopping => "it is stopping for good",
     };
     let remedy = match refusal {

@@ -18,9 +18,8 @@ pub enum Refusal {
     OlderSupervisor,
     /// Between two instances, these two look alike.
     LibraryOrOlderSupervisor,
-    NeverRestarts,
-    /// `--end-signal` names the signal of the request.
-    SignalInUse,
+    /// sam-run has `--restart never`, or `--end-signal` names the signal of the request.
+    Disabled,
     Stopping,
 }
 
@@ -72,17 +71,11 @@ impl Request {
     /// Fails if the request would have no effect, or would do harm.
     pub fn new(found: &Found) -> Result<Request, Refusal> {
         let status = &found.status;
-        let never_restarts = status
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.starts_with("quit"));
-
         match status.takes_restart_requests {
             None if found.has_guard => Err(Refusal::OlderSupervisor),
             None if found.published == PublishedInstance::Exists => Err(Refusal::Library),
             None => Err(Refusal::LibraryOrOlderSupervisor),
-            Some(false) if never_restarts => Err(Refusal::NeverRestarts),
-            Some(false) => Err(Refusal::SignalInUse),
+            Some(false) => Err(Refusal::Disabled),
             Some(true) if is_stopping_for_good(found) => Err(Refusal::Stopping),
             Some(true) => Ok(Request {
                 earlier_requests: status.restart_requests,
@@ -98,7 +91,7 @@ impl Request {
     /// Fails once it is clear that the restart does not succeed.
     pub fn progress(&mut self, found: &Found, now: Duration) -> Result<Progress, Failure> {
         let status = &found.status;
-        if status.end_is_final == Some(true) || status.activity == Some(Activity::Over) {
+        if starts_no_more_instances(status) {
             return Err(self.final_failure(status));
         }
         if !self.is_taken(status) {
@@ -181,10 +174,13 @@ fn old_instance_exited_last(status: &Status<String>) -> bool {
     status.end_instance.map(next_id) == status.requested_instance
 }
 
+fn starts_no_more_instances(status: &Status<String>) -> bool {
+    status.end_is_final == Some(true) || status.activity == Some(Activity::Over)
+}
+
 fn is_stopping_for_good(found: &Found) -> bool {
     // After Ctrl-C or a final exit code, only the control page shows it.
-    found.status.end_is_final == Some(true)
-        || found.status.activity == Some(Activity::Over)
+    starts_no_more_instances(&found.status)
         || found.view.is_some_and(|view| view.phase == Phase::Stopped)
 }
 

@@ -74,14 +74,23 @@ impl Machine {
             State::Closing(_) | State::Finished => RestartOutcome::Stopping,
             State::Launching => RestartOutcome::NotStartedYet,
             State::Pausing => RestartOutcome::EndsDelay,
-            State::Watching | State::Searching(_) => match self.watch.phase(view) {
-                // Only the wrapper sees Ctrl-C, and knows which exit codes are final.
-                Phase::Stopped | Phase::Finalized => RestartOutcome::Stopping,
-                _ if self.watch.pending_restart.is_some() => RestartOutcome::Joins,
-                Phase::Waiting => RestartOutcome::NotStartedYet,
-                _ if view.exit_report.precedes_restart_request => RestartOutcome::FollowsExit,
-                Phase::Registered | Phase::Started => RestartOutcome::ShutsDown,
-            },
+            State::Watching | State::Searching(_) => self.restart_outcome_for_instance(view),
+        }
+    }
+
+    fn restart_outcome_for_instance(&self, view: &View) -> RestartOutcome {
+        let phase = self.watch.phase(view);
+        if matches!(phase, Phase::Stopped | Phase::Finalized) {
+            // Only the wrapper sees Ctrl-C, and knows which exit codes are final.
+            RestartOutcome::Stopping
+        } else if self.watch.pending_restart.is_some() {
+            RestartOutcome::Joins
+        } else if phase == Phase::Waiting {
+            RestartOutcome::NotStartedYet
+        } else if view.exit_report.precedes_restart_request {
+            RestartOutcome::FollowsExit
+        } else {
+            RestartOutcome::ShutsDown
         }
     }
 

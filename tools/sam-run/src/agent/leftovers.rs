@@ -111,7 +111,7 @@ impl Leftovers {
 
     /// Logs the processes that [`kill`] is about to kill.
     /// Returns `true` if there are any.
-    pub fn log_survivors(&self, is_stop_requested: bool, log: &mut Log) -> bool {
+    pub fn log_survivors(&self, is_told_to_exit: bool, log: &mut Log) -> bool {
         let survivors: Vec<_> = descendants(&self.helpers)
             .into_iter()
             .map(Named::new)
@@ -120,7 +120,7 @@ impl Leftovers {
             return false;
         }
 
-        let hint = if is_stop_requested {
+        let hint = if is_told_to_exit {
             STOP_TIMEOUT_HINT
         } else {
             ""

@@ -110,7 +110,7 @@ impl State {
     /// Returns `time`, or the expiry of `--stop-timeout` if that is earlier.
     pub(super) fn within_stop_timeout(&self, time: Time) -> Time {
         match self.stop_deadline {
-            Some(deadline) if self.rules.stop_timeout.is_some() => time.min(deadline),
+            Some(deadline) if self.rules.wrapper.stop_timeout.is_some() => time.min(deadline),
             _ => time,
         }
     }
@@ -118,7 +118,7 @@ impl State {
     /// Kills a program that is still running at its stop deadline.
     fn on_stop_timeout(&mut self, now: Time) {
         // Without --stop-timeout, the deadline is --start-timeout, counted from STOPPING=1.
-        if self.rules.stop_timeout.is_none() {
+        if self.rules.wrapper.stop_timeout.is_none() {
             let reason = "program did not exit in time after STOPPING=1";
             self.kill(now, Fault::Silent, reason);
             return;

@@ -142,7 +142,7 @@ impl State {
 
     fn extend_shutdown(&mut self, until: Time) {
         // The stop deadline moves too, unless it comes from --stop-timeout, which is a hard limit.
-        if self.rules.stop_timeout.is_none() {
+        if self.rules.wrapper.stop_timeout.is_none() {
             self.stop_deadline = self.stop_deadline.map(|deadline| deadline.max(until));
         }
 

@@ -151,7 +151,7 @@ impl State {
         self.can_excuse_shutdown = false;
 
         // A repeated SIGQUIT must not shorten the excuse of an earlier one.
-        let until = now.saturating_add(self.rules.stop_timeout.unwrap_or(default_time));
+        let until = now.saturating_add(self.rules.wrapper.stop_timeout.unwrap_or(default_time));
         let earlier = self.quit.excuse();
         if earlier.is_none_or(|earlier| earlier.until <= until) {
             let excuse = Excuse::new(reason, until);

@@ -26,7 +26,6 @@ pub struct Rules {
     pub check_start: Duration,
     /// The value of `--start-timeout`, if it was given.
     pub start_timeout: Option<Duration>,
-    pub stop_timeout: Option<Duration>,
     /// No instance was started before this one.
     pub is_first: bool,
     /// Supervision begins before the program is started, rather than with READY=1.
@@ -38,7 +37,7 @@ pub struct Rules {
     pub end_signals: Vec<Signal>,
     /// SIGQUIT may be a request to stop or a request for a thread dump.
     pub quit_is_ambiguous: bool,
-    /// The warning signal and the stop signal.
+    /// The rules that the supervisor knows too, such as the stop signal and its timeout.
     pub wrapper: Wrapper,
     /// The signal that kills a hung program.
     pub hang_signal: Signal,
@@ -87,7 +86,6 @@ impl Rules {
             check_period,
             check_start: options.check_start + extra_timeout,
             start_timeout: options.start_timeout,
-            stop_timeout: options.stop_timeout,
             is_first,
             is_supervised_from_start: !supervision_awaits_ready,
             restart: options.restart,
@@ -129,7 +127,7 @@ impl Rules {
 
     /// Returns the time after STOPPING=1 at which the program is killed, however healthy it is.
     pub(super) fn stopping_limit(&self) -> Option<Duration> {
-        self.stop_timeout.or(self.start_timeout)
+        self.wrapper.stop_timeout.or(self.start_timeout)
     }
 
     /// Returns the time for which STOPPING=1 excuses silence. A user who has set a longer limit

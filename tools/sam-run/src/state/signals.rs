@@ -104,7 +104,7 @@ impl State {
     pub(super) fn set_stop_deadline(&mut self, now: Time) {
         // STOPPING=1 or a restart may have set a deadline already. Keep it if it comes from
         // --stop-timeout, and drop it if it comes from --start-timeout.
-        let timeout = self.rules.stop_timeout;
+        let timeout = self.rules.wrapper.stop_timeout;
         self.stop_deadline = timeout.map(|timeout| self.stop_deadline.unwrap_or(now + timeout));
     }
 }

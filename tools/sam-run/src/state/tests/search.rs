@@ -500,7 +500,7 @@ impl World {
     /// even warned.
     fn ask_for_time(mut self) {
         // --stop-timeout is a hard limit.
-        if self.state.rules.stop_timeout.is_some() && self.state.stop_deadline.is_some() {
+        if self.state.rules.wrapper.stop_timeout.is_some() && self.state.stop_deadline.is_some() {
             return;
         }
         let was_warned = self.warned_at.is_some();
@@ -519,7 +519,7 @@ impl World {
     /// Asserts that the program is killed if it does nothing from now on.
     fn fall_silent(mut self) {
         let may_save = self.is_restart_requested && self.warned_at.is_none();
-        let stop_timeout = self.state.rules.stop_timeout.unwrap_or_default();
+        let stop_timeout = self.state.rules.wrapper.stop_timeout.unwrap_or_default();
         let longest_excuse = GRACE.max(self.allowed_silence).max(stop_timeout);
 
         // SIGQUIT may wait a second for its probe. The warning and the kill take an interval each.
@@ -527,7 +527,7 @@ impl World {
 
         // A requested stop or a drain may take any time, unless --stop-timeout limits it.
         let is_shutting_down = self.is_stop_requested || may_save || self.draining_since.is_some();
-        let is_exempt = is_shutting_down && self.state.rules.stop_timeout.is_none();
+        let is_exempt = is_shutting_down && self.state.rules.wrapper.stop_timeout.is_none();
         assert!(
             !(may_save && is_exempt && self.is_killed),
             "{SAVE_HAS_TIME}"
@@ -543,7 +543,7 @@ impl World {
     fn linger(mut self) {
         assert!(!self.is_reported_healthy(), "{STATUS_IS_TRUE}: exited");
 
-        let stop_timeout = self.state.rules.stop_timeout.unwrap_or_default();
+        let stop_timeout = self.state.rules.wrapper.stop_timeout.unwrap_or_default();
         let limit = self.now + CLEANUP_TIME.max(stop_timeout);
         self.wait_until(limit.max(self.extended_until));
         assert!(self.is_over() && !self.is_killed, "{CLEANUP_ENDS}");
