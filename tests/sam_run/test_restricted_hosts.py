@@ -12,7 +12,7 @@ from harness.mounts import (
     hang_mount,
     run_in_mount_namespace,
 )
-from harness.paths import PYTHON, REPOSITORY, SAM_RUN
+from harness.paths import PYTHON, REPOSITORY, SAM_RUN, SAM_STATUS
 from harness.processes import (
     children,
     send,
@@ -154,6 +154,13 @@ def start_that_waits_for_a_hung_mount() -> Run:
     run.logged("restarted as instance 2")
     wait_for("the next agent", lambda: any(map(children, children(run.pid))))
     return run
+
+
+def test_program_whose_start_waits_for_a_hung_mount_is_not_healthy() -> None:
+    run = start_that_waits_for_a_hung_mount()
+
+    assert capture(SAM_STATUS, "--wait", "200ms", str(run.pid)).returncode == 1
+    assert run.status()["state"] == "starting"
 
 
 def test_sam_restart_ends_a_start_that_waits_for_a_hung_mount() -> None:

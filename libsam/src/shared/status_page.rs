@@ -138,6 +138,14 @@ status! {
     last_summary: Text,
 }
 
+impl Status<String> {
+    /// Returns `true` if the supervisor has taken a request to restart the current instance.
+    pub fn is_replacing_instance(&self) -> bool {
+        self.instance
+            .is_some_and(|id| self.requested_instance == Some(next_id(id)))
+    }
+}
+
 /// The first line of a page during an update. At all other times the first line is `written`.
 const WRITING: &[u8; 8] = b"writing\n";
 

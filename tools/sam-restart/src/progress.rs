@@ -104,7 +104,7 @@ impl Request {
 
         // This is the instance for the latest request, so overlapping commands follow the same one.
         let requested = status.requested_instance.ok_or(Failure::Stopped)?;
-        if status.instance.map(next_id) == Some(requested) {
+        if status.is_replacing_instance() {
             return if is_stopping_for_good(found) {
                 Err(Failure::Stopped)
             } else {
@@ -115,11 +115,10 @@ impl Request {
             return Err(Failure::Retrying);
         }
 
-        let has_program = found.view.is_some_and(|view| view.program.is_some());
         match State::new(status, found.view) {
             // No restart delay precedes this instance.
             State::Delayed => Err(Failure::CannotFork),
-            State::Running if has_program => Ok(self.progress_of_running(requested, found, now)),
+            State::Running => Ok(self.progress_of_running(requested, found, now)),
             _ => Ok(Progress::Starting),
         }
     }

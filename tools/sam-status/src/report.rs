@@ -153,7 +153,7 @@ impl Report {
 
         // While a program starts, stops or is held, sam-run sends the heartbeats on its behalf, so
         // their age says nothing about the program.
-        let is_excused = self.state == State::Starting
+        let is_excused = matches!(self.state, State::Starting | State::Stopping)
             || found.view.is_some_and(|view| view.stopping || view.held);
         if !is_excused {
             self.heartbeat_age_ms = heartbeat_ns.map(|sent| ns_to_ms(now.monotonic - sent));

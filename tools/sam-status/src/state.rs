@@ -129,7 +129,32 @@ impl State {
         if stop_was_requested && (state.urgency() == Urgency::None || state == State::Stopping) {
             return State::ToldToEnd;
         }
-        state
+
+        // sam-run publishes this key since 0.3.11, and the library never does.
+        let is_under_sam_run = status.takes_restart_requests.is_some();
+        if is_under_sam_run {
+            state.of_wrapped_program(status, view)
+        } else {
+            state
+        }
+    }
+
+    /// Converts the state of sam-run's guard, which exists before and after the program, into the
+    /// state of the program.
+    fn of_wrapped_program(self, status: &Status<String>, view: Option<View>) -> State {
+        let has_program = view.is_some_and(|view| view.program.is_some());
+        // The guard learns of a request only after the supervisor has taken it.
+        let is_being_replaced = status.is_replacing_instance();
+
+        match self {
+            State::Starting | State::Registered | State::Running if is_being_replaced => {
+                State::Stopping
+            }
+            State::Registered => State::Starting,
+            State::Running if !has_program => State::Starting,
+            State::Stopped => State::Stopping,
+            state => state,
+        }
     }
 
     fn from_control_page(view: View) -> State {
@@ -161,6 +186,61 @@ mod tests {
         let positions = State::ALL.iter().map(|&state| state as usize);
 
         assert!(positions.eq(0..=State::Finalized as usize));
+    }
+
+    /// Returns the state of instance 4, whose status page also has `lines`.
+    fn state(lines: &str, phase: Phase, program: Option<i32>) -> State {
+        let page = format!("activity watched\ninstance 4\n{lines}");
+        let view = View {
+            phase,
+            program,
+            ..View::NO_INSTANCE
+        };
+        State::new(&Status::read(page.as_bytes()), Some(view))
+    }
+
+    #[test]
+    fn guard_is_healthy_only_while_it_supervises_a_program() {
+        for (phase, program, of_library, of_sam_run) in [
+            (Phase::Registered, None, State::Registered, State::Starting),
+            (
+                Phase::Registered,
+                Some(7),
+                State::Registered,
+                State::Starting,
+            ),
+            (Phase::Started, None, State::Running, State::Starting),
+            (Phase::Started, Some(7), State::Running, State::Running),
+            (Phase::Stopped, None, State::Stopped, State::Stopping),
+            (Phase::Stopped, Some(7), State::Stopped, State::Stopping),
+        ] {
+            assert_eq!(state("", phase, program), of_library);
+
+            for key in [
+                "takes_restart_requests true",
+                "takes_restart_requests false",
+            ] {
+                assert_eq!(state(key, phase, program), of_sam_run);
+
+                let after_stop = format!("{key}\nend_is_final true");
+                assert_eq!(state(&after_stop, phase, program), State::ToldToEnd);
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_instance_that_a_request_replaces_is_stopping() {
+        for (lines, expected) in [
+            ("requested_instance 5", State::Stopping),
+            ("requested_instance 0\ninstance 2147483647", State::Stopping),
+            ("requested_instance 5\nactivity warned", State::Warned),
+            ("requested_instance 5\nend_is_final true", State::ToldToEnd),
+            ("requested_instance 4", State::Running),
+            ("requested_instance 3", State::Running),
+        ] {
+            let page = format!("takes_restart_requests true\n{lines}");
+            assert_eq!(state(&page, Phase::Started, Some(7)), expected, "{lines}");
+        }
     }
 
     #[test]
