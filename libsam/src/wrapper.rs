@@ -79,8 +79,8 @@ pub struct Wrapper {
     pub stop_signal: Signal,
     /// The time after the stop signal at which the wrapper kills the program.
     pub stop_timeout: Option<Duration>,
-    /// `true` if the program is in [`Condition::Starting`] until it has shown that it works.
-    pub confirms_start: bool,
+    /// What ends [`Condition::Starting`]. With `None`, the program is running at once.
+    pub start_evidence: Option<StartEvidence>,
     /// The signals that stop the program for good, in addition to SIGTERM and SIGINT.
     pub end_signals: Vec<Signal>,
     /// `true` unless the user has chosen a restart delay.
@@ -89,7 +89,21 @@ pub struct Wrapper {
     pub alias: Option<String>,
 }
 
+/// What shows that a wrapped program has started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum StartEvidence {
+    /// Many daemons write the file first, and can still fail afterwards.
+    PidFile,
+    /// A check that passes, `READY=1` or a heartbeat.
+    Health,
+}
+
 impl Wrapper {
+    /// Returns `true` if the program counts as starting until it gives a sign of health.
+    pub fn checks_health(&self) -> bool {
+        self.start_evidence == Some(StartEvidence::Health)
+    }
+
     /// Returns the signal that requests a restart, unless the user has made it an end signal.
     pub fn restart_signal(&self) -> Option<Signal> {
         restart_signal().filter(|signal| !self.end_signals.contains(signal))

@@ -13,6 +13,7 @@ from harness.run import IDLE, SLEEP, Run, acting
 
 from .restarting import begin_restart, finish_saving, restart, saving
 
+DAEMON = sh("sleep 1000 & echo $! >pid")
 LIBRARY_PROGRAM = """
 import ctypes, signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMAX - 1])
@@ -75,14 +76,24 @@ def test_name_has_to_select_one_program():
     assert [run.status()["restarts"] for run in [first, second]] == [1, 0]
 
 
-def test_success_without_a_check_says_so():
-    run = Run()
+@pytest.mark.parametrize("options, command", [("", SLEEP), ("--pid-file pid", DAEMON)], ids=["no option", "pid file"])
+def test_success_without_a_check_says_so(options, command):
+    run = Run(options, command)
     run.shown(state="running")
 
     result = restart(run)
 
     assert result.returncode == 0 and "health was not checked" in result.stdout
     assert run.status()["uptime_ms"] >= 1000
+
+
+def test_check_beside_a_pid_file_counts_as_a_check():
+    run = Run("--pid-file pid --check true", DAEMON)
+    run.shown(state="running")
+
+    result = restart(run)
+
+    assert result.returncode == 0 and "health was not checked" not in result.stdout
 
 
 @pytest.mark.parametrize("options, outlook", [

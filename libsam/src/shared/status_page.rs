@@ -90,8 +90,11 @@ status! {
     /// Under sam-run, `true` if the supervisor restarts the program on request. sam-restart signals
     /// no other supervisor.
     takes_restart_requests: bool,
-    /// Under sam-run, `true` if an instance counts as starting until it has shown that it works.
+    /// Under sam-run, `true` if an instance counts as starting until it has given a sign of health
+    /// or written its pid file.
     confirms_start: bool,
+    /// Under sam-run since 0.3.12, `true` if that takes a sign of health.
+    checks_health: bool,
     /// Under sam-run, the number of requests for a restart, including those without effect.
     restart_requests: u64,
     /// The id of the first instance whose program is started after the latest of those requests.

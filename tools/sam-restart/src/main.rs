@@ -10,7 +10,6 @@ mod wait;
 
 use std::io;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use libsam::engine::process::{Pid, ProcessHandle};
 use libsam::engine::{procfs, wrapper};
@@ -45,17 +44,17 @@ fn run() -> Result<Verdict, String> {
 
     let wanted = Wanted {
         user: options.user,
-        programs: vec![options.program],
+        programs: vec![options.program.clone()],
     };
     let listing = Listing::search(&wanted).map_err(search_error)?;
     match listing.single(&wanted, warn) {
-        Ok(report) => restart(report, options.wait.unwrap_or(Duration::MAX)),
+        Ok(report) => restart(report, &options),
         Err(verdict) => Ok(verdict),
     }
 }
 
-/// Sends the request unless it has to be refused, and waits up to `timeout` for the result.
-fn restart(report: &Report, timeout: Duration) -> Result<Verdict, String> {
+/// Sends the request unless it has to be refused, and waits as `options` say.
+fn restart(report: &Report, options: &Options) -> Result<Verdict, String> {
     let name = &report.program;
     let pid = report.supervisor;
     if !procfs::shows_our_pids() {
@@ -74,7 +73,7 @@ fn restart(report: &Report, timeout: Duration) -> Result<Verdict, String> {
         return Ok(Verdict::Missing);
     };
 
-    let request = match Request::new(&found) {
+    let request = match Request::new(&found, options.wait) {
         Ok(request) => request,
         Err(refusal) => {
             warn(&messages::refusal(refusal, report));
@@ -96,7 +95,13 @@ fn restart(report: &Report, timeout: Duration) -> Result<Verdict, String> {
         }
     }
 
-    Ok(Wait::new(report, supervisor, request).finish(timeout, &interrupts))
+    let wait = Wait::new(report, supervisor, request);
+    let result = wait.until_complete(&interrupts);
+    if let Err(message) = result {
+        warn(&message);
+        return Ok(Verdict::NeedsAttention);
+    }
+    Ok(Verdict::Healthy)
 }
 
 fn search_error(error: io::Error) -> String {

@@ -4,11 +4,12 @@ use std::io::{self, Write};
 
 use libsam::engine::status_page::{Activity, Status};
 use libsam::engine::text::printable;
+use libsam::engine::wrapper::StartEvidence;
 use sam_status::clocks::ns_to_ms;
 use sam_status::found::Found;
 use sam_status::report::Report;
 
-use crate::progress::{ANSWER_TIME, Failure, Progress, Refusal};
+use crate::progress::{ANSWER_TIME, Failure, Progress, Refusal, start_evidence};
 
 pub fn warn(message: &str) {
     // If standard error fails, there is nowhere left to report that.
@@ -38,13 +39,10 @@ pub fn refusal(refusal: Refusal, report: &Report) -> String {
 pub fn success(found: &Found) -> String {
     let report = Report::new(found);
     let line = format!("{} is running as {}", report.program, instance(&report));
-    if found.status.confirms_start == Some(true) {
+    if start_evidence(&found.status) == Some(StartEvidence::Health) {
         return line;
     }
-    format!(
-        "{line}, but its health was not checked: sam-run has no --ready, check, --watchdog or \
-         --pid-file"
-    )
+    format!("{line}, but its health was not checked: sam-run has no check, --ready or --watchdog")
 }
 
 /// Returns a warning if the instance that was running `before` has died of SIGKILL.

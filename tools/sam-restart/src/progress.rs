@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libsam::engine::control_page::Phase;
 use libsam::engine::status_page::{Activity, Status, next_id};
-use libsam::engine::wrapper::{DAEMON_GRACE, NEW_INSTANCE_AGE};
+use libsam::engine::wrapper::{DAEMON_GRACE, NEW_INSTANCE_AGE, StartEvidence};
 use sam_status::found::{Found, PublishedInstance};
 use sam_status::state::State;
 
@@ -53,6 +53,8 @@ pub enum Failure {
 pub struct Request {
     /// The number of requests that the supervisor had taken before this one.
     earlier_requests: Option<u64>,
+    /// The value of `--wait`.
+    timeout: Option<Duration>,
     running: Option<Sighting>,
 }
 
@@ -69,7 +71,7 @@ impl Request {
     /// # Errors
     ///
     /// Fails if the request would have no effect, or would do harm.
-    pub fn new(found: &Found) -> Result<Request, Refusal> {
+    pub fn new(found: &Found, timeout: Option<Duration>) -> Result<Request, Refusal> {
         let status = &found.status;
         match status.takes_restart_requests {
             None if found.has_guard => Err(Refusal::OlderSupervisor),
@@ -79,6 +81,7 @@ impl Request {
             Some(true) if is_stopping_for_good(found) => Err(Refusal::Stopping),
             Some(true) => Ok(Request {
                 earlier_requests: status.restart_requests,
+                timeout,
                 running: None,
             }),
         }
@@ -119,6 +122,11 @@ impl Request {
             // No restart delay precedes this instance.
             State::Delayed => Err(Failure::CannotFork),
             State::Running => Ok(self.progress_of_running(requested, found, now)),
+            State::Starting => {
+                // If a daemon takes over from its launcher, it is the daemon that has to survive.
+                self.running = None;
+                Ok(Progress::Starting)
+            }
             _ => Ok(Progress::Starting),
         }
     }
@@ -128,10 +136,12 @@ impl Request {
         let first_seen = earlier.unwrap_or(Sighting { instance, at: now });
         self.running = Some(first_seen);
 
-        let mut probation = Duration::ZERO;
-        if found.status.confirms_start != Some(true) {
-            probation += NEW_INSTANCE_AGE;
-        }
+        let mut probation = match start_evidence(&found.status) {
+            Some(StartEvidence::Health) => Duration::ZERO,
+            // Scripts rely on a short --wait to succeed once the file has been written.
+            Some(StartEvidence::PidFile) if self.has_expired(now) => Duration::ZERO,
+            Some(StartEvidence::PidFile) | None => NEW_INSTANCE_AGE,
+        };
         if found.instance.is_none() {
             // Either /proc hides the main process, or it has exited and sam-run looks for a daemon.
             probation += DAEMON_GRACE;
@@ -142,6 +152,11 @@ impl Request {
         } else {
             Progress::OnProbation
         }
+    }
+
+    /// Returns `true` if the time that `--wait` allows is over at `now`.
+    pub fn has_expired(&self, now: Duration) -> bool {
+        self.timeout.is_some_and(|timeout| now >= timeout)
     }
 
     /// Returns the failure for a supervisor that has exited with this `status`, or is going to.
@@ -165,6 +180,18 @@ impl Request {
 
     fn is_taken(&self, status: &Status<String>) -> bool {
         status.restart_requests > self.earlier_requests
+    }
+}
+
+/// Returns what an instance has shown by the time that it is running.
+pub fn start_evidence(status: &Status<String>) -> Option<StartEvidence> {
+    if status.confirms_start != Some(true) {
+        None
+    } else if status.checks_health == Some(false) {
+        Some(StartEvidence::PidFile)
+    } else {
+        // This includes a pid file under sam-run 0.3.11, whose page does not tell the two apart.
+        Some(StartEvidence::Health)
     }
 }
 

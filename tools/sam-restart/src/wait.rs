@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use libsam::engine::process::die_of;
 use sam_status::found::Found;
-use sam_status::listing::Verdict;
 use sam_status::poll;
 use sam_status::report::Report;
 use sam_status::supervisor::Supervisor;
@@ -45,25 +44,18 @@ impl Wait<'_> {
         }
     }
 
-    /// Waits up to `timeout`, and prints the result.
-    pub fn finish(mut self, timeout: Duration, interrupts: &Interrupts) -> Verdict {
+    /// Waits until the restart is complete, and prints the result.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if the restart has failed, or `--wait` has expired.
+    pub fn until_complete(mut self, interrupts: &Interrupts) -> Result<(), String> {
         let look = || {
             self.exit_if_interrupted(interrupts);
             self.look()
         };
-
-        match poll::until(timeout, PAUSES, look, |&progress| {
-            progress == Progress::Complete
-        }) {
-            Ok(Progress::Complete) => return Verdict::Healthy,
-            Ok(progress) => warn(&messages::unfinished(
-                "--wait has expired",
-                progress,
-                self.before,
-            )),
-            Err(message) => warn(&message),
-        }
-        Verdict::NeedsAttention
+        let is_complete = |&progress: &Progress| progress == Progress::Complete;
+        poll::until(Duration::MAX, PAUSES, look, is_complete).map(drop)
     }
 
     /// Dies of a signal that has arrived, so that a shell script stops after Ctrl-C too.
@@ -78,7 +70,7 @@ impl Wait<'_> {
         }
     }
 
-    /// Reads the supervisor's pages once. The error is the message about a failed restart.
+    /// Reads the supervisor's pages once. The error is the message that ends the wait.
     fn look(&mut self) -> Result<Progress, String> {
         // The clock comes first, so that a stall of this process cannot outdate the pages.
         let now = self.sent_at.elapsed();
@@ -99,6 +91,9 @@ impl Wait<'_> {
 
         if progress == Progress::Complete {
             self.announce_success(&found);
+        } else if self.request.has_expired(now) {
+            let cause = "--wait has expired";
+            return Err(messages::unfinished(cause, progress, self.before));
         } else if self.explain_at.is_some_and(|at| now >= at) {
             self.explain_at = None;
             self.explain(&found);

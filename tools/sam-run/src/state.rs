@@ -246,7 +246,7 @@ impl State {
 
     /// Returns the condition that sam-status shows before the first event.
     pub fn initial_condition(rules: &Rules) -> Condition {
-        if rules.wrapper.confirms_start {
+        if rules.wrapper.start_evidence.is_some() {
             Condition::Starting
         } else {
             Condition::Running

@@ -34,7 +34,7 @@ fn supervisor(lines: &str) -> Found {
 }
 
 fn request() -> Request {
-    Request::new(&supervisor(BEFORE)).unwrap()
+    Request::new(&supervisor(BEFORE), None).unwrap()
 }
 
 /// Returns the supervisor after it has taken the request, and after `changes`.
@@ -51,13 +51,16 @@ fn ms(ms: u64) -> Duration {
 #[test]
 fn supervisor_without_the_key_is_refused_whatever_its_version() {
     let mut found = supervisor("library 9.9.9, policy restart, activity watched");
-    assert_eq!(Request::new(&found), Err(Refusal::OlderSupervisor));
+    assert_eq!(Request::new(&found, None), Err(Refusal::OlderSupervisor));
 
     found.has_guard = false;
-    assert_eq!(Request::new(&found), Err(Refusal::Library));
+    assert_eq!(Request::new(&found, None), Err(Refusal::Library));
 
     found.published = PublishedInstance::None;
-    assert_eq!(Request::new(&found), Err(Refusal::LibraryOrOlderSupervisor));
+    assert_eq!(
+        Request::new(&found, None),
+        Err(Refusal::LibraryOrOlderSupervisor)
+    );
 }
 
 #[test]
@@ -128,4 +131,42 @@ fn invisible_main_process_counts_once_a_search_for_a_daemon_would_be_over() {
         request.progress(&found, DAEMON_GRACE),
         Ok(Progress::Complete)
     );
+}
+
+#[test]
+fn wait_shortens_the_probation_only_after_a_pid_file() {
+    use Progress::{Complete, OnProbation};
+
+    for (keys, wait_ms, now_ms, expected) in [
+        ("checks_health true", None, 100, Complete),
+        ("checks_health false", None, 1099, OnProbation),
+        ("checks_health false", None, 1100, Complete),
+        ("checks_health false", Some(5000), 1100, Complete),
+        ("checks_health false", Some(900), 899, OnProbation),
+        ("checks_health false", Some(900), 900, Complete),
+        ("confirms_start false", Some(900), 900, OnProbation),
+    ] {
+        let found = after(&format!("instance 5, {keys}"));
+        let mut request = Request::new(&supervisor(BEFORE), wait_ms.map(ms)).unwrap();
+        request.progress(&found, ms(100)).unwrap();
+
+        let progress = request.progress(&found, ms(now_ms));
+        assert_eq!(progress, Ok(expected), "{keys}, {wait_ms:?}, {now_ms}");
+    }
+}
+
+#[test]
+fn daemon_that_takes_over_from_its_launcher_has_a_probation_of_its_own() {
+    let mut found = after("instance 5, checks_health false");
+    let mut request = request();
+
+    for (now_ms, is_starting, expected) in [
+        (0, false, Progress::OnProbation),
+        (100, true, Progress::Starting),
+        (2000, false, Progress::OnProbation),
+        (3000, false, Progress::Complete),
+    ] {
+        found.view.as_mut().unwrap().starting = is_starting;
+        assert_eq!(request.progress(&found, ms(now_ms)), Ok(expected));
+    }
 }

@@ -15,7 +15,7 @@ use libsam::engine::settings::values::{
 use libsam::engine::settings::{Choices, Notify, RestartLimit, Settings};
 use libsam::engine::signal::Signal;
 use libsam::engine::text::printable;
-use libsam::engine::wrapper::Wrapper;
+use libsam::engine::wrapper::{StartEvidence, Wrapper};
 
 use super::program_name::name_of;
 use super::url::Url;
@@ -304,6 +304,16 @@ impl Options {
         self.check.is_some() || self.check_http.is_some()
     }
 
+    fn start_evidence(&self) -> Option<StartEvidence> {
+        if self.ready || self.watchdog || self.has_check() {
+            Some(StartEvidence::Health)
+        } else if self.pid_file.is_some() {
+            Some(StartEvidence::PidFile)
+        } else {
+            None
+        }
+    }
+
     /// Returns the longest silence allowed, or `None` if no heartbeats are expected.
     pub fn interval(&self) -> Option<Duration> {
         let default = (self.watchdog || self.has_check()).then_some(DEFAULT_INTERVAL);
@@ -430,10 +440,7 @@ impl Options {
             warn_signal,
             stop_signal: self.stop_signal.unwrap_or(Signal::TERM),
             stop_timeout: self.stop_timeout,
-            confirms_start: self.ready
-                || self.watchdog
-                || self.has_check()
-                || self.pid_file.is_some(),
+            start_evidence: self.start_evidence(),
             end_signals,
             has_default_delay,
             alias: self.alias(variable),

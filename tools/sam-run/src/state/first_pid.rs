@@ -6,6 +6,7 @@
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::StartEvidence;
 
 use super::{Effect, Fault, Phase, Rules, State, Time};
 
@@ -109,7 +110,7 @@ pub fn is_clean_end(status: ExitStatus) -> bool {
 impl State {
     /// Returns `true` if the program counts as starting because the file has named no process yet.
     pub fn lacks_first_pid(&self) -> bool {
-        let decides_start = self.rules.pid_file && !self.rules.needs_startup_confirmation();
+        let decides_start = self.rules.wrapper.start_evidence == Some(StartEvidence::PidFile);
         decides_start && self.first_pid.is_missing()
     }
 

@@ -116,7 +116,7 @@ impl State {
         if self.health.is_successor_unproven && self.has_health_source() {
             return false;
         }
-        if self.health.has_sent_heartbeat || !self.rules.needs_startup_confirmation() {
+        if self.health.has_sent_heartbeat || !self.rules.wrapper.checks_health() {
             return true;
         }
 

@@ -111,11 +111,6 @@ impl Rules {
         signal == Signal::QUIT && self.quit_is_ambiguous
     }
 
-    /// Returns `true` if the program counts as starting until it gives a sign of health.
-    pub fn needs_startup_confirmation(&self) -> bool {
-        self.ready || self.watchdog || self.check
-    }
-
     /// Returns `true` if `--no-restart-on` names this exit code.
     pub fn is_final_code(&self, code: i32) -> bool {
         u8::try_from(code).is_ok_and(|code| self.final_codes.contains(&code))

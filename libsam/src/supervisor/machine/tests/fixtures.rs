@@ -15,7 +15,7 @@ use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
 use crate::time::MonotonicTime;
-use crate::wrapper::{ExitReport, Wrapper};
+use crate::wrapper::{ExitReport, StartEvidence, Wrapper};
 
 pub const INTERVAL: Duration = ms(100);
 pub const PID: Pid = Pid::from_raw(4711);
@@ -287,7 +287,7 @@ pub static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
     warn_signal: Some(Signal::TERM),
     stop_signal: Signal::TERM,
     stop_timeout: None,
-    confirms_start: true,
+    start_evidence: Some(StartEvidence::Health),
     end_signals: vec![Signal::WINCH],
     has_default_delay: true,
     alias: None,
