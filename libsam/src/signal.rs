@@ -217,6 +217,12 @@ impl ExitStatus {
             None
         }
     }
+
+    /// Returns `true` if the process died of a signal other than a termination signal.
+    pub(crate) fn is_crash(self) -> bool {
+        self.signal()
+            .is_some_and(|signal| !Signal::TERMINATION.contains(&signal))
+    }
 }
 
 impl fmt::Display for ExitStatus {

@@ -104,6 +104,13 @@ impl Wrapper {
         self.start_evidence == Some(StartEvidence::Health)
     }
 
+    /// Returns `true` if a program that was told to shut down has obeyed with `status`.
+    ///
+    /// Every exit code counts, because many programs answer the stop signal with 1 or 143.
+    pub fn is_clean_shutdown(&self, status: ExitStatus) -> bool {
+        !status.is_crash() || status.signal() == Some(self.stop_signal)
+    }
+
     /// Returns the signal that requests a restart, unless the user has made it an end signal.
     pub fn restart_signal(&self) -> Option<Signal> {
         restart_signal().filter(|signal| !self.end_signals.contains(signal))

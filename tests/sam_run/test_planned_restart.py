@@ -48,8 +48,11 @@ def test_stop_timeout_ends_the_shutdown_and_that_is_a_failure():
     run.shown(instance=4, failing=True)
 
 
-def test_server_that_is_killed_behind_a_wrapper_is_reported():
-    run = Run("--stop-timeout 1s", sh("(trap '' TERM; echo ready; exec sleep 1000); true"))
+@pytest.mark.parametrize("stop_signal", ["TERM", "USR1"])
+def test_server_that_is_killed_behind_a_wrapper_is_reported(stop_signal):
+    # The wrapper dies of SIGTERM in both cases.
+    wrapper = "trap 'kill $$' USR1; (trap '' TERM; echo ready; exec sleep 1000) & wait"
+    run = Run(f"--stop-timeout 1s --stop-signal {stop_signal}", sh(wrapper))
     run.says("ready")
     run.shown(state="running")
 

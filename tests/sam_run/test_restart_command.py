@@ -9,7 +9,7 @@ import pytest
 from harness.basics import capture, sh
 from harness.paths import PYTHON, SAM_RESTART
 from harness.processes import is_pending, stop
-from harness.run import IDLE, SLEEP, Run, acting
+from harness.run import IDLE, SLEEP, Run, acting, trapping
 
 from .restarting import begin_restart, finish_saving, restart, saving
 
@@ -109,6 +109,37 @@ def test_failure_of_the_new_instance_is_reported_with_its_cause(options, outlook
     result = restart(run)
 
     assert result.returncode == 1 and "instance 2 exited 3" in result.stderr and outlook in result.stderr
+
+
+@pytest.mark.parametrize("reaction, warning", [
+    ("kill -SEGV $$", "died of SIGSEGV before it had shut down"),
+    ("kill -USR2 $$", "died of SIGUSR2 before it had shut down"),
+    ("kill -KILL $$", "was killed before it had shut down"),
+    ("trap - USR1; kill -USR1 $$", None),
+    ("kill -TERM $$", None),
+    ("exit 1", None),
+])
+def test_only_a_crash_or_a_kill_during_the_shutdown_causes_a_warning(reaction, warning):
+    run = trapping(f"ulimit -c 0; trap '{reaction}' USR1", "--stop-signal USR1")
+    run.shown(state="running")
+
+    result = restart(run)
+
+    assert result.returncode == 0
+    assert result.stderr.count("before it had shut down") == (1 if warning else 0)
+    assert warning is None or warning in result.stderr
+
+
+def test_crash_during_the_shutdown_is_reported_even_if_the_new_instance_fails():
+    run = trapping("ulimit -c 0; trap 'kill -SEGV $$' TERM", "--ready")
+    run.shown(state="starting")
+
+    command = begin_restart(run)
+    run.says("ready")
+    command.logged("died of SIGSEGV before it had shut down")
+    os.kill(run.program(), SIGKILL)
+
+    command.ends(1, "instance 2 died of SIGKILL")
 
 
 def test_command_follows_the_successor_of_a_later_request():

@@ -121,6 +121,9 @@ status! {
     end_signal: Text,
     /// `true` if the kernel tried to write a core file for that instance.
     end_core: bool,
+    /// Under sam-run since 0.3.12, `true` if the exit status of that instance is one with which a
+    /// requested shutdown counts as clean.
+    end_is_clean: bool,
     /// When the line in `last` was logged, on `CLOCK_BOOTTIME`.
     last_at_ns: u64,
     /// The last notable line of the log, such as the exit of an instance or the loss of quorum.

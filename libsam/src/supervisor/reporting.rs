@@ -329,7 +329,8 @@ impl Reporter {
         let last_summary = last.map(Summary);
         let (exit, exit_at) = self.history.last_exit.unzip();
         let reason = exit.and_then(|exit| exit.reason());
-        let (end_exit_code, signal, end_core) = match exit.and_then(|exit| exit.exit_status()) {
+        let exit_status = exit.and_then(|exit| exit.exit_status());
+        let (end_exit_code, signal, end_core) = match exit_status {
             Some(ExitStatus::Exited(code)) => (Some(code), None, None),
             Some(ExitStatus::Killed { signal, core }) => (None, Some(signal), Some(core)),
             _ => (None, None, None),
@@ -370,6 +371,9 @@ impl Reporter {
             end_exit_code,
             end_signal: signal.as_ref().map(|signal| signal as _),
             end_core,
+            end_is_clean: wrapper
+                .zip(exit_status)
+                .map(|(wrapper, status)| wrapper.is_clean_shutdown(status)),
             last_at_ns: last_at.map(time::ns),
             last: last.as_ref().map(|last| last as _),
             last_summary: last_summary.as_ref().map(|summary| summary as _),

@@ -45,17 +45,23 @@ pub fn success(found: &Found) -> String {
     format!("{line}, but its health was not checked: sam-run has no check, --ready or --watchdog")
 }
 
-/// Returns a warning if the instance that was running `before` has died of SIGKILL.
-pub fn forced_shutdown(status: &Status<String>, before: &Report) -> Option<String> {
-    let was_killed =
-        status.end_instance == before.instance && status.end_signal.as_deref() == Some("SIGKILL");
-    was_killed.then(|| {
-        format!(
-            "{} of {}, or a process that it left behind, was killed before it had shut down",
-            instance(before),
-            before.program
-        )
-    })
+/// Returns a warning if the instance that was running `before` has crashed or was killed.
+pub fn unclean_shutdown(status: &Status<String>, before: &Report) -> Option<String> {
+    if status.end_instance != before.instance {
+        return None;
+    }
+    let signal = printable(status.end_signal.as_ref()?);
+
+    let old = format!("{} of {}", instance(before), before.program);
+    if signal == "SIGKILL" {
+        Some(format!(
+            "{old}, or a process that it left behind, was killed before it had shut down"
+        ))
+    } else if status.end_is_clean == Some(false) {
+        Some(format!("{old} died of {signal} before it had shut down"))
+    } else {
+        None
+    }
 }
 
 pub fn failure(failure: Failure, status: &Status<String>, report: &Report) -> String {

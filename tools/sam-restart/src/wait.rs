@@ -29,6 +29,8 @@ pub struct Wait<'a> {
     progress: Progress,
     /// When to explain the wait, unless there is progress first. `None` once that is done.
     explain_at: Option<Duration>,
+    /// `true` once the user has been told that the shutdown was not clean.
+    has_warned: bool,
 }
 
 impl Wait<'_> {
@@ -41,6 +43,7 @@ impl Wait<'_> {
             sent_at: Instant::now(),
             progress: Progress::Sent,
             explain_at: None,
+            has_warned: false,
         }
     }
 
@@ -89,8 +92,10 @@ impl Wait<'_> {
             self.explain_at = Some(now + PATIENCE);
         }
 
+        self.warn_of_unclean_shutdown(&found);
         if progress == Progress::Complete {
-            self.announce_success(&found);
+            // The exit status must report the restart, even if nobody reads this line.
+            let _ = writeln!(io::stdout(), "{}", messages::success(&found));
         } else if self.request.has_expired(now) {
             let cause = "--wait has expired";
             return Err(messages::unfinished(cause, progress, self.before));
@@ -116,11 +121,14 @@ impl Wait<'_> {
         }
     }
 
-    fn announce_success(&self, found: &Found) {
-        if let Some(message) = messages::forced_shutdown(&found.status, self.before) {
-            warn(&message);
+    /// Warns as early as possible, because the exit of the next instance overwrites the evidence.
+    fn warn_of_unclean_shutdown(&mut self, found: &Found) {
+        if self.has_warned {
+            return;
         }
-        // The exit status must report the restart, even if nobody reads this line.
-        let _ = writeln!(io::stdout(), "{}", messages::success(found));
+        if let Some(message) = messages::unclean_shutdown(&found.status, self.before) {
+            warn(&message);
+            self.has_warned = true;
+        }
     }
 }

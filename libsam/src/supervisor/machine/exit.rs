@@ -53,12 +53,6 @@ impl Exit {
         self.status != ExitStatus::Exited(0) || self.reason.is_some()
     }
 
-    fn has_crashed(&self) -> bool {
-        self.status
-            .signal()
-            .is_some_and(|signal| !Signal::TERMINATION.contains(&signal))
-    }
-
     /// Returns `true` if the instance obeyed a termination signal, or exited with 0 while health
     /// checking was off.
     fn is_intended(&self) -> bool {
@@ -67,7 +61,7 @@ impl Exit {
         }
 
         let has_finished = self.phase != Phase::Started && self.status == ExitStatus::Exited(0);
-        (self.on_request && !self.has_crashed()) || has_finished
+        (self.on_request && !self.status.is_crash()) || has_finished
     }
 }
 
@@ -117,8 +111,7 @@ impl Machine {
         match (decision, self.rules.settings.wrapper) {
             (Decision::Finish, _) => exit.is_intended(),
             (Decision::Restart, Some(wrapper)) if exit.for_restart => {
-                let died_of_stop_signal = exit.status.signal() == Some(wrapper.stop_signal);
-                exit.reason.is_none() && (died_of_stop_signal || !exit.has_crashed())
+                exit.reason.is_none() && wrapper.is_clean_shutdown(exit.status)
             }
             _ => false,
         }
@@ -315,7 +308,7 @@ impl Machine {
             Phase::Started => true,
             // An instance that gives up waiting for quorum cannot call sam_stop, and its exit must
             // not reset the node.
-            Phase::Waiting => exit.has_crashed(),
+            Phase::Waiting => exit.status.is_crash(),
             Phase::Registered => exit.reason == Some(WarnReason::NotStarted),
             Phase::Stopped | Phase::Finalized => false,
         };

@@ -69,9 +69,7 @@ impl State {
     ///
     /// One of those may be the real server, so a restart must not pass for a clean one.
     pub fn status_after_killing_leftovers(&self, status: ExitStatus) -> ExitStatus {
-        let has_obeyed = status
-            .signal()
-            .is_none_or(|signal| signal == self.rules.wrapper.stop_signal);
+        let has_obeyed = self.rules.wrapper.is_clean_shutdown(status);
         if self.is_restarting() && !self.is_stop_requested && has_obeyed {
             ExitStatus::SIGKILL
         } else {

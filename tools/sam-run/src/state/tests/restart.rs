@@ -91,13 +91,15 @@ fn program_can_still_declare_itself_failed() {
 
 #[test]
 fn killed_leftovers_change_only_the_status_of_a_clean_restart() {
-    let terminated = ExitStatus::Killed {
-        signal: Signal::TERM,
+    let died_of = |signal| ExitStatus::Killed {
+        signal,
         core: false,
     };
     for (events, status, expected) in [
         (vec![RESTART], SUCCESS, ExitStatus::SIGKILL),
-        (vec![RESTART], terminated, ExitStatus::SIGKILL),
+        (vec![RESTART], died_of(Signal::TERM), ExitStatus::SIGKILL),
+        (vec![RESTART], died_of(Signal::INT), ExitStatus::SIGKILL),
+        (vec![RESTART], died_of(Signal::QUIT), ExitStatus::SIGKILL),
         (vec![RESTART], CRASH, CRASH),
         (vec![RESTART, TERM], SUCCESS, SUCCESS),
         (vec![Event::Exited(SUCCESS), RESTART], SUCCESS, SUCCESS),
