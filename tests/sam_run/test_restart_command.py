@@ -3,13 +3,13 @@
 import os
 import re
 from pathlib import Path
-from signal import SIGCONT, SIGINT, SIGKILL, SIGRTMAX, SIGTERM
+from signal import SIGCONT, SIGINT, SIGKILL, SIGRTMAX, SIGTERM, SIGUSR1
 
 import pytest
-from harness.basics import capture, sh
-from harness.paths import PYTHON, SAM_RESTART
+from harness.basics import capture, sh, wait_for
+from harness.paths import PYTHON, SAM_RESTART, SAM_STATUS
 from harness.processes import is_pending, stop
-from harness.run import IDLE, SLEEP, Run, acting, trapping
+from harness.run import GUARD, IDLE, SLEEP, Run, acting, trapping
 
 from .restarting import begin_restart, finish_saving, restart, saving
 
@@ -23,19 +23,22 @@ while True:
     print(signal.sigwait([signal.SIGRTMAX - 1]), flush=True)
 """
 
+with_and_without_waiting = pytest.mark.parametrize("mode", [[], ["--no-wait"]], ids=["wait", "no wait"])
+
 
 @pytest.mark.parametrize("options, command, reason", [
     (None, [PYTHON, "-c", LIBRARY_PROGRAM], "uses the library"),
     ("--restart never", SLEEP, "--restart never"),
     ("--end-signal RTMAX-1", SLEEP, "--end-signal"),
 ], ids=["library", "never", "end signal"])
-def test_refusal_names_a_remedy_and_sends_nothing(options, command, reason):
+@with_and_without_waiting
+def test_refusal_names_a_remedy_and_sends_nothing(options, command, reason, mode):
     run = Run(options, command)
     run.shown(state="running")
     # A signal would stay pending.
     stop(run.pid)
 
-    result = restart(run)
+    result = restart(run, *mode)
 
     assert result.returncode == 1 and reason in result.stderr and f"kill {run.pid}" in result.stderr
     assert not is_pending(run.pid, SIGRTMAX - 1)
@@ -50,12 +53,13 @@ def test_program_that_uses_the_library_still_gets_the_signal_of_the_request():
     run.says(str(SIGRTMAX - 1))
 
 
-def test_program_that_is_stopping_is_refused():
+@with_and_without_waiting
+def test_program_that_is_stopping_is_refused(mode):
     run = saving()
     os.kill(run.pid, SIGTERM)
     run.shown(state="told to end")
 
-    result = restart(run)
+    result = restart(run, *mode)
 
     assert result.returncode == 1 and "stopping for good" in result.stderr
 
@@ -67,6 +71,7 @@ def test_name_has_to_select_one_program():
     first = acting(f"--name {name}")
     assert capture(SAM_RESTART, "--user", "4000000001", name).returncode == 3
     assert capture(SAM_RESTART, "--wait", "5", name).returncode == 2
+    assert capture(SAM_RESTART, "--wait", "5s", "--no-wait", name).returncode == 2
     assert capture(SAM_RESTART, name, name).returncode == 2
     assert capture(SAM_RESTART, f"{name}\r").returncode == 0
 
@@ -167,6 +172,46 @@ def test_restart_continues_after_ctrl_c_and_after_wait():
 
     finish_saving(run)
     run.says("up")
+
+
+def test_sam_status_does_not_accept_the_old_instance_after_no_wait():
+    run = acting("")
+    guard = run.chain()[GUARD]
+    # The request gets no further than the supervisor.
+    stop(guard)
+
+    result = restart(run, "--no-wait")
+
+    assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
+    assert run.status()["state"] == "stopping"
+    assert capture(SAM_STATUS, "--wait", "200ms", str(run.pid)).returncode == 1
+
+    os.kill(guard, SIGCONT)
+    assert run.shown(instance=2, state="running") == 0
+
+
+def test_program_can_restart_itself_with_no_wait():
+    # The shell handles SIGTERM only after the command has returned.
+    run = Run("", sh(f"""trap exit TERM; trap '"$1" --no-wait $(cat supervisor)' USR1; {IDLE}""", SAM_RESTART))
+    run.says("ready")
+    run.shown(state="running")
+    Path("supervisor").write_text(str(run.pid))
+
+    os.kill(run.program(), SIGUSR1)
+
+    run.shown(instance=2, state="running")
+    run.logged("exited 0 after the restart request")
+
+
+def test_no_wait_fails_if_the_supervisor_dies_before_it_takes_the_request():
+    run = acting("")
+    stop(run.pid)
+    command = begin_restart(run, "--no-wait")
+    wait_for("the request", lambda: is_pending(run.pid, SIGRTMAX - 1))
+
+    os.kill(run.pid, SIGKILL)
+
+    command.ends(1, "was killed during the restart")
 
 
 def test_death_of_the_supervisor_is_reported():

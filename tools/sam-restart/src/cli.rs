@@ -10,7 +10,7 @@ use sam_status::user;
 
 const AFTER_HELP: &str = "\
 Exit status:
-  0  a new instance is running
+  0  a new instance is running, or with --no-wait, the request was taken
   1  the restart was refused, has failed, or is not complete yet
   2  an error occurred, or the name is ambiguous
   3  the program was not found";
@@ -22,6 +22,9 @@ pub struct Options {
     /// Stop waiting after TIME, such as 30s, while the restart continues [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = values::time)]
     pub wait: Option<Duration>,
+    /// Return as soon as the supervisor has taken the request
+    #[arg(long, conflicts_with = "wait")]
+    pub no_wait: bool,
     /// Select a program of USER (a name or UID); by default, a name refers to your own program
     #[arg(long, value_parser = |text: &str| user::uid(text, "sam-restart"))]
     pub user: Option<Uid>,

@@ -96,7 +96,11 @@ fn restart(report: &Report, options: &Options) -> Result<Verdict, String> {
     }
 
     let wait = Wait::new(report, supervisor, request);
-    let result = wait.until_complete(&interrupts);
+    let result = if options.no_wait {
+        wait.until_taken(&interrupts)
+    } else {
+        wait.until_complete(&interrupts)
+    };
     if let Err(message) = result {
         warn(&message);
         return Ok(Verdict::NeedsAttention);

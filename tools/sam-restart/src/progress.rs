@@ -87,6 +87,20 @@ impl Request {
         }
     }
 
+    /// Returns `true` if the supervisor has agreed to a restart, whatever has happened since.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the request has come too late for a restart, or is overdue at `now`.
+    pub fn is_accepted(&self, status: &Status<String>, now: Duration) -> Result<bool, Failure> {
+        match (self.is_taken(status), status.requested_instance) {
+            (true, Some(_)) => Ok(true),
+            (true, None) => Err(Failure::Stopped),
+            (false, _) if now < ANSWER_TIME => Ok(false),
+            (false, _) => Err(Failure::NotTaken),
+        }
+    }
+
     /// Returns how far the restart has got at `now`.
     ///
     /// # Errors
@@ -97,12 +111,8 @@ impl Request {
         if starts_no_more_instances(status) {
             return Err(self.final_failure(status));
         }
-        if !self.is_taken(status) {
-            return if now < ANSWER_TIME {
-                Ok(Progress::Sent)
-            } else {
-                Err(Failure::NotTaken)
-            };
+        if !self.is_accepted(status, now)? {
+            return Ok(Progress::Sent);
         }
 
         // This is the instance for the latest request, so overlapping commands follow the same one.

@@ -61,6 +61,37 @@ impl Wait<'_> {
         poll::until(Duration::MAX, PAUSES, look, is_complete).map(drop)
     }
 
+    /// Waits until the supervisor has taken the request.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if it does not take the request, or the program is stopping for good.
+    pub fn until_taken(self, interrupts: &Interrupts) -> Result<(), String> {
+        let look = || {
+            let is_taken = self.look_for_answer()?;
+            // The answer comes first. If the program has started this command, the restart itself
+            // sends it SIGTERM.
+            if !is_taken {
+                self.exit_if_interrupted(interrupts);
+            }
+            Ok(is_taken)
+        };
+        poll::until(Duration::MAX, PAUSES, look, |&is_taken| is_taken).map(drop)
+    }
+
+    fn look_for_answer(&self) -> Result<bool, String> {
+        let now = self.sent_at.elapsed();
+        let found = self.supervisor.read();
+        let has_exited = found.is_none();
+        let status = found.map_or_else(|| self.supervisor.last_status(), |found| found.status);
+
+        let mut answer = self.request.is_accepted(&status, now);
+        if has_exited && answer != Ok(true) {
+            answer = Err(self.request.final_failure(&status));
+        }
+        answer.map_err(|failure| messages::failure(failure, &status, self.before))
+    }
+
     /// Dies of a signal that has arrived, so that a shell script stops after Ctrl-C too.
     fn exit_if_interrupted(&self, interrupts: &Interrupts) {
         if let Some(signal) = interrupts.take() {

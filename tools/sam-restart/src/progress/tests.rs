@@ -170,3 +170,17 @@ fn daemon_that_takes_over_from_its_launcher_has_a_probation_of_its_own() {
         assert_eq!(request.progress(&found, ms(now_ms)), Ok(expected));
     }
 }
+
+#[test]
+fn request_stays_accepted_whatever_becomes_of_the_new_instance() {
+    for (changes, expected) in [
+        ("restart_requests 1", Ok(false)),
+        ("requested_instance none", Err(Failure::Stopped)),
+        ("instance 4", Ok(true)),
+        ("instance 6", Ok(true)),
+        ("activity over, end_instance 5", Ok(true)),
+    ] {
+        let answer = request().is_accepted(&after(changes).status, ms(1));
+        assert_eq!(answer, expected, "{changes}");
+    }
+}
