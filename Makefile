@@ -1,6 +1,10 @@
 # Builds, installs and tests libsam-rs. The directory variables and DESTDIR follow the GNU conventions.
 
 prefix      = /usr/local
+# PREFIX is another name for it, but only on the command line: conda and others export that variable for their own use.
+ifeq ($(origin PREFIX),command line)
+prefix     := $(or $(PREFIX),$(prefix))
+endif
 exec_prefix = $(prefix)
 bindir      = $(exec_prefix)/bin
 libdir      = $(exec_prefix)/lib

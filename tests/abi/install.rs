@@ -68,6 +68,43 @@ fn goals_say_which_variable_to_set_where_they_cannot_write() {
     }
 }
 
+fn upper_case_prefix_counts_only_on_the_command_line_and_without_prefix() {
+    for (variables, expected) in [
+        ("PREFIX=/upper", "upper"),
+        ("prefix=/lower PREFIX=/upper", "lower"),
+        ("PREFIX=/upper prefix=/lower", "lower"),
+        ("PREFIX=", "usr/local"),
+        ("", "usr/local"),
+    ] {
+        let scratch = Scratch::new("prefix");
+        let run = |goal| {
+            let mut command = make(&scratch, &format!("{goal} STRIP=no {variables}"));
+            command.env("PREFIX", "/environment");
+            output(command);
+        };
+        let root = scratch.path("root");
+
+        run("install");
+        let prefix = pkg_config(&root.join(expected).join("lib"), "--variable=prefix");
+        assert_eq!(prefix, format!("/{expected}"), "{variables}");
+
+        run("uninstall");
+        assert_eq!(find(&root, "! -type d"), "", "{variables}");
+    }
+}
+
+fn directory_with_an_unexpanded_tilde_is_refused() {
+    let scratch = Scratch::new("tilde");
+
+    for goal in ["install", "install-static", "uninstall"] {
+        for variable in ["prefix=~/x", "PREFIX=~", "libdir=~/lib", "datadir=~/share"] {
+            let text = output_with_code(MAKE_FAILED, make(&scratch, &format!("{goal} {variable}")));
+            assert_contains(&text, &["has not expanded the ~", "$HOME"]);
+        }
+    }
+    assert_eq!(find(&scratch.path(""), "-mindepth 1"), "");
+}
+
 fn pkg_config_relocates_the_library_with_its_prefix() {
     let scratch = Scratch::new("relocate");
     let moved = install(&scratch, "prefix=/opt/libsam").join("opt/libsam");
@@ -445,6 +482,8 @@ fn dpkg_names_the_owner_of_an_installed_file() {
 
 crate::common::runner::tests![
     goals_say_which_variable_to_set_where_they_cannot_write,
+    upper_case_prefix_counts_only_on_the_command_line_and_without_prefix,
+    directory_with_an_unexpanded_tilde_is_refused,
     pkg_config_relocates_the_library_with_its_prefix,
     pkg_config_reports_overridden_variables,
     installed_files_are_readable_by_every_user_under_umask_077,
