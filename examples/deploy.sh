@@ -1,0 +1,76 @@
+#!/bin/sh
+# Usage: deploy.sh NAME LINK RELEASE
+#
+# Points the symbolic link LINK to the directory RELEASE, and restarts the program NAME, which runs under sam-run as
+# docs/deploying.md describes. If the release does not pass its health check, goes back to the previous one.
+#
+# Exit status:
+#   0  the new release is running
+#   1  the previous release is running again
+#   2  nothing was changed
+#   3  the rollback has failed too
+
+# There is no `set -e`, because a message that cannot be written must not prevent the rollback.
+set -u
+
+say() {
+    printf 'deploy.sh: %s\n' "$1" >&2
+}
+
+refuse() {
+    say "$1; nothing was changed"
+    exit 2
+}
+
+# Succeeds if the program runs in the link's directory, or below it. A restart alone does not show that, because the
+# program may not use this link.
+follows_link() {
+    expected=$(readlink -f -- "$link") || return
+    pid=$(sam-status --pid "$name") || return
+    actual=$(readlink "/proc/$pid/cwd")
+
+    case $actual in
+    "$expected" | "$expected"/*) return 0 ;;
+    esac
+    say "$name runs in ${actual:-an unknown directory}, not in $expected. Does its command begin with cd -P $link?"
+    return 1
+}
+
+# There is no --wait, because it would count the drain of the old instance against the new release.
+restart() {
+    sam-restart "$name" && follows_link
+}
+
+[ $# -eq 3 ] || refuse 'expected three arguments: NAME LINK RELEASE'
+name=$1
+link=${2%/}
+[ -L "$link" ] || refuse "'$link' is not a symbolic link"
+command -v sam-restart >/dev/null || refuse 'sam-restart is not in PATH'
+
+# Wait for any other deployment. Without `command`, a failed redirection would terminate the shell.
+parent=$(dirname -- "$link")
+command exec 9<"$parent" || refuse "cannot open $parent"
+flock 9 || refuse "cannot lock $parent"
+
+[ -d "$3" ] || refuse "'$3' is not a directory"
+new=$(readlink -f -- "$3") || refuse "cannot resolve $3"
+old=$(readlink -- "$link") || refuse "cannot read $link"
+sam-status --supervisor "$name" >/dev/null || refuse "cannot select '$name' among this user's programs"
+
+# These signals interrupt sam-restart, but the script continues with the rollback.
+trap : HUP INT PIPE TERM
+ln -sfn -- "$new" "$link" || refuse "cannot replace $link"
+if restart; then
+    say "deployed $new"
+    exit 0
+fi
+
+trap '' HUP INT PIPE TERM
+say "going back to $old"
+if ln -sfn -- "$old" "$link" && restart; then
+    say "$new was not deployed; $old is running again"
+    exit 1
+fi
+
+say "the rollback to $old has failed too; $name may be down"
+exit 3
