@@ -84,5 +84,9 @@ def test_containers_of_the_guide_are_healthy_recover_and_end(number: int) -> Non
     os.kill(named[0], SIGKILL)
     run.logged("restarted as instance 2")
     wait_for("health after a crash", lambda: capture(*health, env=variables).returncode == 0)
+    if commands["ENTRYPOINT"][0].endswith("sam-run"):
+        restart = [word.replace("sam-status", "sam-restart") for word in health]
+        subprocess.check_call(restart, env=variables, timeout=PATIENCE)
+        run.logged("instance 3")
     os.kill(init, SIGTERM)
     print(f"    {images[number].splitlines()[0]}: ended with {run.process.wait(PATIENCE)}")
