@@ -336,11 +336,11 @@ def test_node_example_passes_a_strict_type_check():
     """This is not part of `make lint`, which needs no Node.js."""
     modules = Path(ROOT, "typescript/node_modules")
     compiler = modules / ".bin/tsc"
-    with packages.exclusively():
-        if not compiler.exists():
-            options = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts", "--fetch-retries=0", "--cache=cache"]
-            result = capture(npm(), "install", *options, "--prefix", modules.parent, "typescript@5.9.3", "@types/node@20.19.0")
-            require(result.returncode == 0, f"npm cannot fetch TypeScript: {result.stderr}")
+    if not compiler.exists():
+        options = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts", "--fetch-retries=0", "--cache=cache"]
+        result = capture(npm(), "install", *options, "--prefix", modules.parent, "typescript@5.9.3", "@types/node@20.19.0")
+        require(result.returncode == 0, f"npm cannot fetch TypeScript: {result.stderr}")
+
     os.symlink(modules, "node_modules")
     shutil.copy(REPOSITORY / "examples/server.mjs", ".")
     Path("app.d.ts").write_text("declare const app: import('node:http').RequestListener; export = app;")

@@ -10,7 +10,7 @@ from pathlib import Path
 from signal import SIGQUIT
 
 import pytest
-from harness import servers
+from harness import packages, servers
 from harness.basics import PATIENCE, capture, cleanup, require, wait_for
 from harness.network import ask, free_port
 from harness.packages import unpacked
@@ -77,11 +77,12 @@ def npm() -> str:
         return installed
 
     home, script = Path(ROOT, "corepack"), "npm-cli.js"
-    if not any(home.rglob(script)):
-        require(shutil.which("corepack"), "neither npm nor corepack is installed")
-        environment = os.environ | {"COREPACK_HOME": str(home)}
-        result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
-        require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
+    with packages.exclusively():
+        if not any(home.rglob(script)):
+            require(shutil.which("corepack"), "neither npm nor corepack is installed")
+            environment = os.environ | {"COREPACK_HOME": str(home)}
+            result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
+            require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
     return str(next(home.rglob(script)))
 
 
