@@ -58,11 +58,13 @@ pub struct Request {
     running: Option<Sighting>,
 }
 
-/// The time at which an instance was first seen running.
+/// The times at which an instance was seen running.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Sighting {
     instance: u32,
-    at: Duration,
+    first: Duration,
+    /// The beginning of its probation. `None` while it is starting again, during a handover.
+    since: Option<Duration>,
 }
 
 impl Request {
@@ -131,10 +133,15 @@ impl Request {
         match State::new(status, found.view) {
             // No restart delay precedes this instance.
             State::Delayed => Err(Failure::CannotFork),
+            State::Running | State::Starting if self.wait_ends_first_second(status, now) => {
+                Ok(Progress::Complete)
+            }
             State::Running => Ok(self.progress_of_running(requested, found, now)),
             State::Starting => {
                 // If a daemon takes over from its launcher, it is the daemon that has to survive.
-                self.running = None;
+                if let Some(sighting) = &mut self.running {
+                    sighting.since = None;
+                }
                 Ok(Progress::Starting)
             }
             _ => Ok(Progress::Starting),
@@ -143,8 +150,12 @@ impl Request {
 
     fn progress_of_running(&mut self, instance: u32, found: &Found, now: Duration) -> Progress {
         let earlier = self.running.filter(|seen| seen.instance == instance);
-        let first_seen = earlier.unwrap_or(Sighting { instance, at: now });
-        self.running = Some(first_seen);
+        let since = earlier.and_then(|earlier| earlier.since).unwrap_or(now);
+        self.running = Some(Sighting {
+            instance,
+            first: earlier.map_or(now, |earlier| earlier.first),
+            since: Some(since),
+        });
 
         let mut probation = match start_evidence(&found.status) {
             Some(StartEvidence::Health) => Duration::ZERO,
@@ -157,11 +168,26 @@ impl Request {
             probation += DAEMON_GRACE;
         }
 
-        if now >= first_seen.at + probation {
+        if now >= since + probation {
             Progress::Complete
         } else {
             Progress::OnProbation
         }
+    }
+
+    /// Returns `true` if `--wait` has expired within a second after the pid file was written.
+    ///
+    /// That is a success even if the launcher is just handing over to its daemon. A handover that
+    /// lasts longer may never end.
+    fn wait_ends_first_second(&self, status: &Status<String>, now: Duration) -> bool {
+        let (Some(sighting), Some(timeout)) = (self.running, self.timeout) else {
+            return false;
+        };
+
+        start_evidence(status) == Some(StartEvidence::PidFile)
+            && status.instance == Some(sighting.instance)
+            && self.has_expired(now)
+            && timeout <= sighting.first + NEW_INSTANCE_AGE
     }
 
     /// Returns `true` if the time that `--wait` allows is over at `now`.

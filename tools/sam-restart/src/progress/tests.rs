@@ -172,6 +172,27 @@ fn daemon_that_takes_over_from_its_launcher_has_a_probation_of_its_own() {
 }
 
 #[test]
+fn only_a_short_wait_succeeds_during_a_handover() {
+    for (keys, wait_ms, now_ms, expected) in [
+        ("checks_health false", 900, 899, Progress::Starting),
+        ("checks_health false", 900, 900, Progress::Complete),
+        ("checks_health false", 900, 2000, Progress::Complete),
+        ("checks_health false", 5000, 5000, Progress::Starting),
+        ("confirms_start false", 900, 900, Progress::Starting),
+    ] {
+        let mut found = after(&format!("instance 5, {keys}"));
+        let mut request = Request::new(&supervisor(BEFORE), Some(ms(wait_ms))).unwrap();
+        request.progress(&found, ms(100)).unwrap();
+
+        found.view.as_mut().unwrap().starting = true;
+        request.progress(&found, ms(200)).unwrap();
+
+        let progress = request.progress(&found, ms(now_ms));
+        assert_eq!(progress, Ok(expected), "{keys}, {wait_ms}, {now_ms}");
+    }
+}
+
+#[test]
 fn request_stays_accepted_whatever_becomes_of_the_new_instance() {
     for (changes, expected) in [
         ("restart_requests 1", Ok(false)),
