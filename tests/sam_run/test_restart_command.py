@@ -203,11 +203,34 @@ def test_program_can_restart_itself_with_no_wait():
     run.logged("exited 0 after the restart request")
 
 
-def test_no_wait_fails_if_the_supervisor_dies_before_it_takes_the_request():
+def no_wait_with_a_stopped_supervisor():
     run = acting("")
     stop(run.pid)
     command = begin_restart(run, "--no-wait")
     wait_for("the request", lambda: is_pending(run.pid, SIGRTMAX - 1))
+    return run, command
+
+
+def test_no_wait_survives_a_sigterm_that_overtakes_the_answer():
+    run, command = no_wait_with_a_stopped_supervisor()
+
+    os.kill(command.pid, SIGTERM)
+    wait_for("the command to read the signal", lambda: not is_pending(command.pid, SIGTERM))
+    os.kill(run.pid, SIGCONT)
+
+    command.ends(0)
+
+
+def test_ctrl_c_interrupts_no_wait():
+    _, command = no_wait_with_a_stopped_supervisor()
+
+    os.kill(command.pid, SIGINT)
+
+    command.ends(-SIGINT, "interrupted")
+
+
+def test_no_wait_fails_if_the_supervisor_dies_before_it_takes_the_request():
+    run, command = no_wait_with_a_stopped_supervisor()
 
     os.kill(run.pid, SIGKILL)
 

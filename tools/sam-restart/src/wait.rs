@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use libsam::engine::process::die_of;
+use libsam::engine::signal::Signal;
 use sam_status::found::Found;
 use sam_status::poll;
 use sam_status::report::Report;
@@ -54,7 +55,9 @@ impl Wait<'_> {
     /// Returns a message if the restart has failed, or `--wait` has expired.
     pub fn until_complete(mut self, interrupts: &Interrupts) -> Result<(), String> {
         let look = || {
-            self.exit_if_interrupted(interrupts);
+            if let Some(signal) = interrupts.take() {
+                self.exit_interrupted(signal);
+            }
             self.look()
         };
         let is_complete = |&progress: &Progress| progress == Progress::Complete;
@@ -68,13 +71,12 @@ impl Wait<'_> {
     /// Returns a message if it does not take the request, or the program is stopping for good.
     pub fn until_taken(self, interrupts: &Interrupts) -> Result<(), String> {
         let look = || {
-            let is_taken = self.look_for_answer()?;
-            // The answer comes first. If the program has started this command, the restart itself
-            // sends it SIGTERM.
-            if !is_taken {
-                self.exit_if_interrupted(interrupts);
+            // If the program has started this command, the restart itself sends it SIGTERM, which
+            // can overtake the answer. The wait for the answer is limited anyway.
+            if interrupts.take() == Some(Signal::INT) {
+                self.exit_interrupted(Signal::INT);
             }
-            Ok(is_taken)
+            self.look_for_answer()
         };
         poll::until(Duration::MAX, PAUSES, look, |&is_taken| is_taken).map(drop)
     }
@@ -92,16 +94,11 @@ impl Wait<'_> {
         answer.map_err(|failure| messages::failure(failure, &status, self.before))
     }
 
-    /// Dies of a signal that has arrived, so that a shell script stops after Ctrl-C too.
-    fn exit_if_interrupted(&self, interrupts: &Interrupts) {
-        if let Some(signal) = interrupts.take() {
-            warn(&messages::unfinished(
-                "interrupted",
-                self.progress,
-                self.before,
-            ));
-            die_of(signal);
-        }
+    /// Dies of `signal`, so that a shell script stops after Ctrl-C too.
+    fn exit_interrupted(&self, signal: Signal) {
+        let message = messages::unfinished("interrupted", self.progress, self.before);
+        warn(&message);
+        die_of(signal);
     }
 
     /// Reads the supervisor's pages once. The error is the message that ends the wait.
