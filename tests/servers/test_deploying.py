@@ -332,6 +332,19 @@ def test_node_example_exits_at_its_drain_limit_despite_an_open_stream():
     site.assert_serves("2")
 
 
+def test_node_example_takes_a_compiled_default_export_and_fails_at_once_without_a_function():
+    site = Site().start("--stop-timeout 5s --check-start 10min")
+    for version, export in [("2", "exports.default"), ("3", "exports.app")]:
+        site.add_release(version)
+        application = Path("releases", version, "app.js")
+        application.write_text(application.read_text().replace("module.exports", export))
+
+    site.deploy("2").ends(DEPLOYED)
+    site.deploy("3").ends(ROLLED_BACK, "exited 1")
+
+    site.assert_serves("2")
+
+
 def test_node_example_passes_a_strict_type_check():
     """This is not part of `make lint`, which needs no Node.js."""
     modules = Path(ROOT, "typescript/node_modules")
@@ -343,7 +356,11 @@ def test_node_example_passes_a_strict_type_check():
 
     os.symlink(modules, "node_modules")
     shutil.copy(REPOSITORY / "examples/server.mjs", ".")
-    Path("app.d.ts").write_text("declare const app: import('node:http').RequestListener; export = app;")
+    Path("app.d.ts").write_text("""
+        import { RequestListener } from 'node:http';
+        declare const app: RequestListener | { default: RequestListener };
+        export = app;
+    """)
 
     result = capture(compiler, "--strict", "--allowJs", "--checkJs", "--noEmit", "--skipLibCheck", "--module", "node16", "server.mjs")
 
