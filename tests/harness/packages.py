@@ -1,21 +1,23 @@
-"""Unpacks Debian's servers into the target directory, without installing them, and builds the static test server."""
+"""Provides the programs that the tests need in the target directory: packages from Debian, PyPI and npm, and the static server."""
 
 import contextlib
 import ctypes
 import fcntl
 import glob
+import hashlib
 import os
 import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness.basics import capture, require
+from harness.basics import PATIENCE, capture, require
 from harness.paths import COROSYNC_LIBSAM_PREFIX, HERE, REPOSITORY, ROOT, STATIC_SERVER
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
             "prometheus", "busybox-static", "apache2", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
             "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync", "libfcgi-bin", "mariadb-client-core"]
+CONSTRAINTS = REPOSITORY / "tests/constraints.txt"
 is_merged = False
 
 
@@ -51,6 +53,55 @@ def build_static_server() -> None:
         require(shutil.which("rustc"), "rustc is not installed")
         compiler = ["rustc", "--edition=2024", "-O", "-C", "target-feature=+crt-static"]
         subprocess.check_call([*compiler, "-o", STATIC_SERVER, source])
+
+
+def install_once(installer: list[str], versions: str = "") -> Path:
+    """Runs `installer` with a directory as its last argument, and returns that directory. Skips the test if the installer fails.
+
+    The directory is reused for as long as the command and `versions` stay the same.
+    """
+    digest = hashlib.sha256(repr([installer, versions]).encode()).hexdigest()
+    directory = Path(ROOT, f"fetched-{digest[:12]}")
+    with exclusively():
+        if not (directory / ".complete").exists():
+            shutil.rmtree(directory, ignore_errors=True)
+            result = capture(*installer, str(directory))
+            require(result.returncode == 0, f"cannot fetch packages with {' '.join(installer)}: {result.stderr}")
+            (directory / ".complete").touch()
+    return directory
+
+
+def pip_install(interpreter: str, *names: str) -> Path:
+    """Installs packages from PyPI, in their pinned versions, and returns their directory."""
+    pins = CONSTRAINTS.read_text()
+    assert all(f"\n{name}==" in pins for name in names), f"tests/constraints.in must list each of {names}"
+
+    python = capture(interpreter, "-c", "import pip, sys; print(sys.version)")
+    require(python.returncode == 0, "pip (package python3-pip) is not installed")
+
+    installer = [interpreter, "-m", "pip", "install", f"--constraint={CONSTRAINTS}", *names, "--target"]
+    return install_once(installer, python.stdout + pins)
+
+
+def npm() -> str:
+    """Returns the path of npm. If it is not installed, corepack fetches it, because Debian's npm needs over 300 packages."""
+    if installed := shutil.which("npm"):
+        return installed
+
+    home, script = Path(ROOT, "corepack"), "npm-cli.js"
+    with exclusively():
+        if not any(home.rglob(script)):
+            require(shutil.which("corepack"), "neither npm nor corepack is installed")
+            environment = os.environ | {"COREPACK_HOME": str(home)}
+            result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
+            require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
+    return str(next(home.rglob(script)))
+
+
+def npm_install(*pinned: str) -> Path:
+    """Installs packages from npm, and returns their node_modules. Name each with its version, and their dependencies too."""
+    options = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts", "--fetch-retries=0", "--cache=cache"]
+    return install_once([npm(), "install", *options, *pinned, "--prefix"]) / "node_modules"
 
 
 def unpack() -> None:

@@ -14,15 +14,13 @@ from pathlib import Path
 from signal import SIGHUP, SIGINT, SIGTERM
 
 import pytest
-from harness import packages, servers
+from harness import servers
 from harness.basics import PATIENCE, capture, cleanup, require, sh, wait_for
 from harness.network import ask, free_port
-from harness.packages import unpacked
-from harness.paths import LIBRARIES, PREFIX, REPOSITORY, ROOT
+from harness.packages import npm_install, pip_install, unpacked
+from harness.paths import LIBRARIES, PREFIX, REPOSITORY
 from harness.processes import children, name_of
 from harness.run import Run
-
-from servers.test_shutdown import npm
 
 GUIDE = (REPOSITORY / "docs/deploying.md").read_text()
 CREATE_LINK, START, DEPLOY = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
@@ -37,18 +35,6 @@ every_server = pytest.mark.parametrize("kind", ["Node.js", "WSGI", "ASGI"])
 def require_program(name):
     result = capture("env", f"LD_LIBRARY_PATH={LIBRARIES}", unpacked(f"usr/bin/{name}"), "--version")
     require(result.returncode == 0, f"{name} does not run: {result.stderr}")
-
-
-def install_gunicorn():
-    """Installs gunicorn and its uvicorn worker from PyPI, and returns a directory that can stand in for .venv."""
-    directory = Path(ROOT, f"gunicorn-{sys.implementation.cache_tag}")
-    with packages.exclusively():
-        if not (directory / "bin/gunicorn").exists():
-            pip = [sys.executable, "-m", "pip"]
-            require(capture(*pip, "--version").returncode == 0, "pip (package python3-pip) is not installed")
-            result = capture(*pip, "install", "--retries=1", "--upgrade", "--target", directory, "gunicorn", "uvicorn-worker")
-            require(result.returncode == 0, f"pip cannot fetch gunicorn: {result.stderr}")
-    return directory
 
 
 def start_redis():
@@ -95,7 +81,8 @@ class Site:
         if kind == "Node.js":
             require_program("node")
         else:
-            self.environment["PYTHONPATH"] = str(install_gunicorn())
+            # This directory also stands in for .venv.
+            self.environment["PYTHONPATH"] = str(pip_install(sys.executable, "gunicorn", "uvicorn-worker"))
 
         shutil.copy(REPOSITORY / "examples/deploy.sh", ".")
         self.add_release("1")
@@ -347,12 +334,8 @@ def test_node_example_takes_a_compiled_default_export_and_fails_at_once_without_
 
 def test_node_example_passes_a_strict_type_check():
     """This is not part of `make lint`, which needs no Node.js."""
-    modules = Path(ROOT, "typescript/node_modules")
+    modules = npm_install("typescript@5.9.3", "@types/node@20.19.0", "undici-types@6.21.0")
     compiler = modules / ".bin/tsc"
-    if not compiler.exists():
-        options = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts", "--fetch-retries=0", "--cache=cache"]
-        result = capture(npm(), "install", *options, "--prefix", modules.parent, "typescript@5.9.3", "@types/node@20.19.0")
-        require(result.returncode == 0, f"npm cannot fetch TypeScript: {result.stderr}")
 
     os.symlink(modules, "node_modules")
     shutil.copy(REPOSITORY / "examples/server.mjs", ".")

@@ -3,15 +3,14 @@
 import os
 import signal
 import socket
-import subprocess
 import time
 from pathlib import Path
 
 import pytest
-from harness import packages
-from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness.basics import PATIENCE, cleanup, wait_for
 from harness.network import clients, free_port
-from harness.paths import REPOSITORY, ROOT
+from harness.packages import pip_install
+from harness.paths import REPOSITORY
 from harness.python_package import INTERPRETER, PRELUDE, guide_program, run_python
 
 SERVICE = """
@@ -118,16 +117,7 @@ main()
 
 def install_fastapi():
     """Installs FastAPI and the other packages for these tests from PyPI into the target directory, and returns their directory."""
-    tag = capture(INTERPRETER, "-c", "import sys; print(sys.implementation.cache_tag)").stdout.strip()
-    directory = Path(ROOT, f"fastapi-{tag}")
-    # FastAPI's test client needs httpx2.
-    names = ["fastapi", "flask", "httpx2", "pytest", "tqdm", "uvicorn"]
-    with packages.exclusively():
-        if not all((directory / name).exists() for name in names):
-            pip = [INTERPRETER, "-m", "pip"]
-            require(capture(*pip, "--version").returncode == 0, "pip (package python3-pip) is not installed")
-            subprocess.check_call([*pip, "install", "--quiet", "--upgrade", "--target", directory, *names])
-    return directory
+    return pip_install(INTERPRETER, "fastapi", "flask", "httpx2", "pytest", "tqdm", "uvicorn")
 
 
 def request_for(path):

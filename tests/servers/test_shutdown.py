@@ -1,7 +1,6 @@
 """Real servers that answer a warning with STOPPING=1, drain after SIGQUIT, or shut down for sam-restart."""
 
 import os
-import shutil
 import socket
 import struct
 import subprocess
@@ -10,11 +9,11 @@ from pathlib import Path
 from signal import SIGQUIT
 
 import pytest
-from harness import packages, servers
-from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness import servers
+from harness.basics import PATIENCE, cleanup, wait_for
 from harness.network import ask, free_port
-from harness.packages import unpacked
-from harness.paths import ROOT, SAM_RESTART
+from harness.packages import npm, unpacked
+from harness.paths import SAM_RESTART
 from harness.run import Run
 
 
@@ -69,21 +68,6 @@ def test_nginx_finishes_a_download_after_sigquit(options: str) -> None:
         assert len(response.read()) == size
     run.ends(0)
     assert "silent" not in run.log()
-
-
-def npm() -> str:
-    """Returns the path of npm. If it is not installed, corepack fetches it, because Debian's npm needs over 300 packages."""
-    if installed := shutil.which("npm"):
-        return installed
-
-    home, script = Path(ROOT, "corepack"), "npm-cli.js"
-    with packages.exclusively():
-        if not any(home.rglob(script)):
-            require(shutil.which("corepack"), "neither npm nor corepack is installed")
-            environment = os.environ | {"COREPACK_HOME": str(home)}
-            result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
-            require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
-    return str(next(home.rglob(script)))
 
 
 def test_server_behind_npm_start_finishes_a_slow_shutdown_before_it_is_restarted() -> None:
