@@ -172,6 +172,39 @@ fn daemon_that_takes_over_from_its_launcher_has_a_probation_of_its_own() {
 }
 
 #[test]
+fn pid_file_that_is_first_seen_as_the_wait_expires_is_a_success() {
+    for (keys, now_ms, expected) in [
+        ("checks_health false", 899, Progress::OnProbation),
+        ("checks_health false", 900, Progress::Complete),
+        ("confirms_start false", 900, Progress::OnProbation),
+    ] {
+        let found = after(&format!("instance 5, {keys}"));
+        let mut request = Request::new(&supervisor(BEFORE), Some(ms(900))).unwrap();
+
+        let progress = request.progress(&found, ms(now_ms));
+        assert_eq!(progress, Ok(expected), "{keys}, {now_ms}");
+    }
+}
+
+#[test]
+fn wait_shortens_a_probation_that_began_again_after_a_handover() {
+    let mut found = after("instance 5, checks_health false");
+    let mut request = Request::new(&supervisor(BEFORE), Some(ms(2500))).unwrap();
+
+    for (now_ms, is_starting, expected) in [
+        (0, false, Progress::OnProbation),
+        (100, true, Progress::Starting),
+        (2000, false, Progress::OnProbation),
+        (2499, false, Progress::OnProbation),
+        (2500, false, Progress::Complete),
+    ] {
+        found.view.as_mut().unwrap().starting = is_starting;
+        let progress = request.progress(&found, ms(now_ms));
+        assert_eq!(progress, Ok(expected), "{now_ms}");
+    }
+}
+
+#[test]
 fn only_a_short_wait_succeeds_during_a_handover() {
     for (keys, wait_ms, now_ms, expected) in [
         ("checks_health false", 900, 899, Progress::Starting),
