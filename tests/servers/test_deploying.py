@@ -1,164 +1,31 @@
 """The commands of docs/deploying.md, with examples/deploy.sh and examples/server.mjs, as the clients see them."""
 
-import contextlib
 import os
 import re
 import shutil
 import subprocess
-import sys
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from http.client import HTTPConnection
 from pathlib import Path
 from signal import SIGHUP, SIGINT, SIGTERM
 
 import pytest
-from harness import servers
-from harness.basics import PATIENCE, capture, cleanup, require, sh, wait_for
-from harness.network import ask, free_port
-from harness.packages import npm_install, pip_install, unpacked
-from harness.paths import LIBRARIES, PREFIX, REPOSITORY
+from harness.basics import capture, require, wait_for
 from harness.processes import children, name_of
-from harness.run import Run
+from harness.run import Run, public_copy
+from harness.servers import NOBODY
 
-GUIDE = (REPOSITORY / "docs/deploying.md").read_text()
-CREATE_LINK, START, DEPLOY = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
-SERVER_COMMANDS = dict(re.findall(r"^\| (\S+), such as .* \| `(.*)` \|$", GUIDE, re.MULTILINE))
-APPLICATIONS = REPOSITORY / "tests/servers/web"
-DRAIN_LIMIT_S = 30
-DEPLOYED, ROLLED_BACK, UNCHANGED, ROLLBACK_FAILED = range(4)
+from .website import (
+    DEPLOY,
+    DEPLOYED,
+    DRAIN_LIMIT_S,
+    GUIDE,
+    ROLLBACK_FAILED,
+    ROLLED_BACK,
+    UNCHANGED,
+    Site,
+)
 
 every_server = pytest.mark.parametrize("kind", ["Node.js", "WSGI", "ASGI"])
-
-
-def require_program(name):
-    result = capture("env", f"LD_LIBRARY_PATH={LIBRARIES}", unpacked(f"usr/bin/{name}"), "--version")
-    require(result.returncode == 0, f"{name} does not run: {result.stderr}")
-
-
-def start_redis():
-    require_program("redis-server")
-    port = free_port()
-    redis = Run(None, servers.redis(unpacked, os.getcwd(), port))
-    wait_for("Redis", lambda: redis.process.poll() is not None or ask(port, b"PING\r\n", b"+PONG"))
-    if redis.process.poll() is not None:
-        pytest.skip(f"Redis does not start: {redis.output()}{redis.log()}")
-    return port
-
-
-def get(connection, path):
-    """Returns the body. As real clients do, tries again if the server has closed a connection that was kept alive."""
-    is_reused = connection.sock is not None
-    try:
-        connection.request("GET", path)
-        response = connection.getresponse()
-    except ConnectionError:
-        if not is_reused:
-            raise
-        connection.close()
-        return get(connection, path)
-
-    body = response.read().decode()
-    return body if response.status == 200 else f"status {response.status}"
-
-
-class Site:
-    """The guide's /srv/web in the working directory, with release 1."""
-
-    def __init__(self, kind="Node.js"):
-        self.kind = kind
-        self.name = f"web-{os.getpid()}"
-        self.redis_port = start_redis()
-        self.port = free_port()
-        self.environment = {
-            "PATH": f"{PREFIX}/bin:{os.path.dirname(unpacked('usr/bin/node'))}:{os.environ['PATH']}",
-            "REDIS_PORT": str(self.redis_port),
-            # gunicorn creates a control socket in one of these.
-            "HOME": os.getcwd(),
-            "XDG_RUNTIME_DIR": os.getcwd(),
-        }
-        if kind == "Node.js":
-            require_program("node")
-        else:
-            # This directory also stands in for .venv.
-            self.environment["PYTHONPATH"] = str(pip_install(sys.executable, "gunicorn", "uvicorn-worker"))
-
-        shutil.copy(REPOSITORY / "examples/deploy.sh", ".")
-        self.add_release("1")
-        subprocess.check_call(sh(self.localize(CREATE_LINK)))
-
-    def localize(self, command):
-        return command.replace("8080", str(self.port)).replace(" web ", f" {self.name} ").replace("/srv/web", os.getcwd())
-
-    def add_release(self, version, fault=""):
-        release = Path("releases", version)
-        release.mkdir(parents=True)
-        (release / "version").write_text(version)
-        (release / "fault").write_text(fault)
-
-        if self.kind == "Node.js":
-            shutil.copy(APPLICATIONS / "app.js", release)
-            shutil.copy(REPOSITORY / "examples/server.mjs", release)
-        else:
-            module = self.kind.lower()
-            (release / ".venv").symlink_to(self.environment["PYTHONPATH"])
-            (release / "mysite").mkdir()
-            shutil.copy(APPLICATIONS / "mysite.py", release / "mysite/__init__.py")
-            (release / f"mysite/{module}.py").write_text(f"from mysite import {module} as application")
-
-    def start(self, times="--stop-timeout 35s"):
-        command = START.replace("node server.mjs", SERVER_COMMANDS[self.kind]).replace("--stop-timeout 35s", times)
-        self.service = self.paste(command)
-        self.service.shown(state="running")
-        assert self.version() == "1"
-        return self
-
-    def paste(self, command):
-        return Run(None, sh(f"exec {self.localize(command)}"), self.environment)
-
-    def deploy(self, version):
-        return self.paste(DEPLOY.replace("releases/2", f"releases/'{version}'"))
-
-    def connect(self):
-        return cleanup.enter_context(contextlib.closing(HTTPConnection("127.0.0.1", self.port, PATIENCE)))
-
-    def version(self):
-        """Asks for the version, and leaves an idle keep-alive connection behind."""
-        return get(self.connect(), "/")
-
-    def assert_serves(self, version):
-        assert self.version() == version
-        assert Path("current").resolve().name == version
-
-    def client_requests_begun(self):
-        return int(ask(self.redis_port, b"INCRBY /client 0\r\n", b":", PATIENCE)[1:])
-
-    @contextlib.contextmanager
-    def busy_clients(self):
-        """Runs keep-alive clients, and yields the list of their answers and errors."""
-        answers = []
-        done = threading.Event()
-
-        def client(connection):
-            while not done.is_set():
-                try:
-                    answers.append(get(connection, "/client"))
-                except ConnectionResetError:
-                    answers.append("cut off")
-                    connection.close()
-
-        with ThreadPoolExecutor() as threads:
-            clients = [threads.submit(client, self.connect()) for _ in range(3)]
-            try:
-                wait_for("the clients", lambda: len(answers) > 10)
-                yield answers
-            finally:
-                done.set()
-
-        # Raises any other error, such as a refused connection.
-        for finished in clients:
-            finished.result()
 
 
 @every_server
@@ -275,15 +142,73 @@ def test_failed_rollback_is_reported_and_a_good_release_ends_the_outage():
 
 
 @pytest.mark.parametrize("signal", [SIGHUP, SIGINT, SIGTERM], ids=lambda signal: signal.name)
-def test_interrupted_deployment_is_rolled_back(signal):
+@pytest.mark.parametrize("send", [os.killpg, os.kill], ids=["process group", "script alone"])
+def test_interrupted_deployment_is_rolled_back_and_reported_once(send, signal):
     site = Site().start("--stop-timeout 3s --check-start 10min")
     site.add_release("2", "hang")
     deployment = site.deploy("2")
     wait_for("the hang", Path("releases/2/hung").exists)
 
-    os.killpg(deployment.pid, signal)
+    send(deployment.pid, signal)
 
     deployment.ends(ROLLED_BACK)
+    site.assert_serves("1")
+    assert len(deployment.output().splitlines()) == 1
+
+
+@pytest.mark.parametrize("shell", ["/bin/bash", "/bin/sh"])
+def test_ctrl_c_under_su_rolls_back_although_su_kills_the_script(shell):
+    # The hung release outlasts the two seconds after which su sends SIGKILL.
+    site = Site().give_to_nobody().start("--stop-timeout 4s --check-start 10min")
+    site.add_release("2", "hang")
+    shutil.chown("releases/2", "nobody")
+    command = f"PATH='{site.environment['PATH']}' exec {site.localize(DEPLOY)}"
+    su = Run(None, ["su", "-s", shell, "nobody", "-c", command])
+    wait_for("the hang", Path("releases/2/hung").exists)
+
+    # su runs the command in a new session, so the terminal signals only su.
+    su.end_by(SIGINT)
+
+    assert os.readlink("current") == "releases/1"
+    site.assert_serves("1")
+
+
+def node_with_a_capability(site):
+    node = public_copy(shutil.which("node", path=site.environment["PATH"]))
+    require(shutil.which("setcap"), "setcap is not installed")
+    capture("setcap", "cap_net_bind_service=ep", node)
+    status = capture(*NOBODY, node, "--print", "fs.readFileSync('/proc/self/status', 'utf8')").stdout
+    require(re.search(r"^CapEff:\s0*400$", status, re.MULTILINE), "setcap cannot give a capability")
+    return node
+
+
+def test_server_with_a_file_capability_is_refused_and_the_remedy_in_the_message_works():
+    site = Site().give_to_nobody()
+    server = f"{node_with_a_capability(site)} server.mjs"
+    site.start(server=server).add_release("2")
+
+    refused = site.deploy("2")
+
+    refused.ends(UNCHANGED, "file capability")
+    site.assert_serves("1")
+    assert site.service.status()["instance"] == 1
+
+    site.service.stop()
+    site.start(server=re.search("exec (.*)SERVER", refused.log())[1] + server)
+    site.deploy("2").ends(DEPLOYED)
+    site.assert_serves("2")
+
+
+def test_directory_that_is_hidden_only_after_the_restart_is_no_success():
+    site = Site().give_to_nobody()
+    os.symlink(shutil.which("node", path=site.environment["PATH"]), "releases/1/node")
+    site.start(server="./node server.mjs").add_release("2")
+    os.symlink("releases/1", "other")
+    subprocess.check_call(["ln", "-sf", node_with_a_capability(site), "releases/1/node"])
+
+    # The program does not follow this link, so the old release starts again.
+    site.paste("./deploy.sh web other releases/2").ends(ROLLBACK_FAILED, "file capability")
+
     site.assert_serves("1")
 
 
@@ -303,48 +228,16 @@ def test_second_deployment_waits_and_does_not_go_back_to_the_broken_release_of_t
     site.assert_serves("1")
 
 
-def test_node_example_exits_at_its_drain_limit_despite_an_open_stream():
-    site = Site()
-    example = Path("releases/1/server.mjs")
-    example.write_text(example.read_text().replace(f"{DRAIN_LIMIT_S}_000", "1000"))
+def test_lifespan_shutdown_runs_despite_an_open_stream_with_the_configuration_of_the_guide():
+    site = Site("ASGI")
+    [configuration] = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+    # Drain for one second, and keep the margin between the two limits.
+    shortened = re.sub(r"\d+", lambda seconds: str(int(seconds[0]) - DRAIN_LIMIT_S + 1), configuration)
+    Path("releases/1/gunicorn.conf.py").write_text(shortened)
     site.start().add_release("2")
-    stream = site.connect()
-    stream.request("GET", "/stream")
-    assert stream.getresponse().status == 200
-
-    deployment = site.deploy("2")
-
-    deployment.ends(DEPLOYED)
-    assert "killed" not in deployment.log()
-    site.assert_serves("2")
-
-
-def test_node_example_takes_a_compiled_default_export_and_fails_at_once_without_a_function():
-    site = Site().start("--stop-timeout 5s --check-start 10min")
-    for version, export in [("2", "exports.default"), ("3", "exports.app")]:
-        site.add_release(version)
-        application = Path("releases", version, "app.js")
-        application.write_text(application.read_text().replace("module.exports", export))
+    site.begin("/stream")
 
     site.deploy("2").ends(DEPLOYED)
-    site.deploy("3").ends(ROLLED_BACK, "exited 1")
 
+    assert Path("releases/1/cleaned-up").exists()
     site.assert_serves("2")
-
-
-def test_node_example_passes_a_strict_type_check():
-    """This is not part of `make lint`, which needs no Node.js."""
-    modules = npm_install("typescript@5.9.3", "@types/node@20.19.0", "undici-types@6.21.0")
-    compiler = modules / ".bin/tsc"
-
-    os.symlink(modules, "node_modules")
-    shutil.copy(REPOSITORY / "examples/server.mjs", ".")
-    Path("app.d.ts").write_text("""
-        import { RequestListener } from 'node:http';
-        declare const app: RequestListener | { default: RequestListener };
-        export = app;
-    """)
-
-    result = capture(compiler, "--strict", "--allowJs", "--checkJs", "--noEmit", "--skipLibCheck", "--module", "node16", "server.mjs")
-
-    assert result.returncode == 0, result.stdout + result.stderr

@@ -1,4 +1,4 @@
-// The Node.js application of test_deploying.py. It behaves like mysite.py, and also has a timer.
+// The Node.js application of website.py. It behaves like mysite.py, and also has a timer.
 
 const fs = require('node:fs');
 const net = require('node:net');
@@ -18,6 +18,10 @@ module.exports = (request, response) => {
     }
     if (request.url === '/stream') {
         response.write('the first of many events');
+        return;
+    }
+    if (request.url === '/large') {
+        response.end(Buffer.alloc(40e6));
         return;
     }
 

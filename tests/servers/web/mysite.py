@@ -1,4 +1,4 @@
-"""The Python applications of test_deploying.py. They count each request in Redis, and answer with their version after 50 ms."""
+"""The Python applications of website.py. They count each request in Redis, and answer with their version after 50 ms."""
 
 import asyncio
 import os
@@ -30,10 +30,22 @@ def wsgi(environ, start_response):
     return [VERSION.read_bytes()]
 
 
-async def asgi(scope, _receive, send):
-    if scope["type"] != "http":
+async def lifespan(receive, send):
+    await receive()
+    await send({"type": "lifespan.startup.complete"})
+    await receive()
+    Path("cleaned-up").touch()
+    await send({"type": "lifespan.shutdown.complete"})
+
+
+async def asgi(scope, receive, send):
+    if scope["type"] == "lifespan":
+        await lifespan(receive, send)
         return
+
     begin_request(scope["path"])
     await asyncio.sleep(0.05)
     await send({"type": "http.response.start", "status": STATUS})
+    if scope["path"] == "/stream":
+        await asyncio.sleep(1000)
     await send({"type": "http.response.body", "body": VERSION.read_bytes()})

@@ -1,0 +1,177 @@
+"""What examples/server.mjs accepts from app.js, and how it drains."""
+
+import os
+import shutil
+import socket
+from pathlib import Path
+from signal import SIGINT
+
+import pytest
+from harness.basics import PATIENCE, capture, wait_for
+from harness.network import ask
+from harness.packages import npm_install
+from harness.paths import REPOSITORY
+
+from .website import DEPLOYED, DRAIN_LIMIT_S, ROLLED_BACK, Site
+
+# Node.js itself closes no idle connection of this server within a test.
+SERVER = """
+const app = module.exports;
+const server = require('node:http').createServer(app);
+server.keepAliveTimeout = 600_000;
+server.on('upgrade', (request, socket) => socket.end('HTTP/1.1 101 Switching Protocols\\r\\n\\r\\n'));
+"""
+LARGE_BYTES = 40_000_000
+
+
+def end_application_with(version, statements):
+    """Appends statements to a release's app.js. They can use `app` and `server`."""
+    with open(f"releases/{version}/app.js", "a") as application:
+        application.write(SERVER + statements)
+
+
+def set_drain_limit(seconds):
+    example = Path("releases/1/server.mjs")
+    example.write_text(example.read_text().replace(f"{DRAIN_LIMIT_S}_000", f"{seconds}_000"))
+
+
+def start_with_a_long_drain(statements="module.exports = server"):
+    """Returns a site whose drain ends only when its clients have left, with release 2 prepared."""
+    site = Site()
+    set_drain_limit(600)
+    end_application_with("1", statements)
+    site.add_release("2")
+    return site.start("--stop-timeout 11min")
+
+
+def deploy_until_an_idle_client_is_disconnected(site):
+    idle = site.connect()
+    idle.request("GET", "/")
+    assert idle.getresponse().read() == b"1"
+
+    deployment = site.deploy("2")
+
+    assert idle.sock.recv(1) == b""
+    return deployment
+
+
+@pytest.mark.parametrize("statements", [
+    "module.exports = app",
+    "module.exports = server",
+    "module.exports = server; process.on('SIGTERM', () => server.close())",
+], ids=["function", "server", "server that closes itself"])
+def test_large_response_is_sent_completely_and_keeps_no_idle_client_on_the_old_instance(statements):
+    site = start_with_a_long_drain(statements)
+    download = site.begin("/large")
+
+    deployment = deploy_until_an_idle_client_is_disconnected(site)
+
+    assert len(download.read()) == LARGE_BYTES
+    deployment.ends(DEPLOYED)
+
+
+@pytest.mark.parametrize("path", ["/stream", "/large"])
+def test_drain_ends_when_the_last_busy_client_gives_up(path):
+    site = start_with_a_long_drain()
+    busy = site.connect()
+    busy.request("GET", path)
+    assert busy.sock.recv(1)
+
+    deployment = deploy_until_an_idle_client_is_disconnected(site)
+    assert site.service.status()["instance"] == 1
+
+    busy.close()
+    deployment.ends(DEPLOYED)
+
+
+def test_aborted_pipeline_keeps_no_idle_client_on_the_old_instance():
+    site = start_with_a_long_drain()
+    # The second response never emits `close`, because it never gets the socket.
+    with socket.create_connection(("127.0.0.1", site.port), PATIENCE) as client:
+        client.sendall(2 * b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert client.recv(1)
+
+    deploy_until_an_idle_client_is_disconnected(site).ends(DEPLOYED)
+
+
+def test_drain_ends_at_its_limit_despite_an_open_stream():
+    site = Site()
+    set_drain_limit(1)
+    site.start().add_release("2")
+    site.begin("/stream")
+
+    deployment = site.deploy("2")
+
+    deployment.ends(DEPLOYED)
+    assert "killed" not in deployment.log()
+    site.assert_serves("2")
+
+
+@pytest.mark.parametrize("export", ["server", "Promise.resolve(server)", "{ default: Promise.resolve(server) }"])
+def test_exported_server_keeps_its_websockets(export):
+    site = Site()
+    end_application_with("1", f"module.exports = {export}")
+    site.start()
+
+    request = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    assert ask(site.port, request, b"HTTP/1.1 101", PATIENCE)
+
+
+@pytest.mark.parametrize("export", ["{ default: app }", "Promise.resolve(app)", "Object.assign(app, { default: 1, then() {} })"])
+def test_exported_function_is_served(export):
+    site = Site()
+    end_application_with("1", f"module.exports = {export}")
+
+    site.start().assert_serves("1")
+
+
+@pytest.mark.parametrize(("export", "message"), [
+    ("{ app }", "TypeError: app.js must export"),
+    ("null", "TypeError: app.js must export"),
+    ("Promise.resolve()", "TypeError: app.js must export"),
+    ("Promise.reject(new Error('no database'))", "Error: no database"),
+])
+def test_release_without_a_usable_export_fails_at_once(export, message):
+    site = Site().start("--stop-timeout 5s --check-start 10min")
+    site.add_release("2")
+    end_application_with("2", f"module.exports = {export}")
+
+    site.deploy("2").ends(ROLLED_BACK, "exited 1")
+
+    site.service.logged(message)
+    site.assert_serves("1")
+
+
+def test_sigterm_during_the_promise_terminates_an_application_that_has_its_own_handler():
+    site = Site().start("--stop-timeout 10min --check-start 10min")
+    site.add_release("2")
+    end_application_with("2", """
+        process.on('SIGTERM', () => {});
+        module.exports = new Promise(() => fs.writeFileSync('starting', ''));
+    """)
+    deployment = site.deploy("2")
+    wait_for("the start", Path("releases/2/starting").exists)
+
+    os.killpg(deployment.pid, SIGINT)
+
+    deployment.ends(ROLLED_BACK)
+    site.assert_serves("1")
+
+
+def test_example_passes_a_strict_type_check():
+    """This is not part of `make lint`, which needs no Node.js."""
+    modules = npm_install("typescript@5.9.3", "@types/node@20.19.0", "undici-types@6.21.0")
+    compiler = modules / ".bin/tsc"
+
+    os.symlink(modules, "node_modules")
+    shutil.copy(REPOSITORY / "examples/server.mjs", ".")
+    Path("app.d.ts").write_text("""
+        import { RequestListener, Server } from 'node:http';
+        type Export = RequestListener | Server | Promise<RequestListener | Server>;
+        declare const app: Export | { default: Export };
+        export = app;
+    """)
+
+    result = capture(compiler, "--strict", "--allowJs", "--checkJs", "--noEmit", "--skipLibCheck", "--module", "node16", "server.mjs")
+
+    assert result.returncode == 0, result.stdout + result.stderr
