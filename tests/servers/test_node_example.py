@@ -1,27 +1,28 @@
 """What examples/server.mjs accepts from app.js, and how it drains."""
 
 import os
+import re
 import shutil
 import socket
 from pathlib import Path
 from signal import SIGINT
 
 import pytest
-from harness.basics import PATIENCE, capture, wait_for
-from harness.network import ask
+from harness.basics import PATIENCE, capture, cleanup, wait_for
 from harness.packages import npm_install
 from harness.paths import REPOSITORY
 
-from .website import DEPLOYED, DRAIN_LIMIT_S, ROLLED_BACK, Site
+from .website import DEPLOYED, DRAIN_LIMIT_S, GUIDE, ROLLED_BACK, Site
 
 # Node.js itself closes no idle connection of this server within a test.
 SERVER = """
 const app = module.exports;
 const server = require('node:http').createServer(app);
 server.keepAliveTimeout = 600_000;
-server.on('upgrade', (request, socket) => socket.end('HTTP/1.1 101 Switching Protocols\\r\\n\\r\\n'));
+server.on('upgrade', (request, socket) => socket.write('HTTP/1.1 101 Switching Protocols\\r\\n\\r\\n'));
 """
 LARGE_BYTES = 40_000_000
+UPGRADE = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
 
 def end_application_with(version, statements):
@@ -42,6 +43,12 @@ def start_with_a_long_drain(statements="module.exports = server"):
     end_application_with("1", statements)
     site.add_release("2")
     return site.start("--stop-timeout 11min")
+
+
+def send(site, request):
+    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", site.port), PATIENCE))
+    client.sendall(request)
+    return client
 
 
 def deploy_until_an_idle_client_is_disconnected(site):
@@ -87,11 +94,21 @@ def test_drain_ends_when_the_last_busy_client_gives_up(path):
 def test_aborted_pipeline_keeps_no_idle_client_on_the_old_instance():
     site = start_with_a_long_drain()
     # The second response never emits `close`, because it never gets the socket.
-    with socket.create_connection(("127.0.0.1", site.port), PATIENCE) as client:
-        client.sendall(2 * b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n")
+    with send(site, 2 * b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n") as client:
         assert client.recv(1)
 
     deploy_until_an_idle_client_is_disconnected(site).ends(DEPLOYED)
+
+
+def test_stalled_upload_that_is_answered_during_the_drain_does_not_hold_it_up():
+    site = start_with_a_long_drain("""
+        module.exports = server.on('request', (request, response) => {
+            if (request.method === 'POST') process.on('SIGTERM', () => response.end());
+        });
+    """)
+    assert send(site, b"POST /stream HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\npart").recv(1)
+
+    site.deploy("2").ends(DEPLOYED)
 
 
 def test_drain_ends_at_its_limit_despite_an_open_stream():
@@ -113,8 +130,15 @@ def test_exported_server_keeps_its_websockets(export):
     end_application_with("1", f"module.exports = {export}")
     site.start()
 
-    request = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
-    assert ask(site.port, request, b"HTTP/1.1 101", PATIENCE)
+    assert send(site, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
+
+
+def test_silent_websocket_does_not_hold_up_the_drain_with_the_code_of_the_guide():
+    [code] = re.findall(r"```js\n(.*?)```", GUIDE, re.DOTALL)
+    site = start_with_a_long_drain(f"module.exports = server;\n{code}")
+    assert send(site, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
+
+    site.deploy("2").ends(DEPLOYED)
 
 
 @pytest.mark.parametrize("export", ["{ default: app }", "Promise.resolve(app)", "Object.assign(app, { default: 1, then() {} })"])
