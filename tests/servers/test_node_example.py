@@ -133,12 +133,18 @@ def test_exported_server_keeps_its_websockets(export):
     assert send(site, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
 
 
-def test_silent_websocket_does_not_hold_up_the_drain_with_the_code_of_the_guide():
+def test_silent_and_late_websockets_do_not_hold_up_the_drain_with_the_code_of_the_guide():
     [code] = re.findall(r"```js\n(.*?)```", GUIDE, re.DOTALL)
     site = start_with_a_long_drain(f"module.exports = server;\n{code}")
-    assert send(site, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
+    late = send(site, UPGRADE[:-2])
+    silent = send(site, UPGRADE)
+    assert silent.recv(100).startswith(b"HTTP/1.1 101")
 
-    site.deploy("2").ends(DEPLOYED)
+    deployment = site.deploy("2")
+    assert silent.recv(1) == b""
+    late.sendall(UPGRADE[-2:])
+
+    deployment.ends(DEPLOYED)
 
 
 @pytest.mark.parametrize("export", ["{ default: app }", "Promise.resolve(app)", "Object.assign(app, { default: 1, then() {} })"])
