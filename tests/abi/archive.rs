@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::common::host::{Ability, require};
 use crate::common::prefix;
 use crate::common::shell::{assert_contains, cmd, output, output_with_code, source_dir};
-use crate::common::tools::{Scratch, command, example, static_flags};
+use crate::common::tools::{Scratch, command, command_of, example, static_flags};
 
 /// Compiles and links a program, and asserts that neither the compiler nor the linker warns.
 fn compile(scratch: &Scratch, source: &Path, options: &[impl AsRef<OsStr>]) -> PathBuf {
@@ -133,7 +133,80 @@ fn archive_links_with_another_rust_library_that_catches_panics() {
     }
 }
 
+/// Builds a program with the options of `pkg-config --static`, and returns its output. As with
+/// Meson's `static: true`, it has libsam.a but the shared C library.
+fn run_with_only_libsam_static(compiler: &[&str], file: &str, text: &str) -> String {
+    let scratch = Scratch::new("unwinder");
+    let source = scratch.path(file);
+    fs::write(&source, text).unwrap();
+
+    let mut options = static_flags();
+    let libsam = options.iter_mut().find(|option| *option == "-lsam");
+    *libsam.unwrap() = prefix().join("lib/libsam.a").into();
+
+    let program = scratch.path("program");
+    let mut build = command_of(compiler);
+    build.arg(source).arg("-o").arg(&program).args(options);
+    output(build);
+
+    output(command(program))
+}
+
+/// glibc unwinds the thread with libgcc_s.so.1, and a second unwinder in the program would abort.
+fn exiting_thread_runs_its_cleanup_handler_with_the_static_options() {
+    const MAIN: &str = r#"
+        #include <corosync/sam.h>
+        #include <pthread.h>
+        #include <stdio.h>
+
+        static void report(void *unused) { puts("handler"); }
+
+        static void *leave(void *unused)
+        {
+            pthread_cleanup_push(report, NULL);
+            pthread_exit(NULL);
+            pthread_cleanup_pop(0);
+        }
+
+        int main(void)
+        {
+            pthread_t thread;
+            return sam_initialize(0, SAM_RECOVERY_POLICY_QUIT) != CS_OK
+                || pthread_create(&thread, NULL, leave, NULL) || pthread_join(thread, NULL);
+        }"#;
+
+    let printed = run_with_only_libsam_static(&["cc", "-fexceptions"], "main.c", MAIN);
+
+    assert_eq!(printed, "handler\n");
+}
+
+/// libstdc++ throws with libgcc_s.so.1, and a second unwinder in the program would abort.
+fn exception_is_caught_with_the_static_options_and_link_time_optimisation() {
+    const MAIN: &str = r#"
+        #include <corosync/sam.h>
+        #include <cstdio>
+
+        struct Local { ~Local() { std::puts("destructor"); } };
+
+        void fail()
+        {
+            Local local;
+            throw sam_start();
+        }
+
+        int main()
+        {
+            try { fail(); } catch (cs_error_t) { std::puts("caught"); }
+        }"#;
+
+    let printed = run_with_only_libsam_static(&["g++", "-flto"], "main.cpp", MAIN);
+
+    assert_eq!(printed, "destructor\ncaught\n");
+}
+
 crate::common::runner::tests![
+    exiting_thread_runs_its_cleanup_handler_with_the_static_options,
+    exception_is_caught_with_the_static_options_and_link_time_optimisation,
     archive_links_with_another_rust_library_that_catches_panics,
     static_program_is_supervised_but_cannot_use_the_quorum,
     archive_exports_the_same_functions_as_the_shared_library,
