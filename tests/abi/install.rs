@@ -1,10 +1,11 @@
 //! `make install` and `make uninstall`.
 
 use std::fs;
+use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::host::{Ability, require, require_programs};
+use crate::common::host::{Ability, NOBODY, require, require_programs};
 use crate::common::shell::{
     assert_contains, cmd, files, output, output_with_code, read, source_dir,
 };
@@ -329,6 +330,43 @@ fn make_install_says_how_programs_find_library_unless_loader_does() {
     assert!(!result.updated_cache, "{}", result.output);
 }
 
+/// Returns the advice of `make install` for a library in `directory` that the loader does not find.
+fn loader_advice(directory: &Path) -> String {
+    let guard = source_dir().join("scripts/build/install-guard");
+    let mut command = cmd!(guard, "update_loader", directory.join("libsam.so.4"));
+    command.env("LDCONFIG", "true");
+    output(command)
+}
+
+fn advised_file_of_the_loader_is_read_before_those_of_debian() {
+    let advice = loader_advice(Path::new("/usr/lib"));
+
+    let file = advice
+        .split([' ', ','])
+        .find_map(|word| word.strip_prefix("/etc/ld.so.conf.d/"))
+        .expect(&advice);
+    assert!(file.ends_with(".conf"), "{advice}");
+    // ldconfig(8) reads the files in alphabetical order, and this is Debian's first.
+    assert!(file < "aarch64-linux-gnu.conf", "{advice}");
+}
+
+fn directory_that_a_user_can_replace_is_not_advised_for_all_programs() {
+    let scratch = Scratch::new("home");
+    // This is `sudo make install prefix=$HOME`, if the tests run as root.
+    let directory = scratch.path("lib");
+    fs::create_dir(&directory).unwrap();
+    if nix::unistd::geteuid().is_root() {
+        require(&[Ability::OtherUser]);
+        chown(scratch.path(""), Some(NOBODY), None).unwrap();
+    }
+
+    for directory in [&directory, &scratch.path(""), Path::new("/tmp")] {
+        let advice = loader_advice(directory);
+        assert_contains(&advice, &["LD_LIBRARY_PATH=", "-rpath"]);
+        assert!(!advice.contains("ld.so.conf"), "{advice}");
+    }
+}
+
 fn make_uninstall_removes_its_empty_directories_but_no_other_file() {
     let scratch = Scratch::new("uninstall");
     let root = install(&scratch, "prefix=/opt/libsam");
@@ -489,6 +527,8 @@ crate::common::runner::tests![
     installed_files_are_readable_by_every_user_under_umask_077,
     addr2line_finds_source_of_stripped_library_in_debug_file,
     make_install_says_how_programs_find_library_unless_loader_does,
+    advised_file_of_the_loader_is_read_before_those_of_debian,
+    directory_that_a_user_can_replace_is_not_advised_for_all_programs,
     make_uninstall_removes_its_empty_directories_but_no_other_file,
     resource_agent_can_be_installed_outside_the_prefix_and_knows_the_tools,
     default_prefix_has_completions_where_zsh_and_fish_look,
