@@ -70,6 +70,31 @@ fn only_a_missing_or_older_cargo_is_refused() {
     }
 }
 
+/// Under sudo, the user's cargo is not in PATH, and root's rustup has no toolchain.
+fn install_without_a_build_or_a_usable_cargo_names_the_remedy_and_creates_nothing() {
+    let scratch = Scratch::new("unbuilt");
+    let install = r#"make install prefix="$CARGO_TARGET_DIR" LDCONFIG=no"#;
+
+    for cargo in ["exit 127", "exit 1", "echo 'cargo 1.75.0'"] {
+        fake(&scratch, "cargo", cargo);
+        let text = output_with_code(MAKE_FAILED, shell(&scratch, install));
+
+        assert_contains(&text, &["Run `make` first", "CARGO_TARGET_DIR"]);
+        assert!(!scratch.path("target").exists(), "{cargo}: {text}");
+    }
+}
+
+fn install_without_a_build_starts_one_if_cargo_is_usable() {
+    let scratch = Scratch::new("builds");
+    let cargo = r#"[ "$1" = --version ] && echo 'cargo 2.0.0' || { echo compiling >&2; exit 1; }"#;
+    fake(&scratch, "cargo", cargo);
+    let install = r#"make install prefix="$CARGO_TARGET_DIR" LDCONFIG=no"#;
+
+    let text = output_with_code(MAKE_FAILED, shell(&scratch, install));
+
+    assert_contains(&text, &["compiling"]);
+}
+
 /// Returns a directory with programs that simulate Debian for an ordinary user. All packages are
 /// installed but those that match the shell pattern `missing`. sudo(8) only prints its command.
 fn debian_without(missing: &str) -> Scratch {
@@ -152,6 +177,8 @@ fn step_fails_if_it_skips_everything_or_for_an_unexpected_reason() {
 crate::common::runner::tests![
     goals_say_which_rust_they_need_before_they_run_an_older_one,
     only_a_missing_or_older_cargo_is_refused,
+    install_without_a_build_or_a_usable_cargo_names_the_remedy_and_creates_nothing,
+    install_without_a_build_starts_one_if_cargo_is_usable,
     packages_are_announced_before_sudo_runs_and_none_may_be_removed,
     corosyncs_libsam_is_unpacked_once_if_our_packages_are_installed,
     tests_can_run_without_installing_anything,
