@@ -27,6 +27,13 @@ def test_characters_that_reorder_text_are_escaped_wherever_they_come_from() -> N
     run.logged("exited 1: e\\u{202e}f", 'last status: "c\\u{202e}d"', "left behind: a\\u{202e}b")
 
 
+def test_diagnosis_keeps_the_combining_marks_of_the_check_and_the_status() -> None:
+    hindi, thai = "सेवा तैयार नहीं है", "ไม่มีฐานข้อมูล"
+    program = sh(f'"$@" STATUS={thai}; touch notified; exec sleep 1000', PYTHON, "-c", NOTIFY)
+    run = Run(f"--check 'test -e notified || exit 0; echo {hindi}; exit 1' -i 2s", program)
+    run.logged(f'the check exited 1: "{hindi}"', f'last status: "{thai}"')
+
+
 def test_check_that_prints_without_end_is_killed_and_uses_no_memory() -> None:
     # 100 MB for every process, which `yes` would fill in a fraction of the time.
     run = Run("--check yes --check-start 1ms -i 2s", sam_run=["prlimit", "--as=100000000", SAM_RUN])

@@ -45,6 +45,11 @@ def test_target_of_a_broken_link_is_named() -> None:
     Run("", ["./python"]).ends(127, '"./python" is a broken symbolic link to "python3.1"')
 
 
+def test_names_keep_their_combining_marks() -> None:
+    executable("सेवा", "#!தரவு\n".encode())
+    Run("", ["./सेवा"]).ends(127, 'the #! line of "./सेवा" names the interpreter "தரவு"')
+
+
 def test_fault_of_the_script_itself_is_not_blamed_on_its_interpreter() -> None:
     Path("script").write_text("#!missing\n")
     Run("", ["./script"]).ends(126, "cannot execute ./script: Permission denied")

@@ -46,6 +46,16 @@ def test_error_shows_an_invisible_character(word):
     assert r"\u{200b}" in message and "\u200b" not in message
 
 
+def test_errors_keep_the_combining_marks_of_a_name():
+    name = f"सेवा-{os.getpid()}"
+    for _ in range(2):
+        Run(f"--name {name}").shown(state="running")
+
+    assert f'2 programs are named "{name}"' in capture(SAM_STATUS, "--pid", name).stderr
+    mistyped = capture(SAM_STATUS, f"{name}x").stderr
+    assert f'no supervised program "{name}x"' in mistyped and f'Did you mean "{name}"?' in mistyped
+
+
 @pytest.mark.parametrize("file_name", ["sam-run", "init"])
 def test_program_is_old_once_sam_run_has_been_replaced(file_name):
     installed = shutil.copy(SAM_RUN, os.path.abspath(file_name))

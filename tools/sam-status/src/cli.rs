@@ -8,7 +8,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, CommandFactory, Error, Parser};
 use libsam::engine::settings::values;
-use libsam::engine::text::escape;
+use libsam::engine::text::{escape, quote};
 use nix::unistd::Uid;
 
 use crate::{metrics, user};
@@ -220,8 +220,9 @@ fn parse_pause(text: &str) -> Result<Duration, Error> {
         Some(pause) if VALID_PAUSES.contains(&pause) => Ok(pause),
         _ => {
             let message = format!(
-                "invalid value {text:?} for '--watch [<TIME>]': \
-                 expected a time from 100ms to 24h, such as 2s, or a number of seconds"
+                "invalid value {} for '--watch [<TIME>]': \
+                 expected a time from 100ms to 24h, such as 2s, or a number of seconds",
+                quote(text)
             );
             Err(Options::command().error(ErrorKind::ValueValidation, message))
         }

@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
+use libsam::engine::text::quote;
 use nix::unistd::{AccessFlags, access};
 
 /// How much of a file is searched for its interpreter. Linkers put that at the beginning.
@@ -29,7 +30,11 @@ pub fn explain(program: &OsStr, error: &io::Error) -> Option<String> {
 
     let mut file = locate(program)?;
     if let Some(target) = dangling_target(&file) {
-        return Some(format!("{file:?} is a broken symbolic link to {target:?}"));
+        return Some(format!(
+            "{} is a broken symbolic link to {}",
+            quote(file),
+            quote(target)
+        ));
     }
 
     for _ in 0..MAX_DEPTH {
@@ -41,7 +46,9 @@ pub fn explain(program: &OsStr, error: &io::Error) -> Option<String> {
         let interpreter = script_interpreter(&head)?;
         if let Some(problem) = interpreter_problem(interpreter) {
             return Some(format!(
-                "the #! line of {file:?} names the interpreter {interpreter:?}, which {problem}"
+                "the #! line of {} names the interpreter {}, which {problem}",
+                quote(file),
+                quote(interpreter)
             ));
         }
         file = interpreter.to_owned();
@@ -90,8 +97,10 @@ fn read_executable(file: &Path) -> Option<Vec<u8>> {
 fn explain_loader(file: &Path, loader: &Path) -> Option<String> {
     is_missing(loader).then(|| {
         format!(
-            "{file:?} needs the dynamic loader {loader:?}, which does not exist. It was probably \
-             built for another C library or architecture"
+            "{} needs the dynamic loader {}, which does not exist. It was probably \
+             built for another C library or architecture",
+            quote(file),
+            quote(loader)
         )
     })
 }
@@ -105,7 +114,7 @@ fn interpreter_problem(interpreter: &Path) -> Option<String> {
     let problem = if interpreter.as_os_str().as_bytes().ends_with(b"\r") {
         "ends in a carriage return. Convert the script's CRLF line ends to LF".to_owned()
     } else if let Some(target) = dangling_target(interpreter) {
-        format!("is a broken symbolic link to {target:?}")
+        format!("is a broken symbolic link to {}", quote(target))
     } else if is_missing(interpreter) {
         "does not exist. Install it, or recreate a virtual environment that has moved".to_owned()
     } else {

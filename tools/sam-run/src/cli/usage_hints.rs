@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use libsam::engine::settings::values::{switch, time, without_carriage_return};
-use libsam::engine::text::escape;
+use libsam::engine::text::{escape, quote};
 
 use super::options::Options;
 
@@ -155,15 +155,17 @@ pub fn find_stray_word(arguments: &[OsString], command: &[OsString]) -> Option<S
     let looks_like_value = switch(&program).is_ok() || time(&program).is_ok();
     if SWITCHES.contains(&last.as_ref()) && looks_like_value {
         return Some(StrayWord::Error(format!(
-            "{last} takes no value: remove {program:?}"
+            "{last} takes no value: remove {}",
+            quote(&*program)
         )));
     }
 
     // The word directly follows the value of --check, which may be a command that lacks quotes.
     if before_last == "--check" || last.starts_with("--check=") {
         return Some(StrayWord::Warning(format!(
-            "running {program:?} as the program. If it is part of the --check command, put \
-             that command in quotes"
+            "running {} as the program. If it is part of the --check command, put \
+             that command in quotes",
+            quote(&*program)
         )));
     }
     None

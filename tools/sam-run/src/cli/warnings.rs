@@ -9,6 +9,7 @@ use clap::parser::ValueSource;
 use libsam::engine::settings::values::{self as setting, restart_delay, switch, time_or_ms};
 use libsam::engine::settings::{Notify, Settings, variable_names};
 use libsam::engine::signal::Signal;
+use libsam::engine::text::quote;
 
 use super::host;
 use super::options::{Options, Restart};
@@ -349,7 +350,8 @@ impl Review<'_> {
             for text in self.values(name) {
                 if has_shell_variable(&text) {
                     self.warn(format!(
-                        "{name} {text:?} is used as it is: sam-run does not expand variables"
+                        "{name} {} is used as it is: sam-run does not expand variables",
+                        quote(&text)
                     ));
                 }
             }
