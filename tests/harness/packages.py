@@ -79,7 +79,7 @@ def pip_install(interpreter: str, *names: str) -> Path:
     python = capture(interpreter, "-c", "import pip, sys; print(sys.version)")
     require(python.returncode == 0, "pip (package python3-pip) is not installed")
 
-    installer = [interpreter, "-m", "pip", "install", f"--constraint={CONSTRAINTS}", *names, "--target"]
+    installer = [interpreter, "-m", "pip", "install", "--retries=1", f"--constraint={CONSTRAINTS}", *names, "--target"]
     return install_once(installer, python.stdout + pins)
 
 
