@@ -13,7 +13,7 @@ from harness.basics import capture, read, require, sh, wait_for
 from harness.network import free_port, pid_at
 from harness.paths import PYTHON, SAM_RUN, SAM_STATUS, STATIC_SERVER
 from harness.processes import descendants, is_alive, send, wait_for_end
-from harness.run import Run, Served
+from harness.run import NOTIFY, Run, Served
 from harness.servers import write
 
 
@@ -108,13 +108,16 @@ def test_processes_that_a_check_leaves_behind_end_with_it(check: str) -> None:
 def test_time_of_a_core_dump_is_no_silence() -> None:
     require(not read("/proc/sys/kernel/core_pattern").startswith("|"), "core files go to a program")
     # 1 TiB of address space, which a core dump visits page by page, with almost no memory behind it.
-    crash = ("import mmap, os, resource, signal\n"
+    # The interval begins with READY=1, because on a busy host Python takes longer than that to start.
+    crash = ("import mmap, os, resource, signal, time\n"
              "resource.setrlimit(resource.RLIMIT_CORE, (-1, -1))\n"
              "space = mmap.mmap(-1, 1 << 40, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x4000)  # MAP_NORESERVE\n"
              "space[0] = space[-1] = 1\n"
+             "print(time.monotonic(), flush=True)\n"
+             f"{NOTIFY}"
              "os.kill(os.getpid(), signal.SIGSEGV)\n")
-    begin = time.monotonic()
-    run = Run("--watchdog -i 1s", [PYTHON, "-c", crash], {"SAM_CORE_GRACE": "3000"})
+    run = Run("--ready --watchdog -i 1s", [PYTHON, "-c", crash, "READY=1"], {"SAM_CORE_GRACE": "3000"})
+    begin = float(run.line())
     run.logged("silent for")
     assert time.monotonic() - begin >= 3
     run.logged("restarted")
