@@ -28,6 +28,13 @@ def ask(port: int, question: bytes, answer: bytes = b"", timeout: float = 2) -> 
         return got if got.startswith(answer) else None
 
 
+def send_bytes(port: int, request: bytes) -> socket.socket:
+    """Sends a request without waiting for the answer, and returns the connection, which stays open until the test ends."""
+    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
+    client.sendall(request)
+    return client
+
+
 def pid_at(port: int, other_than: int | None = None) -> int:
     """Waits until server.py or server.rs answers, and returns its pid."""
     def pid() -> int | None:

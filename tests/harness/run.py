@@ -183,6 +183,14 @@ def public_copy(program: str, mode: int = 0o755) -> str:
     return path
 
 
+def copy_with_a_capability(program: str) -> str:
+    """Returns a public copy of a program that has CAP_NET_BIND_SERVICE as a file capability."""
+    path = public_copy(program)
+    require(shutil.which("setcap"), "setcap is not installed")
+    require(capture("setcap", "cap_net_bind_service=ep", path).returncode == 0, "setcap cannot give a capability")
+    return path
+
+
 def run_as(user: list[str], options: str, command: Sequence[str]) -> Run:
     """Runs a copy of sam-run, which finds no library of ours."""
     return Run(options, command, {"LD_LIBRARY_PATH": ""}, [*user, public_copy(SAM_RUN)])

@@ -5,7 +5,7 @@ import signal
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import capture, require, sh
+from harness.basics import sh
 from harness.paths import SAM_RUN
 from harness.processes import children, send, wait_for_end
 from harness.run import (
@@ -14,7 +14,7 @@ from harness.run import (
     SLEEP,
     SUPERVISOR,
     Run,
-    public_copy,
+    copy_with_a_capability,
     sam_run_in_pid_namespace,
     trapping,
 )
@@ -45,9 +45,7 @@ def test_program_ends_with_its_supervisor(command: list[str]) -> None:
 
 
 def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:
-    path = public_copy("sleep")
-    require(capture("env", "setcap", "cap_net_bind_service+ep", path).returncode == 0, "setcap cannot give a capability")
-    test_program_ends_with_its_supervisor([*NOBODY, path, "1000"])
+    test_program_ends_with_its_supervisor([*NOBODY, copy_with_a_capability("sleep"), "1000"])
 
 
 def test_supervisor_below_a_supervisor_ends_with_all_that_it_runs() -> None:

@@ -13,8 +13,8 @@ from signal import SIGTERM
 
 import pytest
 from harness import guide, servers
-from harness.basics import PATIENCE, cleanup, wait_for
-from harness.network import ask, free_port
+from harness.basics import wait_for
+from harness.network import ask, free_port, send_bytes
 from harness.packages import unpacked
 from harness.run import GUARD, Run
 from harness.servers import Server, write
@@ -81,14 +81,8 @@ FAILURES = {
 }
 
 
-def connect(port: int, request: bytes) -> socket.socket:
-    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
-    client.sendall(request)
-    return client
-
-
 def log_in_to_mariadb(port: int) -> socket.socket | None:
-    client = connect(port, b"")
+    client = send_bytes(port, b"")
     client.recv(4096)
     # Protocol 4.1, the largest packet, the character set, the user and an empty password.
     login = struct.pack("<IIB23x", 0x8200, 1 << 24, 33) + b"health\0\0"
@@ -98,7 +92,7 @@ def log_in_to_mariadb(port: int) -> socket.socket | None:
 
 def log_in_to_postgres(port: int) -> socket.socket | None:
     parameters = b"user\0health\0database\0postgres\0\0"
-    client = connect(port, struct.pack("!IHH", 8 + len(parameters), 3, 0) + parameters)
+    client = send_bytes(port, struct.pack("!IHH", 8 + len(parameters), 3, 0) + parameters)
     received = b""
     while not received.endswith(b"Z\0\0\0\5I"):  # ReadyForQuery
         if not (more := client.recv(4096)):
@@ -115,7 +109,7 @@ def idle_client(server: Server, port: int) -> socket.socket | None:
     with contextlib.suppress(ConnectionError):
         if server.name in LOGINS:
             return LOGINS[server.name](port)
-        return connect(port, server.question[:4])
+        return send_bytes(port, server.question[:4])
 
 
 def is_served(server: Server, port: int) -> bool:
@@ -146,7 +140,7 @@ def test_server_that_accepts_connections_but_fails_is_restarted(server: Server) 
     run = start(server, port, f"{guide.options(server, port)} -i 3s", command)
     guard, earlier_log = run.chain()[GUARD], run.log()
 
-    clients = [connect(port, request) for request in failure.requests]
+    clients = [send_bytes(port, request) for request in failure.requests]
 
     def is_warned() -> bool:
         # The check frees its connection each time, so clients have to keep coming.

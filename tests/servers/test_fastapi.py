@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 
 import pytest
-from harness.basics import PATIENCE, cleanup, wait_for
-from harness.network import clients, free_port
+from harness.basics import wait_for
+from harness.network import clients, free_port, send_bytes
 from harness.packages import pip_install
 from harness.paths import REPOSITORY
 from harness.python_package import INTERPRETER, PRELUDE, guide_program, run_python
@@ -125,9 +125,7 @@ def request_for(path):
 
 
 def send_request(port, path):
-    connection = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
-    connection.sendall(request_for(path))
-    return connection
+    return send_bytes(port, request_for(path))
 
 
 def body_of(connection):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from harness import servers
 from harness.basics import PATIENCE, capture, cleanup, read, require, sh, wait_for
-from harness.network import ask, free_port
+from harness.network import ask, free_port, send_bytes
 from harness.packages import unpacked
 from harness.paths import PYTHON, REPOSITORY
 from harness.processes import children
@@ -85,11 +85,6 @@ def assert_names(stack, *functions):
     assert all(function in stack for function in functions), stack
 
 
-def send(port, request):
-    """Sends a request without waiting for the answer."""
-    cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE)).sendall(request)
-
-
 def build_c_deadlock():
     require(shutil.which("cc"), "cc is not installed")
     subprocess.check_call(["cc", "-O2", "-pthread", SOURCES / "deadlock.c", "-o", "deadlock"])
@@ -131,7 +126,7 @@ def test_gunicorn_worker_blocked_on_its_database():
     run.logged("Booting worker")
 
     # The database accepts the query, and never answers.
-    send(port, servers.HTTP)
+    send_bytes(port, servers.HTTP)
     worker = int(cleanup.enter_context(database.accept()[0]).recv(100))
 
     # The master wakes up every second.
@@ -200,7 +195,7 @@ def hanging_redis(request):
     run = Hanging([*servers.redis(unpacked, os.getcwd(), port), "--enable-debug-command", "yes"], runtime="Redis")
     wait_for("an answer", lambda: ask(port, b"PING\r\n", b"+PONG"))
 
-    send(port, request)
+    send_bytes(port, request)
     wait_for("the hang", lambda: not ask(port, b"PING\r\n", b"+PONG", timeout=0.5))
     return run
 
