@@ -6,12 +6,12 @@ import shutil
 import subprocess
 import time
 from pathlib import Path
-from signal import SIGHUP, SIGINT, SIGTERM
+from signal import SIGHUP, SIGINT, SIGKILL, SIGTERM
 
 import pytest
 from harness.basics import capture, require, wait_for
 from harness.processes import children, name_of
-from harness.run import Run, public_copy
+from harness.run import Run, copy_with_a_capability
 from harness.servers import NOBODY
 
 from .website import (
@@ -23,6 +23,7 @@ from .website import (
     ROLLED_BACK,
     UNCHANGED,
     Site,
+    require_program,
 )
 
 every_server = pytest.mark.parametrize("kind", ["Node.js", "WSGI", "ASGI"])
@@ -170,13 +171,15 @@ def test_ctrl_c_under_su_rolls_back_although_su_kills_the_script(shell):
     su.end_by(SIGINT)
 
     assert os.readlink("current") == "releases/1"
+    require_program("curl")
+    wait = site.paste(re.search(r"wait for it with\s`(.*)`", GUIDE)[1])
+    assert wait.output() == "1"
+    wait.ends(0)
     site.assert_serves("1")
 
 
 def node_with_a_capability(site):
-    node = public_copy(shutil.which("node", path=site.environment["PATH"]))
-    require(shutil.which("setcap"), "setcap is not installed")
-    capture("setcap", "cap_net_bind_service=ep", node)
+    node = copy_with_a_capability(shutil.which("node", path=site.environment["PATH"]))
     status = capture(*NOBODY, node, "--print", "fs.readFileSync('/proc/self/status', 'utf8')").stdout
     require(re.search(r"^CapEff:\s0*400$", status, re.MULTILINE), "setcap cannot give a capability")
     return node
@@ -226,6 +229,22 @@ def test_second_deployment_waits_and_does_not_go_back_to_the_broken_release_of_t
     first.ends(ROLLED_BACK)
     second.ends(ROLLED_BACK)
     site.assert_serves("1")
+
+
+@pytest.mark.parametrize(("fault", "awaited"), [("hang", "2"), ("crash", "1")], ids=["restart", "rollback"])
+def test_script_that_is_killed_while_it_waits_does_not_block_the_next_deployment(fault, awaited):
+    site = Site().start("--stop-timeout 2s --check-start 10min")
+    site.add_release("2", fault)
+    site.add_release("3")
+    Path("releases/1/fault").write_text("hang")
+    killed = site.deploy("2")
+    wait_for("the hang", Path(f"releases/{awaited}/hung").exists)
+    wait_for("sam-restart", lambda: "sam-restart" in map(name_of, children(killed.pid)))
+
+    killed.end_by(SIGKILL)
+
+    site.deploy("3").ends(DEPLOYED)
+    site.assert_serves("3")
 
 
 def test_lifespan_shutdown_runs_despite_an_open_stream_with_the_configuration_of_the_guide():

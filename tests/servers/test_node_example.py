@@ -3,16 +3,17 @@
 import os
 import re
 import shutil
-import socket
+import time
 from pathlib import Path
 from signal import SIGINT
 
 import pytest
-from harness.basics import PATIENCE, capture, cleanup, wait_for
+from harness.basics import PATIENCE, capture, wait_for
+from harness.network import send_bytes
 from harness.packages import npm_install
 from harness.paths import REPOSITORY
 
-from .website import DEPLOYED, DRAIN_LIMIT_S, GUIDE, ROLLED_BACK, Site
+from .website import DEPLOYED, DRAIN_LIMIT_S, GUIDE, ROLLED_BACK, Site, get
 
 # Node.js itself closes no idle connection of this server within a test.
 SERVER = """
@@ -45,16 +46,9 @@ def start_with_a_long_drain(statements="module.exports = server"):
     return site.start("--stop-timeout 11min")
 
 
-def send(site, request):
-    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", site.port), PATIENCE))
-    client.sendall(request)
-    return client
-
-
 def deploy_until_an_idle_client_is_disconnected(site):
     idle = site.connect()
-    idle.request("GET", "/")
-    assert idle.getresponse().read() == b"1"
+    assert get(idle, "/") == "1"
 
     deployment = site.deploy("2")
 
@@ -91,10 +85,58 @@ def test_drain_ends_when_the_last_busy_client_gives_up(path):
     deployment.ends(DEPLOYED)
 
 
+def test_connection_that_has_just_been_answered_can_be_used_again():
+    # The drain looks for idle clients at the worst moment, right after the response, and then not before the next request.
+    site = start_with_a_long_drain("""
+        let stream;
+        module.exports = server.on('request', (request, response) => {
+            if (request.url === '/stream') stream = response;
+        });
+
+        const repeat = setInterval;
+        globalThis.setInterval = async (disconnectIdleClients, period) => {
+            await new Promise(setImmediate);
+            server.keepAliveTimeout = 600_000;
+            await new Promise((resolve) => stream.end(resolve));
+
+            disconnectIdleClients();
+            fs.writeFileSync('looked', '');
+            server.once('request', () => repeat(disconnectIdleClients, period));
+        };
+    """)
+    client = site.connect()
+    client.request("GET", "/stream")
+    stream = client.getresponse()
+
+    deployment = site.deploy("2")
+    stream.read()
+    wait_for("the search for idle clients", Path("releases/1/looked").exists)
+
+    # get() would hide the error by trying again.
+    client.request("POST", "/")
+    assert client.getresponse().read() == b"1"
+    deployment.ends(DEPLOYED)
+
+
+def test_busy_client_does_not_hold_up_the_drain_if_the_application_replaces_the_connection_header():
+    site = start_with_a_long_drain("module.exports = (_, response) => response.writeHead(200, { Connection: 'keep-alive' }).end('1')")
+    client = site.connect()
+    assert get(client, "/") == "1"
+
+    deployment = site.deploy("2")
+
+    # The pauses of wait_for() grow until the client would count as idle.
+    deadline = time.monotonic() + PATIENCE
+    while get(client, "/") == "1":
+        assert time.monotonic() < deadline, "the old instance is still serving"
+        time.sleep(0.005)
+    deployment.ends(DEPLOYED)
+
+
 def test_aborted_pipeline_keeps_no_idle_client_on_the_old_instance():
     site = start_with_a_long_drain()
     # The second response never emits `close`, because it never gets the socket.
-    with send(site, 2 * b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n") as client:
+    with send_bytes(site.port, 2 * b"GET /stream HTTP/1.1\r\nHost: localhost\r\n\r\n") as client:
         assert client.recv(1)
 
     deploy_until_an_idle_client_is_disconnected(site).ends(DEPLOYED)
@@ -106,7 +148,7 @@ def test_stalled_upload_that_is_answered_during_the_drain_does_not_hold_it_up():
             if (request.method === 'POST') process.on('SIGTERM', () => response.end());
         });
     """)
-    assert send(site, b"POST /stream HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\npart").recv(1)
+    assert send_bytes(site.port, b"POST /stream HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\npart").recv(1)
 
     site.deploy("2").ends(DEPLOYED)
 
@@ -130,14 +172,14 @@ def test_exported_server_keeps_its_websockets(export):
     end_application_with("1", f"module.exports = {export}")
     site.start()
 
-    assert send(site, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
+    assert send_bytes(site.port, UPGRADE).recv(100).startswith(b"HTTP/1.1 101")
 
 
 def test_silent_and_late_websockets_do_not_hold_up_the_drain_with_the_code_of_the_guide():
     [code] = re.findall(r"```js\n(.*?)```", GUIDE, re.DOTALL)
     site = start_with_a_long_drain(f"module.exports = server;\n{code}")
-    late = send(site, UPGRADE[:-2])
-    silent = send(site, UPGRADE)
+    late = send_bytes(site.port, UPGRADE[:-2])
+    silent = send_bytes(site.port, UPGRADE)
     assert silent.recv(100).startswith(b"HTTP/1.1 101")
 
     deployment = site.deploy("2")
