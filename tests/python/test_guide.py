@@ -150,3 +150,21 @@ def test_pdb_works_in_an_instance_without_an_interval():
     output = run.output()
 
     assert output.count("(Pdb) ('instance', 1)") == 1
+
+
+def test_exception_in_a_thread_restarts_the_instance_with_the_hook_but_sys_exit_does_not():
+    run = run_python(guide_program("threading.excepthook") + textwrap.dedent("""
+        def in_thread(function):
+            thread = threading.Thread(target=function)
+            thread.start()
+            thread.join()
+
+        with sam.register(interval=None) as instance:
+            in_thread(sys.exit)
+            say("instance", instance.id)
+            if instance.id == 1:
+                in_thread(lambda: 1 / 0)
+    """))
+
+    run.says("instance 1", "instance 2")
+    run.ends(0, "ZeroDivisionError", "exited 1")

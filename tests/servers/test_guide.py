@@ -14,7 +14,7 @@ from harness import guide, servers
 from harness.basics import PATIENCE, capture, read, require, sh, wait_for
 from harness.network import ask, free_port
 from harness.packages import unpacked
-from harness.paths import LIBRARIES, PREFIX
+from harness.paths import LIBRARIES, PREFIX, SAM_RUN
 from harness.run import Run
 from harness.servers import HTTP, write
 
@@ -49,6 +49,30 @@ def test_redis_is_started_restarted_and_stopped():
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert result.stdout.count("Ready to accept connections") == 2, result.stdout + result.stderr
+
+
+def serve_https(port: int) -> list[str]:
+    """Returns the command of a server whose self-signed `certificate` is for example.org."""
+    require(shutil.which("openssl") and os.path.exists(unpacked("usr/bin/curl")), "openssl or curl is not installed")
+    subprocess.check_call(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "key", "-out", "certificate",
+                           "-subj", "/CN=example.org"])
+    return ["openssl", "s_server", "-www", "-accept", f"127.0.0.1:{port}", "-key", "key", "-cert", "certificate"]
+
+
+@pytest.mark.parametrize("advice", ["message", "-fsSk", "--resolve"])
+def test_advised_check_for_https_passes(advice):
+    port = free_port()
+    server = serve_https(port)
+    if advice == "message":
+        url = f"https://127.0.0.1:{port}/"
+        check = re.search("--check '.*'", capture(SAM_RUN, "--check-http", url, "true").stderr)[0].replace("URL", url)
+    else:
+        check = re.search(f"`(--check 'curl [^`]*{advice}[^`]*)`", guide.TEXT)[1].replace("8443", str(port))
+
+    path = f"{os.path.dirname(unpacked('usr/bin/curl'))}:{os.environ['PATH']}"
+    run = Run(check, server, {"PATH": path, "CURL_CA_BUNDLE": "certificate", "no_proxy": "*"})
+
+    assert run.shown(state="running", instance=1) == 0
 
 
 def test_program_keeps_printing_after_its_terminal_is_closed_and_sighup_restarts_it():
