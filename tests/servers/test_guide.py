@@ -59,20 +59,26 @@ def serve_https(port: int) -> list[str]:
     return ["openssl", "s_server", "-www", "-accept", f"127.0.0.1:{port}", "-key", "key", "-cert", "certificate"]
 
 
-@pytest.mark.parametrize("advice", ["message", "-fsSk", "--resolve"])
-def test_advised_check_for_https_passes(advice):
-    port = free_port()
-    server = serve_https(port)
-    if advice == "message":
-        url = f"https://127.0.0.1:{port}/"
-        check = re.search("--check '.*'", capture(SAM_RUN, "--check-http", url, "true").stderr)[0].replace("URL", url)
-    else:
-        check = re.search(f"`(--check 'curl [^`]*{advice}[^`]*)`", guide.TEXT)[1].replace("8443", str(port))
-
+def assert_https_check_passes(check: str, port: int, **variables: str) -> None:
     path = f"{os.path.dirname(unpacked('usr/bin/curl'))}:{os.environ['PATH']}"
-    run = Run(check, server, {"PATH": path, "CURL_CA_BUNDLE": "certificate", "no_proxy": "*"})
-
+    run = Run(check, serve_https(port), {"PATH": path, "CURL_CA_BUNDLE": "certificate", **variables})
     assert run.shown(state="running", instance=1) == 0
+
+
+def test_check_that_the_error_for_https_suggests_passes():
+    port = free_port()
+    url = f"https://127.0.0.1:{port}/"
+    error = capture(SAM_RUN, "--check-http", url, "true").stderr
+
+    assert_https_check_passes(re.search("--check '.*'", error)[0].replace("URL", url), port, no_proxy="*")
+
+
+@pytest.mark.parametrize("option", ["-fsSk", "--resolve"])
+def test_check_for_https_passes_despite_a_proxy(option):
+    port = free_port()
+    check = re.search(f"`(--check 'curl [^`]*{option}[^`]*)`", guide.TEXT)[1].replace("8443", str(port))
+
+    assert_https_check_passes(check, port, https_proxy=f"127.0.0.1:{free_port()}", no_proxy="")
 
 
 def test_program_keeps_printing_after_its_terminal_is_closed_and_sighup_restarts_it():
