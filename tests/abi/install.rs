@@ -1,7 +1,7 @@
 //! `make install` and `make uninstall`.
 
 use std::fs;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,6 +10,7 @@ use crate::common::shell::{
     assert_contains, cmd, files, output, output_with_code, read, source_dir,
 };
 use crate::common::tools::{Scratch, write_script};
+use crate::common::unique_name;
 
 /// The exit code of make(1) when a recipe fails.
 const MAKE_FAILED: i32 = 2;
@@ -350,21 +351,32 @@ fn advised_file_of_the_loader_is_read_before_those_of_debian() {
     assert!(file < "aarch64-linux-gnu.conf", "{advice}");
 }
 
-fn directory_that_a_user_can_replace_is_not_advised_for_all_programs() {
-    let scratch = Scratch::new("home");
-    // This is `sudo make install prefix=$HOME`, if the tests run as root.
-    let directory = scratch.path("lib");
-    fs::create_dir(&directory).unwrap();
-    if nix::unistd::geteuid().is_root() {
-        require(&[Ability::OtherUser]);
-        chown(scratch.path(""), Some(NOBODY), None).unwrap();
-    }
+#[track_caller]
+fn assert_advised_only_for_single_programs(directory: &Path) {
+    let advice = loader_advice(directory);
+    assert_contains(&advice, &["LD_LIBRARY_PATH=", "-rpath"]);
+    assert!(!advice.contains("ld.so.conf"), "{advice}");
+}
 
-    for directory in [&directory, &scratch.path(""), Path::new("/tmp")] {
-        let advice = loader_advice(directory);
-        assert_contains(&advice, &["LD_LIBRARY_PATH=", "-rpath"]);
-        assert!(!advice.contains("ld.so.conf"), "{advice}");
-    }
+fn directory_that_anybody_can_write_is_not_advised_for_all_programs() {
+    assert_advised_only_for_single_programs(Path::new("/tmp"));
+}
+
+/// `sudo make install prefix=$HOME` creates a directory of root's in one of the user's.
+fn directory_that_a_user_can_replace_is_not_advised_for_all_programs() {
+    require(&[Ability::OtherUser]);
+    // Under /tmp, the mode of that parent would decide, whoever the owner is.
+    let home = Scratch(format!("/var/lib/{}", unique_name("sam-test-home")));
+    let libdir = home.path("lib");
+    let mut directories = fs::DirBuilder::new();
+    directories.recursive(true).mode(0o755);
+    directories.create(&libdir).unwrap();
+    assert_contains(&loader_advice(&libdir), &["ld.so.conf"]);
+
+    chown(home.path(""), Some(NOBODY), None).unwrap();
+
+    assert_advised_only_for_single_programs(&home.path(""));
+    assert_advised_only_for_single_programs(&libdir);
 }
 
 fn make_uninstall_removes_its_empty_directories_but_no_other_file() {
@@ -528,6 +540,7 @@ crate::common::runner::tests![
     addr2line_finds_source_of_stripped_library_in_debug_file,
     make_install_says_how_programs_find_library_unless_loader_does,
     advised_file_of_the_loader_is_read_before_those_of_debian,
+    directory_that_anybody_can_write_is_not_advised_for_all_programs,
     directory_that_a_user_can_replace_is_not_advised_for_all_programs,
     make_uninstall_removes_its_empty_directories_but_no_other_file,
     resource_agent_can_be_installed_outside_the_prefix_and_knows_the_tools,
