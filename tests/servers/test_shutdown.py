@@ -10,17 +10,16 @@ from signal import SIGQUIT
 
 import pytest
 from harness import servers
-from harness.basics import PATIENCE, cleanup, wait_for
-from harness.network import ask, free_port
+from harness.basics import PATIENCE, wait_for
+from harness.network import ask, free_port, send_bytes
 from harness.packages import npm, unpacked
 from harness.paths import SAM_RESTART
 from harness.run import Run
 
 
 def open_postgresql_session(port: int) -> None:
-    client = cleanup.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
     parameters = b"user\0test\0database\0postgres\0\0"
-    client.sendall(struct.pack("!IHH", 8 + len(parameters), 3, 0) + parameters)
+    client = send_bytes(port, struct.pack("!IHH", 8 + len(parameters), 3, 0) + parameters)
     assert client.recv(1) == b"R"
 
 
