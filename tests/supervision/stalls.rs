@@ -3,6 +3,8 @@
 //!
 //! `hold` stops a process without a signal, as if it got no CPU time.
 
+use std::time::Duration;
+
 use crate::common::Status::Exit;
 use crate::common::host::Ability;
 use crate::common::rows::{Row, row};
@@ -13,6 +15,7 @@ const LEFT_RUNNING: &str = "instance 1, alive";
 pub fn rows() -> Vec<Row> {
     [
         stop_signals(),
+        stopped_callback_thread(),
         stalled_supervisor(),
         debuggers(),
         clock_steps(),
@@ -77,6 +80,38 @@ fn stop_signals() -> Vec<Row> {
             .instance(1, "start; raise STOP")
             .instance(2, "exit 0")
             .both(Exit(0), "instance 1, instance 2"),
+    ]
+}
+
+/// Returns the rows in which SIGSTOP stops an instance that has a health check callback.
+fn stopped_callback_thread() -> Vec<Row> {
+    vec![
+        // The program runs for 1500 ms before the stop and 2000 ms after it, which together is less
+        // than an interval.
+        row("SIGSTOP, then SIGCONT, leaves the program time for progress before its callback")
+            .script(
+                "initialize 4000 quit; register; callback { say called; set C }; start; \
+                 fork { \
+                     sleep 1500; kill supervisor STOP; kill instance STOP; sleep 6000; \
+                     kill instance CONT; kill supervisor CONT; set D \
+                 }; \
+                 await D; sleep 2000; say progress; await C; stop",
+            )
+            .allow_lateness(Duration::from_millis(400))
+            .libsam_rs(Exit(0), "instance 1, progress, called"),
+        // Each stop lasts for two of the thread's pauses, and the time between stops for less than
+        // one.
+        row("SIGSTOP, then SIGCONT, again and again does not keep a callback from being called")
+            .script(
+                "initialize 2400 quit; register; callback; start; \
+                 fork { \
+                     repeat 7 { sleep 100; kill instance STOP; sleep 1300; kill instance CONT }; \
+                     set D \
+                 }; \
+                 await D; called 1 4; stop",
+            )
+            .allow_lateness(Duration::from_millis(400))
+            .libsam_rs(Exit(0), "instance 1"),
     ]
 }
 
