@@ -1,10 +1,14 @@
 //! What the supervisor reports to the log and to the service manager.
 
+mod failed_checks;
 mod log;
 mod service_manager;
 
 crate::common::runner::tests![
     threads: Some(4), // the tests sleep most of the time
+    failed_checks::failed_check_is_logged_if_the_instance_dies_of_its_warning,
+    failed_checks::failed_check_is_logged_if_its_warning_stops_the_program_for_good,
+    failed_checks::failed_check_is_logged_only_once_if_the_instance_has_to_be_killed,
     log::lines_for_syslog_have_date_name_and_priority,
     log::syslog_daemon_that_starts_after_the_program_receives_the_later_lines,
     log::lines_in_the_journal_have_fields,
