@@ -62,8 +62,9 @@ pub fn install_handler() -> Result<()> {
         return Ok(());
     }
 
-    // SAFETY: the handler remains valid because the library is never unloaded (-z nodelete), and it
-    // is async-signal-safe.
+    // SAFETY: the handler is async-signal-safe, and stays mapped for as long as it is registered.
+    // libsam.so is never unloaded (-z nodelete). A plugin that contains this code can be, but glibc
+    // removes an object's fork handlers when it unloads the object, and musl unloads nothing.
     let failed = unsafe { libc::pthread_atfork(None, None, Some(after_fork_in_child)) } != 0;
     IS_HANDLER_INSTALLED.store(!failed, Relaxed);
     if failed { Err(Error::NoMemory) } else { Ok(()) }
