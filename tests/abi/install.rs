@@ -2,49 +2,15 @@
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, chown};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
+use super::make::{install, make};
 use crate::common::host::{Ability, NOBODY, require, require_programs};
 use crate::common::shell::{
-    assert_contains, cmd, files, output, output_with_code, read, source_dir,
+    MAKE_FAILED, assert_contains, cmd, files, output, output_with_code, read, source_dir,
 };
 use crate::common::tools::{Scratch, write_script};
 use crate::common::unique_name;
-
-/// The exit code of make(1) when a recipe fails.
-const MAKE_FAILED: i32 = 2;
-
-/// Returns a make command with umask 077, whose DESTDIR is `root` in `scratch`.
-///
-/// It builds nothing, and installs the files that are under test. Programs in `scratch` take
-/// precedence in its PATH.
-fn make(scratch: &Scratch, arguments: &str) -> Command {
-    // The unset variables come from an outer make that runs the tests. `-o` keeps make from
-    // rebuilding even if the sources have changed, and CARGO=false makes sure of that.
-    const SCRIPT: &str = r#"
-        cd "$0"; umask 077; unset MAKEFLAGS MFLAGS MAKELEVEL FORCE; PATH=$1:$PATH
-        exec make -o "${CARGO_TARGET_DIR:-target}/release/libsam.stamp" \
-            CARGO=false DESTDIR="$2" $3"#;
-
-    let programs = scratch.path("");
-    let destdir = scratch.path("root");
-    cmd!(
-        "sh",
-        "-ec",
-        SCRIPT,
-        source_dir(),
-        programs,
-        destdir,
-        arguments
-    )
-}
-
-/// Runs `make install`, and returns its DESTDIR.
-fn install(scratch: &Scratch, variables: &str) -> PathBuf {
-    output(make(scratch, &format!("install {variables}")));
-    scratch.path("root")
-}
 
 /// Returns what pkg-config prints for the `libsam.pc` that is installed under `libdir`.
 fn pkg_config(libdir: &Path, arguments: &str) -> String {

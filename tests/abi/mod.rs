@@ -6,6 +6,8 @@ pub mod codes;
 mod elf;
 mod headers;
 mod install;
+mod make;
+mod packagers;
 mod relink;
 
 use crate::common::runner::Module;
@@ -17,6 +19,7 @@ pub fn modules() -> Vec<Module> {
         elf::tests(),
         headers::tests(),
         install::tests(),
+        packagers::tests(),
         relink::tests(),
     ]
 }

@@ -74,7 +74,7 @@ pub enum Ability {
 }
 
 /// The programs that only some tests need, each with its Debian package.
-const OPTIONAL_PROGRAMS: [(&str, &str); 20] = [
+const OPTIONAL_PROGRAMS: [(&str, &str); 21] = [
     ("addr2line", "binutils"),
     ("clang", "clang"),
     ("clang++", "clang"),
@@ -82,6 +82,7 @@ const OPTIONAL_PROGRAMS: [(&str, &str); 20] = [
     ("g++", "g++"),
     ("gcc", "gcc"),
     ("gdb", "gdb"),
+    ("git", "git"),
     ("groff", "groff-base"),
     ("journalctl", "systemd"),
     ("man", "man-db"),

@@ -2,6 +2,9 @@
 
 use std::{fs, path::Path, process::Command};
 
+/// The exit code of make(1) when a recipe fails.
+pub const MAKE_FAILED: i32 = 2;
+
 /// Builds a [`command`](super::tools::command) from a program and its arguments. An iterable of
 /// further arguments may follow a semicolon: `cmd!("cc", source, "-o", program; options)`.
 macro_rules! cmd {

@@ -2,15 +2,19 @@
 //! of `.ci/run`. The package manager is simulated.
 
 use std::env;
+use std::fs;
+use std::os::unix::fs::{chown, symlink};
 use std::path::Path;
 use std::process::Command;
 
+use crate::common::host::{Ability, NOBODY, require, require_programs};
 use crate::common::runner::skip;
-use crate::common::shell::{assert_contains, cmd, output, output_with_code, source_dir};
+use crate::common::shell::{
+    MAKE_FAILED, assert_contains, cmd, output, output_with_code, source_dir,
+};
 use crate::common::tools::{Scratch, write_script};
 
-/// The exit code of make(1) when a recipe fails.
-const MAKE_FAILED: i32 = 2;
+const MAKE_INSTALL: &str = r#"make install prefix="$CARGO_TARGET_DIR" LDCONFIG=no"#;
 
 /// Returns a command line for sh(1) that runs in the source directory. The programs in `scratch`
 /// take precedence in its PATH, and its target directory is there too.
@@ -70,14 +74,40 @@ fn only_a_missing_or_older_cargo_is_refused() {
     }
 }
 
+/// Returns a directory of this user's with links to the sources. It is not a git repository.
+fn linked_sources() -> Scratch {
+    let sources = Scratch::new("sources");
+    for entry in fs::read_dir(source_dir()).unwrap() {
+        let name = entry.unwrap().file_name();
+        if name != ".git" {
+            symlink(source_dir().join(&name), sources.path("").join(&name)).unwrap();
+        }
+    }
+    sources
+}
+
+/// Runs a make command that must fail in `sources`, and returns its output.
+fn failure_in(sources: &Scratch, scratch: &Scratch, make: &str) -> String {
+    let mut command = shell(scratch, make);
+    command.current_dir(&sources.0);
+    output_with_code(MAKE_FAILED, command)
+}
+
+fn sources_of_another_user() -> Scratch {
+    require(&[Ability::OtherUser]);
+    let sources = linked_sources();
+    chown(&sources.0, Some(NOBODY), None).unwrap();
+    sources
+}
+
 /// Under sudo, the user's cargo is not in PATH, and root's rustup has no toolchain.
 fn install_without_a_build_or_a_usable_cargo_names_the_remedy_and_creates_nothing() {
+    let sources = sources_of_another_user();
     let scratch = Scratch::new("unbuilt");
-    let install = r#"make install prefix="$CARGO_TARGET_DIR" LDCONFIG=no"#;
 
     for cargo in ["exit 127", "exit 1", "echo 'cargo 1.75.0'"] {
         fake(&scratch, "cargo", cargo);
-        let text = output_with_code(MAKE_FAILED, shell(&scratch, install));
+        let text = failure_in(&sources, &scratch, MAKE_INSTALL);
 
         assert_contains(&text, &["Run `make` first", "CARGO_TARGET_DIR"]);
         assert!(!scratch.path("target").exists(), "{cargo}: {text}");
@@ -88,11 +118,38 @@ fn install_without_a_build_starts_one_if_cargo_is_usable() {
     let scratch = Scratch::new("builds");
     let cargo = r#"[ "$1" = --version ] && echo 'cargo 2.0.0' || { echo compiling >&2; exit 1; }"#;
     fake(&scratch, "cargo", cargo);
-    let install = r#"make install prefix="$CARGO_TARGET_DIR" LDCONFIG=no"#;
 
-    let text = output_with_code(MAKE_FAILED, shell(&scratch, install));
+    let text = failure_in(&sources_of_another_user(), &scratch, MAKE_INSTALL);
 
     assert_contains(&text, &["compiling"]);
+}
+
+fn install_in_ones_own_checkout_names_the_rust_version_and_accepts_a_wrapper() {
+    let scratch = Scratch::new("own");
+    let wrapper = r#"[ "$1" = --version ] || echo compiling >&2; exit 1"#;
+
+    for (cargo, expected) in [
+        ("echo 'cargo 1.75.0'", "needs Rust 1.85"),
+        (wrapper, "compiling"),
+    ] {
+        fake(&scratch, "cargo", cargo);
+        let text = failure_in(&linked_sources(), &scratch, MAKE_INSTALL);
+
+        assert_contains(&text, &[expected]);
+    }
+}
+
+fn lint_refuses_sources_that_git_does_not_track() {
+    require_programs(&["git"]);
+    let scratch = Scratch::new("lint");
+    // If the refusal is missing, nothing must be downloaded.
+    fake(&scratch, "pip3", "exit 1");
+
+    for make in ["make lint", "git init --quiet && make lint"] {
+        let text = failure_in(&linked_sources(), &scratch, make);
+
+        assert_contains(&text, &["make lint needs a git checkout"]);
+    }
 }
 
 /// Returns a directory with programs that simulate Debian for an ordinary user. All packages are
@@ -179,6 +236,8 @@ crate::common::runner::tests![
     only_a_missing_or_older_cargo_is_refused,
     install_without_a_build_or_a_usable_cargo_names_the_remedy_and_creates_nothing,
     install_without_a_build_starts_one_if_cargo_is_usable,
+    install_in_ones_own_checkout_names_the_rust_version_and_accepts_a_wrapper,
+    lint_refuses_sources_that_git_does_not_track,
     packages_are_announced_before_sudo_runs_and_none_may_be_removed,
     corosyncs_libsam_is_unpacked_once_if_our_packages_are_installed,
     tests_can_run_without_installing_anything,
