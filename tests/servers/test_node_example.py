@@ -118,18 +118,42 @@ def test_connection_that_has_just_been_answered_can_be_used_again():
     deployment.ends(DEPLOYED)
 
 
-def test_busy_client_does_not_hold_up_the_drain_if_the_application_replaces_the_connection_header():
-    site = start_with_a_long_drain("module.exports = (_, response) => response.writeHead(200, { Connection: 'keep-alive' }).end('1')")
+def deploy_beside_a_busy_client(site, **headers):
     client = site.connect()
-    assert get(client, "/") == "1"
+    assert get(client, "/", **headers) == "1"
 
     deployment = site.deploy("2")
 
     # The pauses of wait_for() grow until the client would count as idle.
     deadline = time.monotonic() + PATIENCE
-    while get(client, "/") == "1":
+    while get(client, "/", **headers) == "1":
         assert time.monotonic() < deadline, "the old instance is still serving"
         time.sleep(0.005)
+    deployment.ends(DEPLOYED)
+
+
+def test_busy_client_does_not_hold_up_the_drain_if_the_application_replaces_the_connection_header():
+    site = start_with_a_long_drain("module.exports = (_, response) => response.writeHead(200, { Connection: 'keep-alive' }).end('1')")
+
+    deploy_beside_a_busy_client(site)
+
+
+@pytest.mark.parametrize(("event", "expectation"), [("checkContinue", "100-continue"), ("checkExpectation", "other")])
+def test_busy_client_of_an_expect_handler_does_not_hold_up_the_drain(event, expectation):
+    site = start_with_a_long_drain(f"module.exports = server.on('{event}', (_, response) => {{ response.writeContinue(); response.end('1'); }})")
+
+    deploy_beside_a_busy_client(site, Expect=expectation)
+
+
+@pytest.mark.parametrize(("expectation", "status"), [(b"100-continue", b"100"), (b"other", b"417")])
+def test_expect_header_gets_the_default_answer_during_the_drain(expectation, status):
+    site = start_with_a_long_drain()
+    with send_bytes(site.port, b"GET / HTTP/1.1\r\nHost: localhost\r\n") as late:
+        deployment = deploy_until_an_idle_client_is_disconnected(site)
+
+        late.sendall(b"Expect: " + expectation + b"\r\n\r\n")
+
+        assert late.recv(100).startswith(b"HTTP/1.1 " + status)
     deployment.ends(DEPLOYED)
 
 

@@ -42,17 +42,17 @@ def start_redis():
     return port
 
 
-def get(connection, path):
+def get(connection, path, **headers):
     """Returns the body. As real clients do, tries again if the server has closed a connection that was kept alive."""
     is_reused = connection.sock is not None
     try:
-        connection.request("GET", path)
+        connection.request("GET", path, headers=headers)
         response = connection.getresponse()
     except ConnectionError:
         if not is_reused:
             raise
         connection.close()
-        return get(connection, path)
+        return get(connection, path, **headers)
 
     body = response.read().decode()
     return body if response.status == 200 else f"status {response.status}"
