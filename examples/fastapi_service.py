@@ -2,7 +2,7 @@
 """A FastAPI service that recovers from a crash, a blocked event loop and a request that hangs.
 
     examples/fastapi_service.py 8000 &
-    curl -X POST http://127.0.0.1:8000/visits
+    curl --noproxy '*' -X POST http://127.0.0.1:8000/visits
 
 It needs the packages fastapi, uvicorn and libsam-rs. The count of visits survives each restart, and clients wait in
 the socket's backlog until the next instance runs. A test client or `uvicorn --reload fastapi_service:app` runs the app

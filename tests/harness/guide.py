@@ -55,6 +55,6 @@ def environment(server: Server) -> dict[str, str]:
     postgres = os.path.dirname(unpacked("usr/lib/postgresql/*/bin/psql"))
     path = f"{postgres}:{ROOT}/usr/bin:{os.environ['PATH']}"
 
-    if client := re.search(r"--check '(?:\w+=\S+ )*(\S+)", printed_options(server)):
+    if client := re.search(r"--check '(?:env -i )?(?:\w+=\S+ )*(\S+)", printed_options(server)):
         require(shutil.which(client[1], path=path), f"{client[1]} is not installed")
     return {"PATH": path}

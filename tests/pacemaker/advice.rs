@@ -62,7 +62,8 @@ pub fn hold_file_keeps_a_server_that_does_not_answer() {
     install_test_program(&machine.namespace, "exclusive_server");
     let server = "touch /run/events; exec exclusive_server /run/events http";
     install_script(&machine.namespace, "server", server);
-    let resource = documented(&machine, "web", GUIDE, "update web command=");
+    let resource = documented(&machine, "web", GUIDE, "update web command=")
+        .with("environment", "http_proxy=127.0.0.1:9 no_proxy= NO_PROXY=");
     resource.expect("start", SUCCESS);
     let pid = machine.shell("sam-status --pid web");
 

@@ -29,7 +29,7 @@ def base_of(image: str, folder: str) -> None:
     name = image.partition(":")[0]
     for part in ["bin", "etc/nginx", "var/lib/nginx", "var/log/nginx", "run"]:
         os.makedirs(f"{folder}/{part}")
-    for program in {"alpine": [], "debian": ["usr/bin/env"], "nginx": ["usr/sbin/nginx", "usr/bin/curl"]}[name]:
+    for program in {"alpine": [], "debian": ["usr/bin/env"], "nginx": ["usr/sbin/nginx"]}[name]:
         shutil.copy(unpacked(program), f"{folder}/bin")
         needed = subprocess.check_output(["ldd", unpacked(program)], env={"LD_LIBRARY_PATH": LIBRARIES}, text=True)
         for library in re.findall(r"(/.*) \(0x", needed):
@@ -73,6 +73,8 @@ def test_containers_of_the_guide_are_healthy_recover_and_end(number: int) -> Non
                        *((f"{tool}-static", f"{STATIC}/{tool}") for tool in ["sam-restart", "sam-run", "sam-status"])]:
         os.symlink(file, name)
     variables, commands = build_image(images[number], "root")
+    # podman passes the proxy variables of the host on.
+    variables["http_proxy"] = "127.0.0.1:9"
     engine = ("mkdir -p root/proc root/dev && touch root/dev/null && ip link set lo up && "
               'mount -t proc proc root/proc && mount --bind /dev/null root/dev/null && exec chroot root "$@"')
     run = Run(None, ["env", "-i", *map("=".join, variables.items()), "unshare", "--mount", "--net", "--pid", "--fork",

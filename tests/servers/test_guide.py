@@ -59,18 +59,19 @@ def serve_https(port: int) -> list[str]:
     return ["openssl", "s_server", "-www", "-accept", f"127.0.0.1:{port}", "-key", "key", "-cert", "certificate"]
 
 
-def assert_https_check_passes(check: str, port: int, **variables: str) -> None:
+def assert_https_check_passes(check: str, port: int) -> None:
+    dead_proxy = {"https_proxy": f"127.0.0.1:{free_port()}", "no_proxy": "", "NO_PROXY": ""}
     path = f"{os.path.dirname(unpacked('usr/bin/curl'))}:{os.environ['PATH']}"
-    run = Run(check, serve_https(port), {"PATH": path, "CURL_CA_BUNDLE": "certificate", **variables})
+    run = Run(check, serve_https(port), {"PATH": path, "CURL_CA_BUNDLE": "certificate", **dead_proxy})
     assert run.shown(state="running", instance=1) == 0
 
 
-def test_check_that_the_error_for_https_suggests_passes():
+def test_check_that_the_error_for_https_suggests_passes_despite_a_proxy():
     port = free_port()
     url = f"https://127.0.0.1:{port}/"
     error = capture(SAM_RUN, "--check-http", url, "true").stderr
 
-    assert_https_check_passes(re.search("--check '.*'", error)[0].replace("URL", url), port, no_proxy="*")
+    assert_https_check_passes(re.search("--check '.*'", error)[0].replace("URL", url), port)
 
 
 @pytest.mark.parametrize("option", ["-fsSk", "--resolve"])
@@ -78,7 +79,17 @@ def test_check_for_https_passes_despite_a_proxy(option):
     port = free_port()
     check = re.search(f"`(--check 'curl [^`]*{option}[^`]*)`", guide.TEXT)[1].replace("8443", str(port))
 
-    assert_https_check_passes(check, port, https_proxy=f"127.0.0.1:{free_port()}", no_proxy="")
+    assert_https_check_passes(check, port)
+
+
+def test_check_for_php_fpm_passes_in_a_large_environment(working_directory: str):
+    server, port = servers.Server("PHP-FPM", servers.php_fpm), free_port()
+    variables = {f"BACKEND_{number}_PORT": "tcp://127.0.0.1:8080" for number in range(500)}
+    options = f"--listen 127.0.0.1:{port} {guide.options(server, port)}"
+
+    run = Run(options, server.command(unpacked, working_directory, port), guide.environment(server) | variables)
+
+    assert run.shown(state="running", instance=1) == 0
 
 
 def test_program_keeps_printing_after_its_terminal_is_closed_and_sighup_restarts_it():
