@@ -12,7 +12,7 @@ use std::{fs, thread};
 use nix::sys::signal::Signal::{SIGHUP, SIGTERM, SIGUSR1};
 
 use super::examples::{instance_of, kill_instance};
-use super::reader::blocks;
+use super::reader::{blocks, guide_code};
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
@@ -35,14 +35,6 @@ const PAGES_WITH_LIMITS: [&str; 5] = [
 struct Restarts {
     limit: String,
     delay: String,
-}
-
-/// Returns the C code in docs/writing.md that contains `text`.
-fn guide_code(text: &str) -> String {
-    blocks(&read("docs/writing.md"), "c")
-        .into_iter()
-        .find(|block| block.contains(text))
-        .expect(text)
 }
 
 /// Compiles the guide's outline, with the statements of `setup` in front of it.

@@ -8,6 +8,7 @@ mod man_reader;
 mod reader;
 mod readme;
 mod references;
+mod waiting_callback;
 
 use crate::common::runner::Module;
 
@@ -19,5 +20,6 @@ pub fn modules() -> Vec<Module> {
         man::tests(),
         readme::tests(),
         references::tests(),
+        waiting_callback::tests(),
     ]
 }
