@@ -53,6 +53,19 @@ fn exported_destdir_is_not_added_to_a_prefix_inside_it() {
     }
 }
 
+fn prefix_can_refer_to_an_exported_destdir_in_the_syntax_of_make() {
+    let scratch = Scratch::new("reference");
+    let arguments = format!("install LDCONFIG=no prefix=$(DESTDIR){}/live", scratch.0);
+    let mut command = make_without_destdir(&scratch, &arguments);
+    command.env("DESTDIR", scratch.path("stage"));
+
+    output(command);
+
+    let staged = format!("stage{}/live/bin/sam-run", scratch.0);
+    assert!(scratch.path(&staged).exists());
+    assert!(!scratch.path("live").exists());
+}
+
 /// Returns the values that a recipe finds in its environment for `name`, if make gets the variable
 /// from its own environment, and if it gets it as an argument.
 fn values_in_a_recipe(name: &str, value: &str) -> [String; 2] {
@@ -164,6 +177,7 @@ fn relative_directory_gets_one_warning_and_is_used() {
     for (variable, libdir, warnings) in [
         ("prefix=usr", "usr/lib", 1),
         ("libdir=lib64", "lib64", 1),
+        ("datarootdir=share", "usr/local/lib", 1),
         ("prefix=", "lib", 0),
     ] {
         let scratch = Scratch::new("relative");
@@ -197,6 +211,7 @@ crate::common::runner::tests![
     install_stages_its_files_in_an_exported_destdir,
     uninstall_with_an_exported_destdir_spares_the_live_system,
     exported_destdir_is_not_added_to_a_prefix_inside_it,
+    prefix_can_refer_to_an_exported_destdir_in_the_syntax_of_make,
     tests_do_not_inherit_destdir,
     cargo_is_told_to_unwind_despite_the_setting_of_abuild,
     installation_for_the_tests_ignores_every_directory_and_prints_no_warning,
