@@ -110,6 +110,14 @@ pub fn build_example(scratch: &Scratch, compiler: &[&str], file: &str) -> PathBu
     program
 }
 
+/// Like [`build_example`], for `code`, which is first written to `file` in the scratch directory.
+pub fn build_code(scratch: &Scratch, compiler: &[&str], file: &str, code: &str) -> PathBuf {
+    let source = scratch.path(file);
+    fs::write(&source, code).expect("write a source file");
+
+    build_example(scratch, compiler, source.to_str().unwrap())
+}
+
 /// Copies a program with cp(1).
 ///
 /// If this process wrote the copy, a child that another test forks at that moment would inherit the

@@ -17,7 +17,7 @@ use crate::common::Status::{Exit, KilledBy};
 use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, cmd, output, output_with_code, read};
-use crate::common::tools::{Scratch, build_example, command};
+use crate::common::tools::{Scratch, build_code, command};
 use crate::common::{Process, Running, TEST_TIMEOUT, eventually, signal, wait_until};
 
 const OUTAGE: Duration = Duration::from_secs(3);
@@ -54,9 +54,7 @@ fn build_main(scratch: &Scratch, body: &str) -> PathBuf {
     let functions = read("tests/docs/outline.c");
     let program = format!("{functions}int main(void) {{\n{body}}}\n");
 
-    let source = scratch.path("outline.c");
-    fs::write(&source, program).unwrap();
-    build_example(scratch, &["cc"], source.to_str().unwrap())
+    build_code(scratch, &["cc"], "outline.c", &program)
 }
 
 /// A running outline, for which the test acts as the database.
@@ -347,9 +345,7 @@ fn build_faulty_daemon(scratch: &Scratch, compiler: &[&str]) -> PathBuf {
         "
     );
 
-    let source = scratch.path("daemon.c");
-    fs::write(&source, program).unwrap();
-    build_example(scratch, compiler, source.to_str().unwrap())
+    build_code(scratch, compiler, "daemon.c", &program)
 }
 
 fn sanitizer_error_fails_the_run_only_without_restarts() {
@@ -414,9 +410,7 @@ fn only_a_global_object_is_destroyed_in_the_supervisor_too() {
         }
     "#;
     let scratch = Scratch::new("destructors");
-    let source = scratch.path("state.cpp");
-    fs::write(&source, PROGRAM).unwrap();
-    let program = build_example(&scratch, &["g++", "-std=c++11"], source.to_str().unwrap());
+    let program = build_code(&scratch, &["g++", "-std=c++11"], "state.cpp", PROGRAM);
 
     let printed = output(command(program));
 

@@ -1,15 +1,14 @@
 //! With the waiting callback of docs/writing.md, examples/poll_loop.c gets a diagnosis and can be
 //! debugged.
 
-use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::reader::guide_code;
-use crate::common::host::{Ability, require, require_programs};
+use crate::common::host::{Ability, require};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, cmd, output, read};
-use crate::common::tools::{Scratch, build_example, command};
+use crate::common::tools::{Scratch, build_code, command};
 
 /// Compiles the example with the guide's code as the body of its callback.
 fn build_poll_loop(scratch: &Scratch) -> PathBuf {
@@ -19,9 +18,8 @@ fn build_poll_loop(scratch: &Scratch) -> PathBuf {
     let (_, after) = rest.split_once("\n}\n").unwrap();
     let body = guide_code("atomic_load");
 
-    let source = scratch.path("waiting.c");
-    fs::write(&source, format!("{before}{SIGNATURE} {{\n{body}}}{after}")).unwrap();
-    build_example(scratch, &["cc", "-g"], source.to_str().unwrap())
+    let code = format!("{before}{SIGNATURE} {{\n{body}}}{after}");
+    build_code(scratch, &["cc", "-g"], "waiting.c", &code)
 }
 
 fn hang_is_diagnosed_and_followed_by_a_restart() {
@@ -38,7 +36,6 @@ fn hang_is_diagnosed_and_followed_by_a_restart() {
 
 fn loop_that_a_debugger_holds_for_four_intervals_gets_no_warning() {
     require(&[Ability::Tracing]);
-    require_programs(&["gdb"]);
     allow_lateness(Duration::from_millis(500));
     let scratch = Scratch::new("stepping");
     let program = build_poll_loop(&scratch);
