@@ -5,15 +5,19 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use nix::sys::signal::Signal::{SIGHUP, SIGKILL, SIGTERM};
 
 use super::man_reader::section;
 use super::reader::blocks;
 use crate::common::host::{Ability, require};
+use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, cmd, files, output, output_with_code, read};
-use crate::common::tools::{Scratch, build_example, command, example, run};
-use crate::common::{Running, Status::Exit, TEST_TIMEOUT, eventually, prefix, signal};
+use crate::common::tools::{Scratch, build_code, build_example, command, example, run};
+use crate::common::{
+    Process, Running, Status::Exit, TEST_TIMEOUT, eventually, prefix, signal, wait_until,
+};
 
 /// A pair of compilers for C and C++.
 struct Toolchain {
@@ -82,6 +86,48 @@ fn poll_loop_that_hangs_is_restarted() {
         "instance 2: quit",
     ];
     assert_example_prints("poll_loop.c", &[], 0, &expected);
+}
+
+/// Compiles `poll_loop.c` with a handler for SIGHUP, and lets its loop serve standard input.
+fn build_poll_loop_with_a_handler(scratch: &Scratch) -> PathBuf {
+    const HANDLER: &str = r#"
+        static void reload(int number) {
+            (void)number;
+            if (write(STDOUT_FILENO, "reload\n", 7) != 7)
+                abort();
+        }
+
+        __attribute__((constructor)) static void handle_sighup(void) {
+            signal(SIGHUP, reload);
+        }
+    "#;
+    let code = read(example("poll_loop.c")).replace("ends[0]", "STDIN_FILENO") + HANDLER;
+
+    build_code(scratch, &["cc"], "poll_loop.c", &code)
+}
+
+fn poll_loop_survives_a_handled_signal() {
+    allow_lateness(Duration::from_millis(500));
+    let scratch = Scratch::new("handler");
+    let mut program = command(build_poll_loop_with_a_handler(&scratch));
+    program.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut program = Running::start(program);
+    // A message has 16 bytes, of which the last is the newline.
+    let message = |text: &str| format!("{text:\0<15}");
+
+    program.send_line(&message("hello"));
+    program.wait_for_stdout("instance 1: hello");
+    let instance = Process::of(instance_of(&program));
+    wait_until("the loop waits in poll(2)", || {
+        instance.status("State").starts_with('S')
+    });
+
+    signal(program.pid(), SIGHUP);
+    program.wait_for_stdout("reload");
+    program.send_line(&message("quit"));
+
+    let expected = ["instance 1: hello", "reload", "instance 1: quit"];
+    program.finish(TEST_TIMEOUT).expect(Exit(0), &expected);
 }
 
 fn state_survives_crash_and_item_that_caused_it_is_skipped() {
@@ -334,6 +380,7 @@ crate::common::runner::tests![
     server_of_the_quick_start_compiles_without_a_warning,
     daemon_that_crashes_is_restarted,
     poll_loop_that_hangs_is_restarted,
+    poll_loop_survives_a_handled_signal,
     state_survives_crash_and_item_that_caused_it_is_skipped,
     warning_handler_saves_only_consistent_state,
     quorum_is_waited_for_or_corosync_reported_unreachable,
