@@ -9,6 +9,8 @@ trials![
     shutdown_flag_interrupts_waits,
     health_check_keeps_alive_until_it_fails_panics_or_is_stopped,
     heartbeats_do_not_hide_a_check_that_hangs_or_fails,
+    flush_saves_the_data_of_a_writer_that_a_check_shares,
+    channel_closes_if_a_check_has_only_a_weak_sender,
     log_names_the_worker_that_fell_silent_first,
     failed_worker_causes_a_restart,
     failed_worker_is_not_forgiven_after_a_handled_warning,
@@ -37,6 +39,17 @@ fn heartbeats_do_not_hide_a_check_that_hangs_or_fails() {
     // finishes.
     let errors = ["after its silence", "after it failed its health check"];
     assert!(run("check beside heartbeats", "1\n2\n3\n", &errors).success());
+}
+
+fn flush_saves_the_data_of_a_writer_that_a_check_shares() {
+    // The closure is never dropped, and so neither is the writer.
+    assert!(run("shared writer", "", &[]).success());
+    assert!(run("shared writer, flushed", "order 42\n", &[]).success());
+}
+
+fn channel_closes_if_a_check_has_only_a_weak_sender() {
+    // The receiving thread would never finish if the closure kept the channel open.
+    assert!(run("weak sender", "closed\n", &[]).success());
 }
 
 fn log_names_the_worker_that_fell_silent_first() {

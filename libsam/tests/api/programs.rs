@@ -1,6 +1,7 @@
 //! The supervised programs of the tests.
 
 mod graceful;
+mod sharing;
 
 use std::io::{self, Write};
 use std::net::TcpStream;
@@ -92,6 +93,9 @@ pub fn run(name: &str) -> Result<()> {
         "worker after the end" => worker_after_end(),
         "shutdown flag" => shutdown_flag(),
         "check beside heartbeats" => check_beside_heartbeats(),
+        "shared writer" => sharing::write_beside_a_check().map(drop),
+        "shared writer, flushed" => sharing::write_and_flush(),
+        "weak sender" => sharing::close_a_channel(),
         "worker fails" => in_first_instance(supervisor(), fail_and_continue),
         "worker fails long before the deadline" => {
             in_first_instance(Supervisor::new(DAY), fail_and_continue)
