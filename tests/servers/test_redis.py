@@ -1,0 +1,74 @@
+"""With the options of docs/sam-run.md, Redis keeps its data while it cannot save, and may take long to load it."""
+
+import os
+import re
+import subprocess
+import time
+
+import pytest
+from harness import guide, servers
+from harness.basics import PATIENCE, capture, wait_for
+from harness.network import ask, free_port
+from harness.packages import unpacked
+from harness.paths import REPOSITORY, SAM_RESTART, SAM_RUN
+from harness.run import Run
+
+REDIS = servers.Server("Redis", servers.redis)
+INTERVAL_S = 3
+
+
+class Redis(Run):
+    """A Redis that has started under the options of the guide's table, with further `arguments`."""
+
+    def __init__(self, *arguments: str) -> None:
+        self.port = free_port()
+        command = [*REDIS.command(unpacked, os.getcwd(), self.port), *arguments]
+        super().__init__(f"{guide.options(REDIS, self.port)} -i {INTERVAL_S}s", command, guide.environment(REDIS))
+        self.shown(state="running")
+
+    def reply(self, command: str) -> str:
+        """Returns the reply to a command, which is empty if Redis is down."""
+        return (ask(self.port, f"{command}\r\n".encode(), timeout=PATIENCE) or b"").decode().strip()
+
+
+def test_redis_that_cannot_save_keeps_its_data() -> None:
+    redis = Redis("--save", "1", "1")
+    # As on a full disk, every snapshot fails, because it cannot be renamed over a directory.
+    os.mkdir("dump.rdb")
+    assert redis.reply("SET order 42") == "+OK"
+    wait_for("a failed snapshot", lambda: redis.reply("SET other 1").startswith("-MISCONF"))
+
+    # A check that fails would get Redis killed after two intervals.
+    time.sleep(3 * INTERVAL_S)
+    os.rmdir("dump.rdb")
+
+    wait_for("Redis to take writes again", lambda: redis.reply("SET other 1") == "+OK")
+    assert redis.reply("GET order") == "$2\r\n42"
+    assert "silent" not in redis.log()
+
+
+def test_load_that_outlasts_the_default_time_for_a_start_is_not_interrupted() -> None:
+    # By default, the warning comes within 30 seconds and one interval. Each key takes a tenth of a second.
+    keys = 10 * (30 + 2 * INTERVAL_S)
+    # Redis answers clients during a load only after each block of this many bytes.
+    answer_while_loading = ["--rdbcompression", "no", "--loading-process-events-interval-bytes", "1024"]
+    redis = Redis("--save", "3600", "1", "--key-load-delay", "100000", *answer_while_loading)
+    for key in range(keys):
+        assert redis.reply(f"SET {key} {'x' * 1024}") == "+OK"
+
+    subprocess.check_call([SAM_RESTART, str(redis.pid)], timeout=2 * PATIENCE)
+
+    assert redis.reply("DBSIZE") == f":{keys}"
+    assert redis.status()["instance"] == 2
+
+
+@pytest.mark.parametrize("place", ["guide", "man page", "help"])
+def test_first_example_checks_redis_as_the_table_does(place: str) -> None:
+    text = {
+        "guide": guide.block("redis-server"),
+        "man page": (REPOSITORY / "man/sam-run.1").read_text().replace("\\-", "-"),
+        "help": capture(SAM_RUN, "--help").stdout,
+    }[place]
+    check = re.compile(r"--check .redis-cli -e (?:-p \d+ )?(\w+)")
+
+    assert check.findall(text) == check.findall(guide.printed_options(REDIS)) != []
