@@ -9,7 +9,7 @@ use super::man_reader::{explained_names, man_directory, render, section, unwrap_
 use crate::abi::codes::returned_by;
 use crate::common::host::require_programs;
 use crate::common::shell::{assert_contains, cmd, files, output, read};
-use crate::common::tools::{Scratch, command, flags, run};
+use crate::common::tools::{Scratch, build_code, command, run};
 use crate::common::{Program, eventually, prefix};
 
 /// A function of the C API.
@@ -206,12 +206,8 @@ fn variables_that_the_library_reads_are_explained() {
 
 /// Compiles code from a page against the installed library, and returns the path of the program.
 fn compile(scratch: &Scratch, page: &str, code: &str) -> PathBuf {
-    let binary = scratch.path("").join(Path::new(page).file_stem().unwrap());
-    let source = binary.with_extension("c");
-    fs::write(&source, code).unwrap();
-
-    output(cmd!("cc", "-Wall", "-Wextra", "-Wpedantic", "-Werror", source, "-o", binary; flags()));
-    binary
+    let name = Path::new(page).file_stem().unwrap().to_str().unwrap();
+    build_code(scratch, &["cc"], &format!("{name}.c"), code)
 }
 
 fn synopsis_agrees_with_the_header() {
