@@ -1,4 +1,4 @@
-"""With the options of docs/sam-run.md, Redis keeps its data while it cannot save, and may take long to load it."""
+"""Redis with the options of docs/sam-run.md, when it cannot save, takes long to load, or refuses its check."""
 
 import os
 import re
@@ -18,13 +18,13 @@ INTERVAL_S = 3
 
 
 class Redis(Run):
-    """A Redis that has started under the options of the guide's table, with further `arguments`."""
+    """A Redis that has reached `state` under the options of the guide's table, with further `arguments`."""
 
-    def __init__(self, *arguments: str) -> None:
+    def __init__(self, *arguments: str, state: str = "running") -> None:
         self.port = free_port()
         command = [*REDIS.command(unpacked, os.getcwd(), self.port), *arguments]
         super().__init__(f"{guide.options(REDIS, self.port)} -i {INTERVAL_S}s", command, guide.environment(REDIS))
-        self.shown(state="running")
+        self.shown(state=state)
 
     def reply(self, command: str) -> str:
         """Returns the reply to a command, which is empty if Redis is down."""
@@ -62,6 +62,25 @@ def test_load_that_outlasts_the_default_time_for_a_start_is_not_interrupted() ->
     assert redis.status()["instance"] == 2
 
 
+def test_check_without_the_password_is_logged_until_it_passes() -> None:
+    redis = Redis("--requirepass", "secret", state="starting")
+
+    redis.logged("NOAUTH")
+    assert redis.status()["state"] == "starting"
+
+    assert redis.reply('AUTH secret\r\nCONFIG SET requirepass ""').startswith("+OK")
+    redis.shown(state="running", instance=1)
+    wait_for("further checks", lambda: re.search(r"cmdstat_dbsize:calls=(?![012],)", redis.reply("INFO commandstats")))
+    assert redis.stop() == 0
+
+    waiting, passed = re.findall(r"^sam\[\d+\]: (.*\bcheck\b.*)", redis.log(), re.MULTILINE)
+    report = re.fullmatch(r"still waiting for a check to pass after (\d+)s; the last one exited 1: NOAUTH .*", waiting)
+    assert report and int(report[1]) >= 30, waiting
+    assert passed == "check has passed for the first time"
+    # A check's command may contain a password.
+    assert "redis-cli" not in redis.log()
+
+
 @pytest.mark.parametrize("place", ["guide", "man page", "help"])
 def test_first_example_checks_redis_as_the_table_does(place: str) -> None:
     text = {
@@ -69,6 +88,6 @@ def test_first_example_checks_redis_as_the_table_does(place: str) -> None:
         "man page": (REPOSITORY / "man/sam-run.1").read_text().replace("\\-", "-"),
         "help": capture(SAM_RUN, "--help").stdout,
     }[place]
-    check = re.compile(r"--check .redis-cli -e (?:-p \d+ )?(\w+)")
+    check = re.compile(r"--check .redis-cli -e (?:-p \d+ )?(\w+). --check-start (\w+)")
 
     assert check.findall(text) == check.findall(guide.printed_options(REDIS)) != []
