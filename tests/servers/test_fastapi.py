@@ -15,6 +15,7 @@ from harness.python_package import INTERPRETER, PRELUDE, guide_program, run_pyth
 
 SERVICE = """
 import anyio, io, tqdm.auto
+from fastapi.concurrency import run_in_threadpool
 from fastapi_service import app, main
 
 # This creates the lock of tqdm, as loading a model does. Like the guide, it leaves no thread in the supervisor.
@@ -66,6 +67,21 @@ def work():
 @app.post("/shrink_pool")
 async def shrink_pool():
     anyio.to_thread.current_default_thread_limiter().total_tokens = 1
+
+@app.post("/create_semaphore")
+async def create_semaphore():
+    # Before Python 3.10, a semaphore belongs to the loop that is current when it is created.
+    app.state.semaphore = asyncio.Semaphore()
+
+@app.post("/leak_semaphore")
+async def leak_semaphore():
+    await app.state.semaphore.acquire()
+
+@app.post("/queued_work")
+@sam.deadline(15)
+async def queued_work():
+    async with app.state.semaphore:
+        return await run_in_threadpool(work)
 
 @app.post("/slow")
 async def slow():
@@ -199,6 +215,22 @@ def test_requests_that_wait_for_a_busy_pool_cause_no_restart(service):
     requests = [send_request(port, "/work") for _ in range(50)]
 
     assert [body_of(request) for request in requests] == ["1"] * 50
+
+
+def test_nested_deadlines_let_a_burst_through_and_catch_a_leaked_semaphore(service):
+    run, port = service
+    assert body_of(send_request(port, "/create_semaphore")) == "null"
+
+    # The last request waits for longer than the inner deadline and the interval together.
+    requests = [send_request(port, "/queued_work") for _ in range(50)]
+    assert [body_of(request) for request in requests] == ["1"] * 50
+    assert "overdue" not in run.log()
+
+    # The next request never gets as far as the inner deadline.
+    assert body_of(send_request(port, "/leak_semaphore")) == "null"
+    assert body_of(send_request(port, "/queued_work")) == ""
+    run.logged("A deadline of 15 s is overdue", "in queued_work")
+    assert body_of(send_request(port, "/instance")) == "2"
 
 
 def test_clients_that_hang_up_or_stop_reading_a_stream_cause_no_restart(streams):
