@@ -54,7 +54,8 @@ pub enum Error {
     /// The program has called unshare(2) for a namespace of this kind, `time` or `PID`, and has not
     /// forked since.
     Namespace(&'static str),
-    /// The supervisor was killed. The instance also receives SIGTERM.
+    /// The supervisor was killed. The instance also receives SIGTERM, unless a change of its user or
+    /// group has cleared that signal; see sam_start(3).
     SupervisorLost,
     /// The supervisor was asked to stop the program while
     /// [`Instance::start`](crate::Instance::start) waited for quorum. If `main` returns this error,
