@@ -4,10 +4,14 @@ use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::library::{assert_loads, loaded_objects, use_library};
 use super::tools::command_of;
 use super::{Built, Library, Outcome, Running, TEST_TIMEOUT, build};
+
+/// The time limit for a run under Valgrind, which needs seconds of CPU time for each process.
+const VALGRIND_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A program of `c-tests/`, with its arguments and environment.
 #[derive(Clone, Debug)]
@@ -18,6 +22,8 @@ pub struct Program {
     variables: Vec<(String, String)>,
     /// The words that precede the program on the command line.
     wrapper: Vec<String>,
+    /// The time limit of [`Program::run`].
+    timeout: Duration,
 }
 
 impl Program {
@@ -30,6 +36,7 @@ impl Program {
             arguments: words.collect(),
             variables: Vec::new(),
             wrapper: Vec::new(),
+            timeout: TEST_TIMEOUT,
         }
     }
 
@@ -72,6 +79,12 @@ impl Program {
     pub fn wrapped_by(mut self, words: &[&str]) -> Program {
         self.wrapper = words.iter().map(|&word| word.to_owned()).collect();
         self
+    }
+
+    /// Starts the program through Valgrind with these options, and gives it longer to run.
+    pub fn under_valgrind(mut self, options: &[&str]) -> Program {
+        self.timeout = VALGRIND_TIMEOUT;
+        self.wrapped_by(&[&["valgrind", "--quiet"], options].concat())
     }
 
     /// Returns the command that runs the program with `library`, for tests that need to adjust it.
@@ -123,7 +136,7 @@ impl Program {
 
     /// Runs the program with libsam-rs until it exits.
     pub fn run(&self) -> Outcome {
-        self.start().finish(TEST_TIMEOUT)
+        self.start().finish(self.timeout)
     }
 
     fn path(&self) -> PathBuf {

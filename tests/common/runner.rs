@@ -3,6 +3,7 @@
 //! It differs from Rust's own harness in two ways: a test can be skipped after it has started, and
 //! a timing-sensitive test is repeated if it failed while the host stalled.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::panic::{self, AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -202,6 +203,15 @@ fn capture_panic_messages() {
             default_hook(panic);
         }
     }));
+}
+
+/// Fails the calling test with the message of a thread that has panicked.
+pub fn pass_on_panic(payload: Box<dyn Any + Send>) -> ! {
+    // `resume_unwind` would bypass the hook, and leave the final report without a message.
+    let formatted = payload.downcast_ref::<String>().map(String::as_str);
+    let literal = payload.downcast_ref::<&str>().copied();
+    let message = formatted.or(literal);
+    panic!("{}", message.unwrap_or("a thread of the test has panicked"))
 }
 
 /// Appends text to the message of a test that is failing.

@@ -47,22 +47,20 @@ fn assert_checker_finds_nothing(plain: &Program, checked: &Program) {
     findings.retain(|line| !line.starts_with("sam[") && !line.starts_with("--"));
     assert!(findings.is_empty(), "{findings:#?}: {checked}");
 
-    plain.expect(checked.status, &checked.stdout_lines());
-    assert!(checked.left_behind.is_empty(), "{checked}");
+    assert!(plain.left_behind.is_empty(), "{plain}");
+    checked.expect(plain.status, &plain.stdout_lines());
 }
 
 fn valgrind_finds_no_error_and_no_leak_in_either_process() {
     require(&[Ability::Valgrind]);
-    let valgrind = [
-        "valgrind",
-        "--quiet",
+    let options = [
         "--leak-check=full",
         "--show-leak-kinds=definite",
         "--errors-for-leak-kinds=definite",
     ];
 
     map_in_parallel(programs(), |program| {
-        let under_valgrind = program.clone().wrapped_by(&valgrind);
+        let under_valgrind = program.clone().under_valgrind(&options);
         assert_checker_finds_nothing(&program, &under_valgrind);
     });
 }

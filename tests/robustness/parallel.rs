@@ -2,6 +2,8 @@
 
 use std::thread;
 
+use crate::common::runner::pass_on_panic;
+
 /// Calls `run` for each input in a thread of its own, and returns the results in the same order.
 pub fn map_in_parallel<T: Send, R: Send>(
     inputs: impl IntoIterator<Item = T>,
@@ -15,7 +17,7 @@ pub fn map_in_parallel<T: Send, R: Send>(
 
         threads
             .into_iter()
-            .map(|thread| thread.join().expect("a case of the test failed"))
+            .map(|thread| thread.join().unwrap_or_else(|panic| pass_on_panic(panic)))
             .collect()
     })
 }

@@ -62,8 +62,8 @@ fn instructions_in_library(profile: &str) -> u64 {
 fn count_instructions(heartbeats: u64) -> u64 {
     let profiles = Scratch::new(&format!("instructions-{heartbeats}"));
     let output_option = format!("--callgrind-out-file={}", profiles.path("%p").display());
-    let valgrind = ["valgrind", "--quiet", "--tool=callgrind", &output_option];
-    let program = Program::named(&format!("counts sam 0 {heartbeats}")).wrapped_by(&valgrind);
+    let options = ["--tool=callgrind", &output_option];
+    let program = Program::named(&format!("counts sam 0 {heartbeats}")).under_valgrind(&options);
 
     let outcome = program.run();
     assert_eq!(outcome.status, Exit(0), "{outcome}");
