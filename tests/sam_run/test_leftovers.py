@@ -24,7 +24,17 @@ def test_server_under_a_shell_saves_its_data_at_a_stop(prefix: str) -> None:
 
 
 # Needs longer than the 5 s that leftovers get by default.
-SLOW_SERVER = f"trap '\"$@\"; sleep 6; echo saved; exit' TERM; {IDLE}"
+SLOW_SERVER = f"trap 'sleep 6; echo saved; exit' TERM; {IDLE}"
+# Likewise, but first sends its argument as a notification. On a busy host, a new process could not do so within those 5 s.
+SLOW_NOTIFYING_SERVER = f"""
+import os, signal, socket, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("ready", flush=True)
+signal.sigwait([signal.SIGTERM])
+{NOTIFY}
+time.sleep(6)
+print("saved")
+"""
 
 
 def test_server_under_a_shell_and_its_filter_get_the_whole_stop_timeout() -> None:
@@ -35,8 +45,8 @@ def test_server_under_a_shell_and_its_filter_get_the_whole_stop_timeout() -> Non
 
 
 def test_server_under_a_shell_can_extend_its_time_to_stop() -> None:
-    extend = [PYTHON, "-c", NOTIFY, "EXTEND_TIMEOUT_USEC=600000000"]
-    run = Run("", [*AS_USER, *sh('"$@"; echo over', *sh(SLOW_SERVER, *extend))])
+    server = [PYTHON, "-c", SLOW_NOTIFYING_SERVER, "EXTEND_TIMEOUT_USEC=600000000"]
+    run = Run("", [*AS_USER, *sh('"$@"; echo over', *server)])
     run.says("ready")
     assert run.end_by(SIGTERM) == -SIGTERM
     run.says("saved")
