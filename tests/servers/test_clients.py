@@ -10,7 +10,7 @@ from harness.basics import PATIENCE, read, wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
 from harness.paths import SAM_RESTART
-from harness.processes import descendants, handles, is_alive, send
+from harness.processes import descendants, handles, is_alive, send, stop
 from harness.run import GUARD, Run
 from harness.servers import Server, write
 
@@ -63,6 +63,11 @@ def test_refuses_no_client(server: Server) -> None:
             wait_for("more answers", lambda: counts["answered"] > answered + 100)
             assert run.program() == main, "a reload has ended the program"
         for sign in [SIGKILL, SIGSTOP, SIGTERM]:
-            send(sign, [main, *(descendants(main) if sign == SIGSTOP else [])])
+            if sign == SIGSTOP:
+                # Stop the main process first, or it may fork another worker, which would answer the checks.
+                stop(main)
+                send(SIGSTOP, descendants(main))
+            else:
+                send(sign, [main])
             _, guard, _, main = answer_of_next(guard)
     run.stop()
