@@ -88,6 +88,6 @@ def test_first_example_checks_redis_as_the_table_does(place: str) -> None:
         "man page": (REPOSITORY / "man/sam-run.1").read_text().replace("\\-", "-"),
         "help": capture(SAM_RUN, "--help").stdout,
     }[place]
-    check = re.compile(r"--check .redis-cli -e (?:-p \d+ )?(\w+). --check-start (\w+)")
+    check = re.compile(r"--check .redis-cli -e (?:-p \d+ )?(\w+)(?:. --check-start (\w+))?")
 
     assert check.findall(text) == check.findall(guide.printed_options(REDIS)) != []
