@@ -168,3 +168,33 @@ def test_exception_in_a_thread_restarts_the_instance_with_the_hook_but_sys_exit_
 
     run.says("instance 1", "instance 2")
     run.ends(0, "ZeroDivisionError", "exited 1")
+
+
+def test_exception_in_a_task_restarts_the_instance_with_the_callback_but_cancellation_does_not():
+    run = run_python(guide_program("def exit_on_failure") + textwrap.dedent("""
+        def watched(coroutine):
+            task = asyncio.create_task(coroutine)
+            task.add_done_callback(exit_on_failure)
+            return task
+
+        async def divide_by_zero():
+            return 1 / 0
+
+        async def main(instance):
+            async with instance:
+                cancelled = watched(asyncio.sleep(1000))
+                await watched(asyncio.sleep(0, "a result"))
+                cancelled.cancel()
+                await asyncio.wait([cancelled])
+
+                say("instance", instance.id)
+                if instance.id == 1:
+                    # Unlike awaiting the task itself, this does not raise the task's exception.
+                    await asyncio.wait([watched(divide_by_zero())])
+
+        asyncio.run(main(sam.register(interval=None)))
+    """))
+
+    run.says("instance 1", "instance 2")
+    run.ends(0, "ZeroDivisionError", "in divide_by_zero", "exited 1")
+    assert "CancelledError" not in run.log()
