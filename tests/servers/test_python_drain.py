@@ -19,6 +19,8 @@ SERVERS = pytest.mark.parametrize("source", [
 
 MAIN = 'if __name__ == "__main__":'
 DRAIN_LIMIT = r"timeout_graceful_shutdown=(\d+)"
+# The margin that "Limit the drain" in docs/operations.md leaves for the clean-up.
+CLEAN_UP_SECONDS = 2
 
 ADDITIONS = """
 from fastapi.responses import Response, StreamingResponse
@@ -70,3 +72,15 @@ def test_drain_lasts_until_a_hung_request_has_been_detected(source):
     interval = float(re.search(r"interval=([\d.]+)", source)[1])
 
     assert limit > deadline + interval
+
+
+@SERVERS
+def test_unit_lets_the_drain_finish_and_stops_before_pacemaker_gives_up(source):
+    unit = (REPOSITORY / "examples/supervised.service").read_text()
+    pacemaker_guide = (REPOSITORY / "docs/pacemaker.md").read_text()
+
+    drain_limit = int(re.search(DRAIN_LIMIT, source)[1])
+    unit_timeout = int(re.search(r"^TimeoutStopSec=(\d+)s$", unit, re.MULTILINE)[1])
+    pacemaker_timeout = min(map(int, re.findall(r"stop timeout=(\d+)s", pacemaker_guide)))
+
+    assert drain_limit + CLEAN_UP_SECONDS <= unit_timeout < pacemaker_timeout
