@@ -15,6 +15,8 @@ def free_port() -> int:
     while True:
         port = 10000 + secrets.randbelow(22000)
         with contextlib.suppress(OSError), socket.socket() as sock:
+            # Until the test ends, this abstract name keeps other tests from choosing the port while no server has bound it.
+            unix_socket().bind(f"\0sam-test-port-{port}")
             sock.bind(("127.0.0.1", port))
             return port
 
