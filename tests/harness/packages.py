@@ -76,10 +76,19 @@ def pip_install(interpreter: str, *names: str) -> Path:
     pins = CONSTRAINTS.read_text()
     assert all(f"\n{name}==" in pins for name in names), f"tests/constraints.in must list each of {names}"
 
+    return run_pip(interpreter, [f"--constraint={CONSTRAINTS}", *names], pins)
+
+
+def pip_install_version(interpreter: str, name: str, version: str) -> Path:
+    """Installs another version of a pinned package, without its dependencies, and returns its directory."""
+    return run_pip(interpreter, ["--no-deps", f"{name}=={version}"])
+
+
+def run_pip(interpreter: str, arguments: list[str], pins: str = "") -> Path:
     python = capture(interpreter, "-c", "import pip, sys; print(sys.version)")
     require(python.returncode == 0, "pip (package python3-pip) is not installed")
 
-    installer = [interpreter, "-m", "pip", "install", "--retries=1", f"--constraint={CONSTRAINTS}", *names, "--target"]
+    installer = [interpreter, "-m", "pip", "install", "--retries=1", *arguments, "--target"]
     return install_once(installer, python.stdout + pins)
 
 

@@ -198,3 +198,28 @@ def test_exception_in_a_task_restarts_the_instance_with_the_callback_but_cancell
     run.says("instance 1", "instance 2")
     run.ends(0, "ZeroDivisionError", "in divide_by_zero", "exited 1")
     assert "CancelledError" not in run.log()
+
+
+def test_exception_in_a_task_restarts_the_instance_although_the_excepthook_raises():
+    run = run_python(guide_program("def exit_on_failure") + textwrap.dedent("""
+        def broken_hook(kind, error, traceback):
+            say("reporting", kind.__name__)
+            raise ConnectionError("cannot send the report")
+
+        async def divide_by_zero():
+            return 1 / 0
+
+        async def main(instance):
+            async with instance:
+                say("instance", instance.id)
+                if instance.id == 1:
+                    task = asyncio.create_task(divide_by_zero())
+                    task.add_done_callback(exit_on_failure)
+                    await asyncio.wait([task])
+
+        sys.excepthook = broken_hook
+        asyncio.run(main(sam.register(interval=None)))
+    """))
+
+    run.says("instance 1", "reporting ZeroDivisionError", "instance 2")
+    run.ends(0, "exited 1")

@@ -2,22 +2,12 @@
 
 import re
 import signal
-from pathlib import Path
 
-import pytest
-from harness.network import free_port
 from harness.paths import REPOSITORY
-from harness.python_package import guide_program, run_python
 
-from .test_fastapi import install_fastapi, send_request
-from .test_python_development import SENTENCE_TRANSFORMERS
+from .test_fastapi import send_request
+from .uvicorn_recipes import SERVERS, start
 
-SERVERS = pytest.mark.parametrize("source", [
-    pytest.param(guide_program("SentenceTransformer"), id="model server"),
-    pytest.param((REPOSITORY / "examples/fastapi_service.py").read_text(), id="example"),
-])
-
-MAIN = 'if __name__ == "__main__":'
 DRAIN_LIMIT = r"timeout_graceful_shutdown=(\d+)"
 # The margin that "Limit the drain" in docs/operations.md leaves for the clean-up.
 CLEAN_UP_SECONDS = 2
@@ -48,12 +38,7 @@ app.router.lifespan_context = lifespan
 
 @SERVERS
 def test_server_cleans_up_and_exits_despite_a_stream_and_a_client_that_does_not_read(source):
-    port = free_port()
-    source = re.sub(DRAIN_LIMIT, "timeout_graceful_shutdown=1", source)
-    source = source.replace("8000", str(port)).replace(MAIN, ADDITIONS + MAIN)
-    Path("sentence_transformers.py").write_text(SENTENCE_TRANSFORMERS)
-    run = run_python(source, {"PYTHONPATH": str(install_fastapi())})
-    run.shown(state="running")
+    run, port = start(re.sub(DRAIN_LIMIT, "timeout_graceful_shutdown=1", source), ADDITIONS)
     for path in ["/events", "/download"]:
         assert send_request(port, path).recv(4096).startswith(b"HTTP/1.1 200")
 
