@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from signal import SIGKILL
 
 from harness import guide
 from harness.basics import PATIENCE
@@ -83,3 +84,9 @@ def test_advised_options_still_restart_a_hung_server():
     run.shown(instance=2, state="running")
     run.logged(f"(pid {first}) died of SIGKILL")
     assert get(port, "/") == f"{run.status()['pid']} open"
+
+
+def test_advised_options_end_a_stop_although_the_server_survives_sigterm():
+    run, _ = start(advised_options())
+
+    assert run.stop() == -SIGKILL
