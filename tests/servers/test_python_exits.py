@@ -42,19 +42,19 @@ app.router.lifespan_context = lifespan
 
 
 @pytest.fixture(params=["old uvicorn", "pinned uvicorn"])
-def serve(request):
+def start_recipe(request):
     """Returns a function that starts a recipe under this uvicorn, and sends it one request."""
     is_old = request.param == "old uvicorn"
     overrides = [pip_install_version(INTERPRETER, "uvicorn", OLD_UVICORN)] if is_old else []
 
-    def serve(source):
+    def start_and_check_version(source):
         block = "    async with instance:\n"
         source = replace_once(source, block, "    app.state.instance, app.state.server = instance, server\n" + block)
         run, port = start(source, ADDITIONS, overrides)
         assert (body_of(send_request(port, "/version")) == f'"{OLD_UVICORN}"') == is_old
         return run, port
 
-    return serve
+    return start_and_check_version
 
 
 def assert_stops_cleanly(run, status):
@@ -64,8 +64,8 @@ def assert_stops_cleanly(run, status):
     assert "Traceback" not in run.log()
 
 
-def test_server_is_restarted_after_a_failed_lifespan(serve, source):
-    run, port = serve(source)
+def test_server_is_restarted_after_a_failed_lifespan(start_recipe, source):
+    run, port = start_recipe(source)
 
     os.mkdir("outage")
     os.kill(run.status()["pid"], SIGKILL)
@@ -75,16 +75,16 @@ def test_server_is_restarted_after_a_failed_lifespan(serve, source):
     run.logged("exited 3")
 
 
-def test_server_is_restarted_at_its_request_limit(serve, source):
-    run, port = serve(replace_once(source, "Config(app,", "Config(app, limit_max_requests=1,"))
+def test_server_is_restarted_at_its_request_limit(start_recipe, source):
+    run, port = start_recipe(replace_once(source, "Config(app,", "Config(app, limit_max_requests=1,"))
 
     run.logged("exited 3")
 
     assert body_of(send_request(port, "/instance")) == "2"
 
 
-def test_sigterm_stops_the_server(serve, source):
-    run, _ = serve(source)
+def test_sigterm_stops_the_server(start_recipe, source):
+    run, _ = start_recipe(source)
 
     os.kill(run.pid, SIGTERM)
 
@@ -92,20 +92,20 @@ def test_sigterm_stops_the_server(serve, source):
     assert_stops_cleanly(run, -SIGTERM)
 
 
-def test_ctrl_c_stops_the_server(serve, source):
+def test_ctrl_c_stops_the_server(start_recipe, source):
     keyboard, terminal = os.openpty()
     cleanup.callback(os.close, keyboard)
     cleanup.callback(os.close, terminal)
     # The program leads a session, so the first terminal that it opens becomes its controlling terminal.
-    run, _ = serve(f"os.open({os.ttyname(terminal)!r}, os.O_RDWR)\n{source}")
+    run, _ = start_recipe(f"os.open({os.ttyname(terminal)!r}, os.O_RDWR)\n{source}")
 
     os.write(keyboard, CTRL_C)
 
     assert_stops_cleanly(run, 0)
 
 
-def test_server_can_stop_itself(serve, source):
-    run, port = serve(source)
+def test_server_can_stop_itself(start_recipe, source):
+    run, port = start_recipe(source)
 
     send_request(port, "/quit")
 
