@@ -48,8 +48,7 @@ def with_upgrade_on_sighup(source):
     run_loop = re.search(r"        asyncio\.run\(.*\n", source)[0]
     source = replace_once(source, run_loop, run_loop + "        finish_upgrade()\n")
     source = replace_once(source, "    async with instance:\n", BLOCK)
-    source = replace_once(source, "socket.create_server", "inherit_or_create_server")
-    return replace_once(source, "sam.register(", f"sam.register(name={NAME!r}, ")
+    return replace_once(source, "socket.create_server", "inherit_or_create_server")
 
 
 def wait_until_served_by(port, version, instance):
@@ -64,7 +63,8 @@ def pid_from_sam_status(option):
 
 
 @SERVERS
-def test_upgrade_refuses_no_client_and_a_crash_restarts_the_new_version(source):
+def test_upgrade_refuses_no_client_and_a_crash_restarts_the_new_version(source, monkeypatch):
+    monkeypatch.setenv("SAM_NAME", NAME)
     # Nothing reads the access log, which could fill the pipe of standard output.
     source = replace_once(source, "Config(app,", "Config(app, access_log=False,")
     run, port = start(with_upgrade_on_sighup(source), ADDITIONS)
