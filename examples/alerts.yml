@@ -12,4 +12,6 @@ groups:
       - {alert: ProgramNotWatched, expr: 'sam_programs{state="not_watched"} > 0', for: 1m}
       # The supervisor has given up or was stopped; `systemctl --failed` may list its unit.
       # The alert resolves when the program runs again, or after a day.
+      # It also fires for the user under which a program has upgraded itself, once that program is started afresh.
+      # `unless ignoring(user)` avoids that, but hides a real loss while another user runs a program of the same name.
       - {alert: ProgramGone, expr: 'present_over_time(sam_needs_attention[1d]) unless sam_needs_attention', for: 3m}
