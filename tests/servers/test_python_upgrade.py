@@ -1,16 +1,17 @@
-"""The recipes for uvicorn upgrade themselves as the row on `os.execv` in docs/python.md advises."""
+"""The model server of docs/python.md, with the listing from "Upgrades with uvicorn"."""
 
 import os
-import re
 from pathlib import Path
 from signal import SIGHUP, SIGKILL, SIGTERM
 
 from harness.basics import capture, wait_for
 from harness.network import clients
 from harness.paths import SAM_STATUS
+from harness.processes import is_alive, is_pending
+from harness.python_package import guide_program
 
 from .test_fastapi import body_of, request_for, send_request
-from .uvicorn_recipes import SERVERS, replace_once, start
+from .uvicorn_recipes import replace_once, start
 
 NAME = f"upgrading-{os.getpid()}"
 
@@ -19,36 +20,29 @@ VERSION = 1
 
 @app.post("/version")
 async def version():
-    return [VERSION, app.state.instance.id]
+    return [VERSION, instance.id]
 
-def inherit_or_create_server(*arguments, **keywords):
-    if inherited := os.environ.pop("LISTENER", None):
-        return socket.socket(fileno=int(inherited))
-    return socket.create_server(*arguments, **keywords)
-
-def begin_upgrade(server, listener):
-    copy = os.dup(listener.fileno())
-    os.set_inheritable(copy, True)
-    os.environ["LISTENER"] = str(copy)
-    server.should_exit = True
-
-def finish_upgrade():
-    if "LISTENER" in os.environ:
-        os.execv(sys.executable, [sys.executable, *sys.argv])
-"""
-
-BLOCK = """\
-    app.state.instance = instance
-    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, begin_upgrade, server, listener)
-    async with instance:
+if os.path.exists("slow import"):
+    say("importing")
+    while os.path.exists("slow import"):
+        time.sleep(0.01)
 """
 
 
-def with_upgrade_on_sighup(source):
-    run_loop = re.search(r"        asyncio\.run\(.*\n", source)[0]
-    source = replace_once(source, run_loop, run_loop + "        finish_upgrade()\n")
-    source = replace_once(source, "    async with instance:\n", BLOCK)
-    return replace_once(source, "socket.create_server", "inherit_or_create_server")
+def start_upgradable_server():
+    model_server = guide_program("SentenceTransformer")
+    source = model_server[:model_server.index("async def serve")] + guide_program("os.execv")
+    # Nothing reads the access log, which could fill the pipe of standard output.
+    source = replace_once(source, "Config(app,", "Config(app, access_log=False,")
+
+    run, port = start(source, ADDITIONS)
+    wait_until_served_by(port, version=1, instance=1)
+    return run, port
+
+
+def install_version(version):
+    program = Path("program.py")
+    program.write_text(replace_once(program.read_text(), f"VERSION = {version - 1}", f"VERSION = {version}"))
 
 
 def wait_until_served_by(port, version, instance):
@@ -62,18 +56,12 @@ def pid_from_sam_status(option):
     return int(result.stdout)
 
 
-@SERVERS
-def test_upgrade_refuses_no_client_and_a_crash_restarts_the_new_version(source, monkeypatch):
+def test_upgrade_refuses_no_client_and_a_crash_restarts_the_new_version(monkeypatch):
     monkeypatch.setenv("SAM_NAME", NAME)
-    # Nothing reads the access log, which could fill the pipe of standard output.
-    source = replace_once(source, "Config(app,", "Config(app, access_log=False,")
-    run, port = start(with_upgrade_on_sighup(source), ADDITIONS)
-    program = Path("program.py")
-    program.write_text(replace_once(program.read_text(), "VERSION = 1", "VERSION = 2"))
+    run, port = start_upgradable_server()
+    install_version(2)
 
     with clients(port, request_for("/version"), b"HTTP/1.1 200"):
-        wait_until_served_by(port, version=1, instance=1)
-
         os.kill(run.pid, SIGHUP)
         wait_until_served_by(port, version=2, instance=1)
         successor = str(run.status()["pid"])
@@ -85,3 +73,24 @@ def test_upgrade_refuses_no_client_and_a_crash_restarts_the_new_version(source, 
     assert pid_from_sam_status("--supervisor") == run.pid
     assert run.end_by(SIGTERM) == -SIGTERM
     assert "silent" not in run.log()
+
+
+def test_second_sighup_while_the_new_version_imports_leads_to_another_upgrade():
+    run, port = start_upgradable_server()
+    upgrading = run.status()["pid"]
+    install_version(2)
+    os.mkdir("slow import")
+
+    with clients(port, request_for("/version"), b"HTTP/1.1 200"):
+        os.kill(run.pid, SIGHUP)
+        run.says("importing")
+
+        install_version(3)
+        os.kill(run.pid, SIGHUP)
+        wait_for("the second SIGHUP to arrive", lambda: not is_alive(upgrading) or is_pending(upgrading, SIGHUP))
+        assert is_alive(upgrading)
+        os.rmdir("slow import")
+
+        wait_until_served_by(port, version=3, instance=1)
+
+    assert run.end_by(SIGTERM) == -SIGTERM
