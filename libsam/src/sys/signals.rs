@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::{iter, ptr};
+use std::{io, iter, ptr};
 
 use nix::errno::Errno;
 use nix::sys::signal::{SigSet, SigmaskHow, Signal::*};
@@ -17,7 +17,7 @@ pub fn set_mask(mask: &SigSet) -> SigSet {
         .unwrap_or(*mask)
 }
 
-/// A guard that keeps all signals blocked in the calling thread until it is dropped.
+/// A guard that keeps signals blocked in the calling thread until it is dropped.
 #[derive(Debug)]
 pub struct Blocked {
     /// The signal mask to restore.
@@ -32,6 +32,14 @@ impl Blocked {
             before: set_mask(&SigSet::all()),
             _thread: PhantomData,
         }
+    }
+
+    /// Blocks `signals` in addition to those that are blocked already.
+    fn also(signals: SigSet) -> nix::Result<Blocked> {
+        Ok(Blocked {
+            before: signals.thread_swap_mask(SigmaskHow::SIG_BLOCK)?,
+            _thread: PhantomData,
+        })
     }
 }
 
@@ -49,6 +57,22 @@ pub fn unblock_faults() {
 
 pub fn discard_pending() {
     discard(&SigSet::all());
+}
+
+/// Calls `write`, which writes to a file, and discards the SIGPIPE or SIGXFSZ that a failure raises.
+/// All other signals are delivered as usual.
+///
+/// # Errors
+/// The error of `write`.
+pub fn without_write_signals(write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    // Only a seccomp filter can make this fail, which is no reason to lose the text.
+    let _blocked = Blocked::also(SIGPIPE | SIGXFSZ).ok();
+
+    let result = write();
+    if let Some(errno) = result.as_ref().err().and_then(io::Error::raw_os_error) {
+        discard_signal_raised_with(Errno::from_raw(errno));
+    }
+    result
 }
 
 /// Discards the signal that the kernel raises along with `errno` when one of the library's own

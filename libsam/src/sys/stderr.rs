@@ -3,6 +3,7 @@
 //! It can be any kind of file, a socket, or closed. Its file status flags are shared with the
 //! application, so the library must not set `O_NONBLOCK`.
 
+use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
 
@@ -23,7 +24,7 @@ pub(super) fn remember() {
 
 /// Returns the device and inode number of standard error, or `None` if it is closed.
 pub fn identity() -> Option<(u64, u64)> {
-    let stat = large_file::stat(&std::io::stderr()).ok()?;
+    let stat = large_file::stat(&io::stderr()).ok()?;
     Some((stat.st_dev, stat.st_ino))
 }
 
@@ -88,12 +89,16 @@ pub fn write_lines(lines: &OwnedFd, timeout: PollTimeout) {
     }
 }
 
-/// Writes a line to standard error, and gives up if it accepts no data within `timeout`. The caller
-/// must have all signals blocked.
+/// Writes a line to standard error, and gives up if it accepts no data within `timeout`. A failure
+/// raises no signal.
 ///
 /// # Errors
 /// `EAGAIN` on a timeout, or the error of write(2). Part of the line may have been written.
-pub fn write(mut line: &[u8], timeout: PollTimeout) -> nix::Result<()> {
+pub fn write(line: &[u8], timeout: PollTimeout) -> io::Result<()> {
+    signals::without_write_signals(|| Ok(write_all(line, timeout)?))
+}
+
+fn write_all(mut line: &[u8], timeout: PollTimeout) -> nix::Result<()> {
     // SAFETY: the number is not -1. The application may have closed the descriptor, but the calls
     // below only pass the number to the kernel, and then fail with EBADF. std borrows descriptor 2
     // in the same way (AsFd for Stderr).
@@ -110,10 +115,7 @@ pub fn write(mut line: &[u8], timeout: PollTimeout) -> nix::Result<()> {
             // The application has set O_NONBLOCK, and another writer has filled the buffer since
             // the poll.
             Err(Errno::EAGAIN) => {}
-            Err(errno) => {
-                signals::discard_signal_raised_with(errno);
-                return Err(errno);
-            }
+            Err(errno) => return Err(errno),
         }
     }
     Ok(())

@@ -26,16 +26,14 @@ mod sys;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
-use std::io::{self, Write};
 
 use clap::ArgMatches;
 use libsam::engine::environment::variable;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
-use libsam::engine::signal::{Signal, is_ignored};
+use libsam::engine::signal::without_write_signals;
 use libsam::engine::text::escape;
 use libsam::engine::{self, wrapper};
-use nix::sys::signal::SIGPIPE;
 
 use crate::cli::exit_code::FAILED;
 use crate::cli::options::{Options, Restart};
@@ -49,16 +47,19 @@ use crate::setup::Setup;
 pub fn start(arguments: &[OsString]) -> i32 {
     let (options, matches) = match Options::read(arguments).map_err(with_tip) {
         Ok(parsed) => parsed,
-        Err(error) => {
-            let error = with_visible_words(error);
-            let _ = error.print();
-            return if error.use_stderr() { FAILED } else { 0 };
+        Err(error) if error.use_stderr() => {
+            let _ = without_write_signals(|| with_visible_words(error).print());
+            return FAILED;
+        }
+        Err(help_or_version) => {
+            let _ = help_or_version.print();
+            return 0;
         }
     };
 
     // `supervise` returns only if it fails.
     let Err(error) = validate(&options, &matches, arguments).and_then(|()| supervise(options));
-    eprintln!("sam-run: {}", escape(&error));
+    log::print(escape(&error));
     FAILED
 }
 
@@ -84,13 +85,8 @@ fn validate(options: &Options, matches: &ArgMatches, arguments: &[OsString]) -> 
     Ok(())
 }
 
-/// Prints a warning. A standard error that is full or has no reader must not prevent the start, so
-/// errors and SIGPIPE are ignored.
 fn warn(text: &str) {
-    let was_ignored = is_ignored(Signal::PIPE);
-    let _ = sys::set_ignored(SIGPIPE, true);
-    let _ = io::stderr().write_all(format!("sam-run: warning: {text}\n").as_bytes());
-    let _ = sys::set_ignored(SIGPIPE, was_ignored);
+    log::print(format_args!("warning: {text}"));
 }
 
 /// Becomes the supervisor, and runs a guard in each instance.

@@ -1,14 +1,24 @@
 //! The log lines of sam-run itself.
 //!
 //! They go to the supervisor's log, under the supervisor's pid. A line that cannot be written at
-//! once is dropped, because the agent must not be late with a heartbeat.
+//! once is dropped, because the agent must not be late with a heartbeat. Until the program has been
+//! started for the first time, messages are [printed](print) instead.
 
 use std::fmt::Display;
+use std::io::{self, Write};
 
 use libsam::engine::log::{LogId, Priority};
+use libsam::engine::signal::without_write_signals;
 use libsam::engine::text::escape;
 use libsam::engine::{self, session};
 use nix::unistd::Pid;
+
+/// Prints a message on standard error. If that is full or has no reader, the message is lost, but
+/// neither the start nor the exit status is affected.
+pub fn print(text: impl Display) {
+    let line = format!("sam-run: {text}\n");
+    let _ = without_write_signals(|| io::stderr().write_all(line.as_bytes()));
+}
 
 #[derive(Debug)]
 pub struct Log(engine::log::Log);

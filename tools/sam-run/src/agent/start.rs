@@ -13,7 +13,7 @@ use nix::unistd::{Pid, getpid, getppid};
 
 use super::exec_error;
 use crate::cli::exit_code::{FAILED, exec_failure_code};
-use crate::log::Log;
+use crate::log::{self, Log};
 use crate::setup::Setup;
 use crate::state::Rules;
 use crate::sys::{self, process};
@@ -64,7 +64,7 @@ impl StartError {
     /// Prints the error for the first instance, and logs it for any later one.
     pub fn report(&self, rules: &Rules, log: &mut Log) {
         if rules.is_first {
-            eprintln!("sam-run: {}", escape(&self.message));
+            log::print(escape(&self.message));
         } else {
             log.warn(&self.message);
         }

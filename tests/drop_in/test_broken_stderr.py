@@ -1,0 +1,67 @@
+"""A message that standard error does not take changes nothing for the program, or for sam-run's exit status."""
+
+import os
+import resource
+import subprocess
+from signal import SIGPIPE, SIGXFSZ
+
+import pytest
+from harness.basics import PATIENCE, capture, cleanup
+from harness.paths import PREFIX, SAM_RUN
+
+CS_OK = 1
+CS_ERR_INVALID_PARAM = 7
+
+# Prints the result of sam_initialize, and then writes to standard error itself.
+PROGRAM = r"""
+#include <corosync/sam.h>
+#include <stdio.h>
+
+int main(void)
+{
+    printf("%d\n", (int)sam_initialize(0, SAM_RECOVERY_POLICY_QUIT));
+    fflush(stdout);
+    return fputs("own line\n", stderr);
+}
+"""
+
+
+def run_with_broken_stderr(failure, words, variables):
+    """Runs a command whose writes to standard error raise the signal `failure`."""
+    if failure == SIGPIPE:
+        reader, stderr = os.pipe()
+        os.close(reader)
+    else:
+        stderr = os.open("log", os.O_WRONLY | os.O_CREAT)
+        os.lseek(stderr, 1 << 30, os.SEEK_SET)
+    cleanup.callback(os.close, stderr)
+
+    def limit_sizes():
+        resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, 1 << 30))
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+    result = subprocess.run(words, stdout=subprocess.PIPE, stderr=stderr, env={**os.environ, "SAM_LOG": "stderr", **variables},
+                            preexec_fn=limit_sizes, start_new_session=True, timeout=PATIENCE, text=True, check=False)
+    return result.returncode, result.stdout
+
+
+@pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])
+def test_only_the_programs_own_write_raises_a_signal(failure):
+    compiled = capture("cc", "-xc", "-", f"-I{PREFIX}/include", f"-L{PREFIX}/lib", "-lsam", f"-Wl,-rpath,{PREFIX}/lib",
+                       "-o", "program", input=PROGRAM)
+    assert compiled.returncode == 0, compiled.stderr
+
+    for variables, code in [({"SAM_RESTART_DELY": "1s"}, CS_OK), ({"SAM_RESTART_DELAY": "soon"}, CS_ERR_INVALID_PARAM)]:
+        assert run_with_broken_stderr(failure, ["./program"], variables) == (-failure, f"{code}\n")
+
+
+@pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])
+@pytest.mark.parametrize(("arguments", "variables", "expected"), [
+    ("--restart=never echo ran", {"SAM_RESTART_DELY": "1s"}, (0, "ran\n")),
+    ("--restart=on-failure --restart-delay=5 echo ran", {}, (0, "ran\n")),
+    ("echo ran", {"SAM_RESTART_DELAY": "soon"}, (125, "")),
+    ("--unknown echo ran", {}, (125, "")),
+    ("./missing", {}, (127, "")),
+])
+def test_sam_run_keeps_its_exit_status(failure, arguments, variables, expected):
+    assert run_with_broken_stderr(failure, [SAM_RUN, *arguments.split()], variables) == expected
