@@ -25,6 +25,9 @@ use crate::sys;
 /// The most bytes that are read of the file.
 const MAX_BYTES: u64 = 64;
 
+/// The byte order mark with which some libraries and editors begin a file in UTF-8.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// The number of finished orphans that are remembered. All processes of a pipeline exit together.
 const MAX_FINISHED_ORPHANS: usize = 64;
 
@@ -94,8 +97,10 @@ impl Reader {
 #[derive(Debug)]
 pub struct PidFile {
     pub path: &'static Path,
-    /// Why the latest read has yielded no main process.
+    /// Why the last finished read has yielded no main process.
     pub problem: Problem,
+    /// `true` if the file may have been written since that read began.
+    is_problem_outdated: bool,
     /// The last orphans of the program that have exited without a failure. If the file names one, it
     /// was a job in the background, and not a daemon that has failed to start.
     finished_orphans: VecDeque<Pid>,
@@ -110,6 +115,7 @@ impl PidFile {
         PidFile {
             path,
             problem: Problem::NoAnswer,
+            is_problem_outdated: false,
             finished_orphans: VecDeque::new(),
             last_named: None,
             reader: None,
@@ -128,11 +134,22 @@ impl PidFile {
 
     /// Notes that the file may have been written, so that only a read which begins from now on can
     /// tell what is wrong with it.
-    pub fn forget_problem(&mut self) {
-        self.problem = Problem::NoAnswer;
+    pub fn note_possible_write(&mut self) {
+        self.is_problem_outdated = true;
         if let Some(reader) = &mut self.reader {
             reader.is_outdated = true;
         }
+    }
+
+    /// Like [`Self::note_possible_write`], but also discards what earlier reads have found.
+    pub fn forget_problem(&mut self) {
+        self.problem = Problem::NoAnswer;
+        self.note_possible_write();
+    }
+
+    /// Returns `true` unless a read has finished that began after the last possible write.
+    pub fn needs_read(&self) -> bool {
+        self.problem == Problem::NoAnswer || self.is_problem_outdated
     }
 
     /// Returns the process that is reading the file at the moment.
@@ -151,7 +168,10 @@ impl PidFile {
         self.last_start = Some(now);
         match spawn_reader(self.path) {
             Ok(reader) => self.reader = Some(reader),
-            Err(errno) => self.problem = Problem::Unreadable(errno),
+            Err(errno) => {
+                self.problem = Problem::Unreadable(errno);
+                self.is_problem_outdated = false;
+            }
         }
     }
 
@@ -160,12 +180,11 @@ impl PidFile {
         let mut reader = self.reader.take()?;
         let result = reader.result(status);
 
-        if !reader.is_outdated {
-            self.problem = match result {
-                Ok(pid) => Problem::Stale(pid),
-                Err(problem) => problem,
-            };
-        }
+        self.problem = match result {
+            Ok(pid) => Problem::Stale(pid),
+            Err(problem) => problem,
+        };
+        self.is_problem_outdated = reader.is_outdated;
 
         // An outdated pid is still of use. If it were discarded, a program whose orphans exit all
         // the time could never hand over.
@@ -235,6 +254,7 @@ fn open_file(path: &Path, flags: OFlag) -> io::Result<File> {
 /// Returns the pid on the first line. PostgreSQL, for example, writes more lines after it. As in
 /// systemd, a NUL ends the line too, because some programs write the terminator of their string.
 fn parse(contents: &[u8]) -> Option<Pid> {
+    let contents = contents.strip_prefix(BYTE_ORDER_MARK).unwrap_or(contents);
     let line = contents.split(|&byte| byte == b'\n' || byte == 0).next()?;
     let pid = str::from_utf8(line.trim_ascii()).ok()?.parse().ok()?;
     (pid > 0).then_some(Pid::from_raw(pid))
@@ -256,6 +276,41 @@ mod tests {
             let pid = parse(contents.as_bytes());
             assert_eq!(pid, Some(Pid::from_raw(4711)), "{contents:?}");
         }
+    }
+
+    #[test]
+    fn byte_order_mark_may_precede_the_pid() {
+        assert_eq!(parse(b"\xef\xbb\xbf4711\r\n"), Some(Pid::from_raw(4711)));
+        assert_eq!(parse(b"\xef\xbb\xbf"), None);
+    }
+
+    /// Pretends that a read has begun.
+    fn begin_read(file: &mut PidFile) {
+        file.reader = Some(Reader {
+            pid: Pid::this(),
+            contents: File::open("/dev/null").unwrap(),
+            is_outdated: false,
+        });
+    }
+
+    #[test]
+    fn outdated_read_says_what_is_wrong_but_does_not_replace_another_read() {
+        let missing = ExitStatus::Exited(Errno::ENOENT as i32);
+        let mut file = PidFile::new(Path::new("pid"));
+
+        begin_read(&mut file);
+        file.note_possible_write();
+        file.reader_exited(missing);
+        assert_eq!(file.problem, Problem::Unreadable(Errno::ENOENT));
+        assert!(file.needs_read());
+
+        begin_read(&mut file);
+        file.reader_exited(ExitStatus::Exited(0));
+        assert!(!file.needs_read());
+
+        file.note_possible_write();
+        assert_eq!(file.problem, Problem::NoPid);
+        assert!(file.needs_read());
     }
 
     #[test]

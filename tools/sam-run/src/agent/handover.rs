@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use super::Agent;
 use super::main_process::MainProcess;
 use super::stage::{HANDOVER_POLL, Stage};
-use crate::pid_file::Problem;
+use crate::pid_file::PidFile;
 use crate::state::{self, Event, Time};
 use crate::sys::procfs;
 
@@ -38,7 +38,7 @@ impl Agent {
             }
             if matches!(self.stage, Stage::Handover) {
                 // The process may have written the file since the last read.
-                pid_file.forget_problem();
+                pid_file.note_possible_write();
             }
         }
         self.handle(event);
@@ -111,8 +111,8 @@ impl Agent {
         let now = self.clock.now();
         // The start counts as failed only once the file has been read, because a short job may
         // have written its own pid.
-        let problem = self.pid_file.as_ref().map(|pid_file| pid_file.problem);
-        let awaits_read = self.state.has_lost_daemon(now) && problem == Some(Problem::NoAnswer);
+        let needs_read = self.pid_file.as_ref().is_some_and(PidFile::needs_read);
+        let awaits_read = self.state.has_lost_daemon(now) && needs_read;
 
         let is_undecided = self.has_program_processes() || awaits_read;
         if is_undecided && self.state.awaits_successor(now) {
