@@ -210,13 +210,13 @@ impl fmt::Display for Activity<'_> {
     }
 }
 
-/// A name that is cut short and reduced to printable ASCII, so that it cannot leave its quotes.
+/// A name that is cut short, and can neither leave its quotes nor control a terminal.
 pub struct Untrusted<'a>(pub &'a str);
 
 impl fmt::Display for Untrusted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for character in self.0.chars().take(MAX_NAME_CHARS) {
-            let is_plain = matches!(character, ' '..='~') && !matches!(character, '"' | '\\');
+            let is_plain = is_printable(character) && !matches!(character, '"' | '\\');
             f.write_char(if is_plain { character } else { '?' })?;
         }
         Ok(())

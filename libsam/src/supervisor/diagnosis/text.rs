@@ -383,6 +383,21 @@ mod tests {
     }
 
     #[test]
+    fn name_keeps_its_printable_characters() {
+        // The kernel cuts a name off after 15 bytes, even within a character.
+        let cut_name = String::from_utf8_lossy(&"数据库".as_bytes()[..8]);
+        for (name, shown) in [
+            ("größe", "größe"),
+            (&cut_name, "数据\u{fffd}"),
+            ("a\"\\\x1b\u{9b}\u{202e}b", "a?????b"),
+        ] {
+            let threads = vec![waiting("main", Call::Poll), thread(name, 'R', None)];
+
+            assert_eq!(phrases(threads)[0], format!("\"{shown}\" running"));
+        }
+    }
+
+    #[test]
     fn ordinary_threads_take_one_phrase_for_each_kind_of_wait() {
         let mut threads = vec![waiting("java", Call::Futex)];
         for letter in 'a'..='t' {
@@ -484,7 +499,7 @@ mod tests {
             "; main thread waiting in poll; 19 more not shown; only 27 of 2000 threads examined";
         assert!(text.ends_with(omissions), "{text}");
         assert!(text.len() < 600, "{text}");
-        assert!(text.chars().all(|c| matches!(c, ' '..='~')), "{text}");
+        assert!(text.chars().all(|c| matches!(c, ' '..='~' | 'é')), "{text}");
 
         // The only quotes are the pair around the name of each group.
         assert_eq!(text.matches('"').count(), 2 * MAX_GROUPS);
