@@ -183,13 +183,37 @@ impl Condition {
     ];
 }
 
+/// A failure that has the same consequences as a silence, although no heartbeat need be missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Lapse {
+    /// The program was killed because it had not sent READY=1 or written its pid file in time.
+    StartTimeout = 1,
+    /// The program has exited during its start, and no daemon has taken over.
+    FailedStart = 2,
+    /// The program was killed because it had not exited in time after STOPPING=1.
+    SlowShutdown = 3,
+}
+
+impl Lapse {
+    const fn from_number(number: u16) -> Option<Lapse> {
+        match number {
+            1 => Some(Lapse::StartTimeout),
+            2 => Some(Lapse::FailedStart),
+            3 => Some(Lapse::SlowShutdown),
+            _ => None,
+        }
+    }
+}
+
 /// What the supervisor cannot tell from the exit status of a wrapper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ExitReport {
     /// The program dumped core. The wrapper dies of the same signal, but without a core dump.
     pub dumped_core: bool,
-    /// The program exited, or was killed, because it was silent or missed a time limit.
+    /// The program exited, or was killed, because it was silent or because of a [`Lapse`].
     pub was_silent: bool,
+    /// That lapse, if there was one. It affects only the wording of the log.
+    pub lapse: Option<Lapse>,
     /// The program was killed because it had declared itself failed.
     pub was_unhealthy: bool,
     /// The wrapper has decided whether the exit is a response to SIGQUIT. If it is, the wrapper has
@@ -215,19 +239,22 @@ impl ExitReport {
     pub const NOT_STARTED: ExitReport = ExitReport::from_bits(Self::PRECEDES_RESTART_REQUEST);
 
     // The bits of the word on the control page.
-    const DUMPED_CORE: u8 = 1 << 0;
-    const WAS_SILENT: u8 = 1 << 1;
-    const WAS_UNHEALTHY: u8 = 1 << 2;
-    const HAS_JUDGED_QUIT: u8 = 1 << 3;
-    const HAS_CLEANED_UP: u8 = 1 << 4;
-    const SAW_HANG_UP: u8 = 1 << 5;
-    const HAD_LEFT_SESSION: u8 = 1 << 6;
-    const PRECEDES_RESTART_REQUEST: u8 = 1 << 7;
+    const DUMPED_CORE: u16 = 1 << 0;
+    const WAS_SILENT: u16 = 1 << 1;
+    const WAS_UNHEALTHY: u16 = 1 << 2;
+    const HAS_JUDGED_QUIT: u16 = 1 << 3;
+    const HAS_CLEANED_UP: u16 = 1 << 4;
+    const SAW_HANG_UP: u16 = 1 << 5;
+    const HAD_LEFT_SESSION: u16 = 1 << 6;
+    const PRECEDES_RESTART_REQUEST: u16 = 1 << 7;
+    /// The number of the lapse is stored above those bits.
+    const LAPSE_SHIFT: u32 = 8;
 
-    pub const fn from_bits(bits: u8) -> ExitReport {
+    pub const fn from_bits(bits: u16) -> ExitReport {
         ExitReport {
             dumped_core: bits & Self::DUMPED_CORE != 0,
             was_silent: bits & Self::WAS_SILENT != 0,
+            lapse: Lapse::from_number(bits >> Self::LAPSE_SHIFT),
             was_unhealthy: bits & Self::WAS_UNHEALTHY != 0,
             has_judged_quit: bits & Self::HAS_JUDGED_QUIT != 0,
             has_cleaned_up: bits & Self::HAS_CLEANED_UP != 0,
@@ -237,7 +264,8 @@ impl ExitReport {
         }
     }
 
-    pub fn to_bits(self) -> u8 {
+    pub fn to_bits(self) -> u16 {
+        let lapse = self.lapse.map_or(0, |lapse| lapse as u16);
         let bit_if = |is_set, bit| if is_set { bit } else { 0 };
         bit_if(self.dumped_core, Self::DUMPED_CORE)
             | bit_if(self.was_silent, Self::WAS_SILENT)
@@ -250,5 +278,6 @@ impl ExitReport {
                 self.precedes_restart_request,
                 Self::PRECEDES_RESTART_REQUEST,
             )
+            | (lapse << Self::LAPSE_SHIFT)
     }
 }

@@ -63,7 +63,7 @@ def test_program_that_ignores_the_warning_is_killed_with_its_descendants() -> No
 
 def test_warning_arrives_where_the_kernel_has_no_memory_for_its_sender() -> None:
     run = Run("--watchdog -i 500ms", sam_run=["prlimit", "--sigpending=0", SAM_RUN])
-    run.logged("program has never sent WATCHDOG=1", "died of SIGTERM")
+    run.logged("this instance has not sent WATCHDOG=1", "died of SIGTERM")
 
 
 def test_slow_start_is_no_failed_check_and_can_be_waited_for() -> None:

@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Condition, ExitReport, NEW_INSTANCE_AGE, RestartRequest};
+use libsam::engine::wrapper::{Condition, ExitReport, Lapse, NEW_INSTANCE_AGE, RestartRequest};
 
 pub use self::daemon::may_be_daemon;
 use self::first_pid::FirstPid;
@@ -151,6 +151,7 @@ enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Fault {
     Silent,
+    Lapse(Lapse),
     Unhealthy,
 }
 

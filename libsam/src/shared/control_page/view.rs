@@ -179,7 +179,7 @@ impl View {
             stopping: word(Word::Condition) == Condition::Stopping as u64,
             held: word(Word::Condition) == Condition::Held as u64,
             postponed: time(Word::Postponed),
-            exit_report: ExitReport::from_bits(word(Word::ExitReport) as u8),
+            exit_report: ExitReport::from_bits(word(Word::ExitReport) as u16),
             fork_starts_threads: word(Word::ForkStartsThreads) != 0,
             end_is_conditional: word(Word::EndIsConditional) != 0,
             program: pid_from_word(word(Word::Program)),

@@ -68,7 +68,7 @@ impl Encode for Request {
                 .find(|&condition| condition as i32 == value)
                 .map(Request::Show),
             [7, bits] => {
-                let bits = u8::try_from(bits).ok()?;
+                let bits = u16::try_from(bits).ok()?;
                 Some(Request::Report(ExitReport::from_bits(bits)))
             }
             _ => None,
@@ -111,8 +111,8 @@ mod tests {
             Request::SetProgram(i32::MAX),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
-        // Every combination of the eight flags of a report.
-        requests.extend((0..=u8::MAX).map(|bits| Request::Report(ExitReport::from_bits(bits))));
+        // Every combination of the eight flags of a report, with each lapse.
+        requests.extend((0..1 << 10).map(|bits| Request::Report(ExitReport::from_bits(bits))));
 
         for request in requests {
             assert_eq!(Request::decode(request.encode()), Some(request));

@@ -4,6 +4,7 @@
 //! for starting and stopping, and a WATCHDOG_USEC that is shorter than the interval.
 
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::Lapse;
 
 use super::quit::Probe;
 use super::silence::NEVER;
@@ -69,7 +70,8 @@ impl State {
         if is_due(self.stop_deadline, now) {
             self.on_stop_timeout(now);
         } else if is_due(self.start_deadline(), now) {
-            self.kill(now, Fault::Silent, "program did not send READY=1 in time");
+            let reason = "program did not send READY=1 in time";
+            self.kill(now, Fault::Lapse(Lapse::StartTimeout), reason);
         } else if is_due(self.first_pid_deadline(), now) {
             self.on_first_pid_overdue(now);
         } else if is_due(self.watchdog_deadline(), now) {
@@ -120,7 +122,7 @@ impl State {
         // Without --stop-timeout, the deadline is --start-timeout, counted from STOPPING=1.
         if self.rules.wrapper.stop_timeout.is_none() {
             let reason = "program did not exit in time after STOPPING=1";
-            self.kill(now, Fault::Silent, reason);
+            self.kill(now, Fault::Lapse(Lapse::SlowShutdown), reason);
             return;
         }
 
@@ -132,7 +134,7 @@ impl State {
         if self.is_told_to_exit() {
             self.send_sigkill(None);
         } else {
-            self.send_sigkill(Some(Fault::Silent));
+            self.send_sigkill(Some(Fault::Lapse(Lapse::SlowShutdown)));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::{ExitReport, NEW_INSTANCE_AGE, SHUTDOWN_TIME};
+use libsam::engine::wrapper::{ExitReport, Lapse, NEW_INSTANCE_AGE, SHUTDOWN_TIME};
 
 use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
@@ -25,9 +25,14 @@ impl State {
         } else {
             self.on_unrequested_exit(now, status)
         };
+        let lapse = match fault {
+            Some(Fault::Lapse(lapse)) => Some(lapse),
+            _ => None,
+        };
         self.effects.push(Effect::Report(ExitReport {
             dumped_core: matches!(status, ExitStatus::Killed { core: true, .. }),
-            was_silent: fault == Some(Fault::Silent),
+            was_silent: fault == Some(Fault::Silent) || lapse.is_some(),
+            lapse,
             was_unhealthy: fault == Some(Fault::Unhealthy),
             has_judged_quit: self.quit.was_seen(),
             precedes_restart_request: !self.is_restarting(),
@@ -67,8 +72,11 @@ impl State {
             self.request_stop(now);
             return None;
         }
-        if self.follows_warning(now, status) || self.has_failed_first_handover(now) {
+        if self.follows_warning(now, status) {
             return Some(Fault::Silent);
+        }
+        if self.has_failed_first_handover(now) {
+            return Some(Fault::Lapse(Lapse::FailedStart));
         }
 
         if let ExitStatus::Exited(code) = status {

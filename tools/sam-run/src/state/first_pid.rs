@@ -6,7 +6,7 @@
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::StartEvidence;
+use libsam::engine::wrapper::{Lapse, StartEvidence};
 
 use super::{Effect, Fault, Phase, Rules, State, Time};
 
@@ -134,7 +134,7 @@ impl State {
 
         if self.rules.start_timeout.is_some() {
             let reason = "program did not write its pid file within --start-timeout";
-            self.kill(now, Fault::Silent, reason);
+            self.kill(now, Fault::Lapse(Lapse::StartTimeout), reason);
         }
     }
 }

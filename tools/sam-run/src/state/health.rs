@@ -13,8 +13,13 @@ use super::quit::Probe;
 use super::silence::Warning;
 use super::{Effect, Hold, Phase, State, Time};
 
-pub(super) const NO_WATCHDOG: &str = "program has never sent WATCHDOG=1, which --watchdog expects. \
-                                      If it cannot, use --check instead";
+pub(super) const NO_WATCHDOG: &str = "this instance has not sent WATCHDOG=1, which --watchdog \
+                                      expects. If the program cannot send it, use --check instead";
+
+/// Replaces [`NO_WATCHDOG`] with `--ready`, under which an earlier WATCHDOG=1 does not count.
+pub(super) const NO_WATCHDOG_SINCE_READY: &str = "after READY=1, this instance has not sent \
+                                                  WATCHDOG=1, which --watchdog expects. If the \
+                                                  program cannot send it, use --check instead";
 
 /// The program's signs of health. With both `--watchdog` and a check, a heartbeat needs both.
 #[derive(Debug, Clone, Copy, Default, Hash)]
@@ -142,7 +147,12 @@ impl State {
         self.quit.note_warning();
 
         if !is_excused && self.expects_watchdog && !self.health.has_sent_watchdog {
-            self.effects.push(Effect::Log(NO_WATCHDOG));
+            let hint = if self.rules.ready {
+                NO_WATCHDOG_SINCE_READY
+            } else {
+                NO_WATCHDOG
+            };
+            self.effects.push(Effect::Log(hint));
         }
         self.send_warning_signal(now);
     }

@@ -12,7 +12,7 @@ use crate::policy::{Policy, Recovery};
 use crate::settings::{HangSignal, RestartDelay, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
-use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind};
+use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
 use crate::time::MonotonicTime;
 use crate::wrapper::{ExitReport, StartEvidence, Wrapper};
@@ -191,6 +191,7 @@ pub fn machine_after_hang_signal(mut rules: Rules) -> Machine {
     let effects = machine.tick(1200, &started(1000));
 
     let killed = LogKind::Killed {
+        reason: WarnReason::Silent,
         silent: ms(200),
         signal: Signal::ABRT,
         grace: Some(ms(700)),

@@ -1,10 +1,11 @@
 //! Tests of whether an exit is final, and of the time that leftover processes get.
 
 use libsam::engine::process::ExitStatus;
+use libsam::engine::wrapper::Lapse;
 
 use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS, TERM};
 use super::ms;
-use crate::notify::message::Notification::{Extend, Trigger, Watchdog};
+use crate::notify::message::Notification::{Extend, Interval, Stopping, Trigger, Watchdog};
 use crate::state::Effect::{ExplainHowToStop, Heartbeat, Stop};
 use crate::state::Event;
 use crate::state::silence::Reason;
@@ -52,6 +53,36 @@ fn clean_exit_after_watchdog_trigger_is_a_failure() {
     // There is no `Stop`, so the supervisor restarts the program.
     assert_eq!(program.exits(0, SUCCESS), []);
     assert!(program.report.was_unhealthy);
+}
+
+#[test]
+fn report_tells_a_lapse_from_a_silence() {
+    let (beat, stop) = (Event::Notified(Watchdog), Event::Notified(Stopping));
+    let short_interval = Event::Notified(Interval(ms(1000)));
+    let (late, failed, slow) = (Lapse::StartTimeout, Lapse::FailedStart, Lapse::SlowShutdown);
+
+    for (arguments, events, lapse) in [
+        ("--ready", &[][..], Some(late)),
+        ("--pid-file p", &[], Some(late)),
+        ("--pid-file p", &[Event::Handover], Some(failed)),
+        ("--watchdog", &[stop, beat], Some(slow)),
+        ("--stop-timeout 1s", &[stop], Some(slow)),
+        // The program has recovered from an earlier warning.
+        ("--watchdog", &[Event::Warned, beat, stop], Some(slow)),
+        ("--watchdog", &[Event::Warned], None),
+        ("--watchdog", &[short_interval], None),
+    ] {
+        let mut program = Program::first(&format!("--start-timeout 1s {arguments}"));
+        for &event in events {
+            program.handle(0, event);
+        }
+
+        program.tick(5000);
+        program.exits(5000, SUCCESS);
+
+        assert!(program.report.was_silent, "{arguments} {events:?}");
+        assert_eq!(program.report.lapse, lapse, "{arguments} {events:?}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::fixtures::{DEFAULT_INTERVAL_MS, Program};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Ready, Stopping, Watchdog};
 use crate::state::Effect::{Heartbeat, Log, Postpone, Send};
-use crate::state::health::NO_WATCHDOG;
+use crate::state::health::{NO_WATCHDOG, NO_WATCHDOG_SINCE_READY};
 use crate::state::{Event, Hold};
 
 #[test]
@@ -52,6 +52,17 @@ fn warning_logs_a_hint_if_the_program_has_never_sent_watchdog() {
     // After one WATCHDOG=1, a warning no longer includes the hint.
     program.notifies(0, Watchdog);
     assert_eq!(program.handle(0, Event::Warned), [Send(Signal::TERM)]);
+}
+
+#[test]
+fn hint_does_not_deny_a_watchdog_that_came_before_ready() {
+    let mut program = Program::first("--watchdog --ready");
+    program.notifies(0, Watchdog);
+    program.notifies(0, Ready);
+
+    let effects = program.handle(DEFAULT_INTERVAL_MS, Event::Warned);
+
+    assert_eq!(effects, [Log(NO_WATCHDOG_SINCE_READY), Send(Signal::TERM)]);
 }
 
 #[test]
