@@ -32,6 +32,11 @@ pub fn last<'a>(first: &'a Report, reports: &'a [Report]) -> &'a Report {
     starting_at(first, reports).last().unwrap_or(first)
 }
 
+/// Returns `true` if no supervisor needs attention in the chain that starts at `first`.
+pub fn is_healthy(first: &Report, reports: &[Report]) -> bool {
+    starting_at(first, reports).all(|report| report.is_healthy)
+}
+
 /// Returns the first supervisor of each chain, and so one report for each program.
 pub fn heads(reports: &[Report]) -> Vec<&Report> {
     let is_successor = |report: &Report| {
@@ -87,6 +92,18 @@ mod tests {
     #[test]
     fn supervisor_that_is_still_supervised_is_no_successor() {
         assert_eq!(ends(&[running(1, 2), running(2, 3)]), [[1, 1], [2, 2]]);
+    }
+
+    #[test]
+    fn chain_needs_attention_if_its_last_supervisor_does() {
+        let failing = Report {
+            is_healthy: false,
+            ..running(2, 3)
+        };
+        let reports = [finalized(1, 2), failing, finalized(4, 5), running(5, 6)];
+
+        assert!(!is_healthy(&reports[0], &reports));
+        assert!(is_healthy(&reports[2], &reports));
     }
 
     #[test]
