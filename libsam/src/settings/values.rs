@@ -67,9 +67,18 @@ fn unquote(value: &[u8]) -> &[u8] {
 pub fn time(text: &str) -> Parsed<Duration> {
     const EXPECTED: &str = "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
     const NO_UNIT: &str = "the unit is missing: expected a time such as 500ms, 5s or 1m30s";
+    const ZERO: &str = "the time cannot be zero: expected one from 1ms to 24h, such as 500ms, 5s \
+                        or 1m30s, or leave the option out for its default";
 
     let lacks_unit = parse(text, EXPECTED, |text| with_units(&format!("{text}ms"))).is_ok();
-    let expected = if lacks_unit { NO_UNIT } else { EXPECTED };
+    let is_time = lacks_unit || parse(text, EXPECTED, with_units).is_ok();
+    let expected = if is_time && !text.contains(|c| matches!(c, '1'..='9')) {
+        ZERO
+    } else if lacks_unit {
+        NO_UNIT
+    } else {
+        EXPECTED
+    };
     parse(text, expected, |text| up_to_a_day(with_units(text)?))
 }
 
@@ -85,7 +94,7 @@ pub fn time_or_ms(text: &str) -> Parsed<Duration> {
 /// Parses a restart limit, such as `5/60`, `5/1min` or `5/hour`.
 pub fn restart_limit(text: &str) -> Parsed<RestartLimit> {
     const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, \
-                            N from 1 to 100000 and TIME in whole seconds up to 8760h";
+                            N from 1 to 100000 and TIME in whole seconds from 1s to 8760h";
     parse(text, EXPECTED, |text| {
         let (restarts, window) = text.split_once('/')?;
         let restarts = number(restarts.trim_end())?.try_into().ok()?;
@@ -345,6 +354,17 @@ mod tests {
         ] {
             let error = time(text).unwrap_err();
             assert_eq!(error.contains("unit is missing"), lacks_unit, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn error_for_zero_does_not_ask_for_a_unit() {
+        for text in ["0", "00", "0.0", "0s", "0 min", "'0'\r"] {
+            let error = time(text).unwrap_err();
+            assert!(error.starts_with("the time cannot be zero"), "{text:?}");
+        }
+        for text in ["", "s", "0x", "0.0001", "500us"] {
+            assert!(!time(text).unwrap_err().contains("zero"), "{text:?}");
         }
     }
 

@@ -37,7 +37,9 @@ use libsam::engine::{self, wrapper};
 
 use crate::cli::exit_code::FAILED;
 use crate::cli::options::{Options, Restart};
-use crate::cli::usage_hints::{StrayWord, find_stray_word, with_tip, with_visible_words};
+use crate::cli::usage_hints::{
+    StrayWord, append_typing_tip, find_stray_word, with_tip, with_typing_tip, with_visible_words,
+};
 use crate::cli::warnings::warnings;
 use crate::setup::Setup;
 
@@ -48,7 +50,8 @@ pub fn start(arguments: &[OsString]) -> i32 {
     let (options, matches) = match Options::read(arguments).map_err(with_tip) {
         Ok(parsed) => parsed,
         Err(error) if error.use_stderr() => {
-            let _ = without_write_signals(|| with_visible_words(error).print());
+            let error = with_visible_words(with_typing_tip(error, arguments));
+            let _ = without_write_signals(|| error.print());
             return FAILED;
         }
         Err(help_or_version) => {
@@ -58,7 +61,9 @@ pub fn start(arguments: &[OsString]) -> i32 {
     };
 
     // `supervise` returns only if it fails.
-    let Err(error) = validate(&options, &matches, arguments).and_then(|()| supervise(options));
+    let Err(error) = validate(&options, &matches, arguments)
+        .map_err(|message| append_typing_tip(message, arguments, None))
+        .and_then(|()| supervise(options, arguments));
     log::print(escape(&error));
     FAILED
 }
@@ -90,8 +95,8 @@ fn warn(text: &str) {
 }
 
 /// Becomes the supervisor, and runs a guard in each instance.
-fn supervise(options: Options) -> Result<Infallible, String> {
-    let setup: &'static Setup = Box::leak(Box::new(Setup::open(options)?));
+fn supervise(options: Options, arguments: &[OsString]) -> Result<Infallible, String> {
+    let setup: &'static Setup = Box::leak(Box::new(Setup::open(options, arguments)?));
     let options = &setup.options;
 
     let recovery = match options.restart {

@@ -1,5 +1,6 @@
 //! What the supervisor prepares once, and every instance inherits.
 
+use std::ffi::OsString;
 use std::os::fd::OwnedFd;
 
 use libsam::engine::environment::variable;
@@ -20,6 +21,8 @@ use crate::sys::{self, process};
 
 #[derive(Debug)]
 pub struct Setup {
+    /// The whole command line, for a tip if the program cannot be executed.
+    pub arguments: Vec<OsString>,
     pub options: Options,
     pub settings: Settings,
     pub wrapper: Wrapper,
@@ -40,7 +43,7 @@ impl Setup {
     ///
     /// # Errors
     /// A message for the user. No file is left behind.
-    pub fn open(options: Options) -> Result<Setup, String> {
+    pub fn open(options: Options, arguments: &[OsString]) -> Result<Setup, String> {
         let standard = descriptors::occupy_standard_descriptors()
             .map_err(|error| format!("cannot replace a closed standard descriptor: {error}"))?;
         let signals = InheritedSignals::current()
@@ -67,6 +70,7 @@ impl Setup {
             terminal: Terminal::open(),
             supervisor: getpid(),
             supervisor_pidfd: pidfd(getpid()).ok(),
+            arguments: arguments.to_vec(),
             options,
             settings,
             wrapper,

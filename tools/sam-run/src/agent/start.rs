@@ -13,6 +13,7 @@ use nix::unistd::{Pid, getpid, getppid};
 
 use super::exec_error;
 use crate::cli::exit_code::{FAILED, exec_failure_code};
+use crate::cli::usage_hints::append_typing_tip;
 use crate::log::{self, Log};
 use crate::setup::Setup;
 use crate::state::Rules;
@@ -45,19 +46,29 @@ impl StartError {
         }
     }
 
-    fn exec_failed(program: &OsStr, error: &io::Error) -> StartError {
+    fn exec_failed(setup: &Setup, rules: &Rules, error: &io::Error) -> StartError {
+        let program = &setup.options.command[0];
         let name = program.to_string_lossy();
-        let cause = match exec_error::explain(program, error) {
+        let explanation = exec_error::explain(program, error);
+        let is_missing = explanation.is_none() && error.kind() == io::ErrorKind::NotFound;
+
+        let cause = match explanation {
             Some(cause) => cause,
-            None if error.kind() == io::ErrorKind::NotFound && name.contains(' ') => format!(
+            None if is_missing && name.trim().contains(' ') => format!(
                 "{error}. Write a program and its arguments without quotes around them, or after \
                  sh -c"
             ),
             None => error.to_string(),
         };
+        let mut message = format!("cannot execute {name}: {cause}");
+
+        // A command line that has worked once has no typing mistake.
+        if rules.is_first {
+            message = append_typing_tip(message, &setup.arguments, is_missing.then_some(&name));
+        }
         StartError {
             code: exec_failure_code(error),
-            message: format!("cannot execute {name}: {cause}"),
+            message,
         }
     }
 
@@ -80,7 +91,11 @@ impl StartError {
 /// Starts the program as a child of the calling process, which is the agent.
 ///
 /// Also removes the variables that are meant for sam-run from the agent's environment.
-pub fn start(setup: &'static Setup, notify_socket: &'static OsStr) -> Result<Pid, StartError> {
+pub fn start(
+    setup: &'static Setup,
+    rules: &Rules,
+    notify_socket: &'static OsStr,
+) -> Result<Pid, StartError> {
     for name in variable_names().chain(SERVICE_MANAGER_VARIABLES) {
         sys::remove_variable(name);
     }
@@ -97,7 +112,7 @@ pub fn start(setup: &'static Setup, notify_socket: &'static OsStr) -> Result<Pid
 
     match command.spawn() {
         Ok(child) => Ok(Pid::from_raw(child.id() as i32)),
-        Err(error) => Err(StartError::exec_failed(&words[0], &error)),
+        Err(error) => Err(StartError::exec_failed(setup, rules, &error)),
     }
 }
 

@@ -1,6 +1,6 @@
-//! The syntax of the host in a URL.
+//! The syntax of the host in a URL, or in an address to listen on.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The longest host name, and the longest part between two dots (RFC 1035, section 2.3.4).
 const MAX_NAME_BYTES: usize = 253;
@@ -41,6 +41,21 @@ pub fn ipv4_address(host: &str) -> Option<Ipv4Addr> {
         octets[index] = c_number(part)?.try_into().ok()?;
     }
     Some(octets.into())
+}
+
+/// Returns the error message for `text` if it is an IPv6 address without brackets, with or without
+/// a port.
+pub fn missing_brackets(text: &str) -> Option<String> {
+    let is_address = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+
+    let spelling = match text.rsplit_once(':')? {
+        (address, port) if is_address(address) && port.parse::<u16>().is_ok() => {
+            format!("[{address}]:{port}")
+        }
+        _ if is_address(text) => format!("[{text}]:PORT"),
+        _ => return None,
+    };
+    Some(format!("an IPv6 address needs brackets, as in {spelling}"))
 }
 
 /// Parses a decimal, octal or hexadecimal number as C writes it.
@@ -99,6 +114,20 @@ mod tests {
         {
             assert!(!is_name(host), "{host}");
             assert_eq!(ipv4_address(host), None, "{host}");
+        }
+    }
+
+    #[test]
+    fn ipv6_address_is_shown_with_its_brackets() {
+        for (text, spelling) in [
+            ("::1:8080", "[::1]:8080"),
+            (":::80", "[::]:80"),
+            ("2001:db8::1", "[2001:db8::1]:PORT"),
+        ] {
+            assert!(missing_brackets(text).unwrap().ends_with(spelling));
+        }
+        for text in ["", "80", ":80", "web:80", "[::1]:x", "a:b:c"] {
+            assert_eq!(missing_brackets(text), None, "{text}");
         }
     }
 

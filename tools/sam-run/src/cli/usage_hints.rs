@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use libsam::engine::mistyped::Syntax;
 use libsam::engine::settings::values::{switch, time, without_carriage_return};
 use libsam::engine::text::{escape, quote};
 
@@ -53,6 +54,47 @@ pub fn with_tip(mut error: clap::Error) -> clap::Error {
         _ => {}
     }
     error
+}
+
+/// Adds a tip about a typing mistake in `arguments`, which is the whole command line, to `error`.
+pub fn with_typing_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let refused = error.get(ContextKind::InvalidValue);
+    let refused = refused.or(error.get(ContextKind::InvalidArg));
+
+    if let Some(tip) = typing_tip(arguments, refused.map(ToString::to_string).as_deref()) {
+        // The unknown option, such as the `-t` in `-term`, was not meant as one.
+        error.remove(ContextKind::SuggestedArg);
+        let tips = ContextValue::StyledStrs(vec![tip.into()]);
+        error.insert(ContextKind::Suggested, tips);
+    }
+    error
+}
+
+/// Like [`with_typing_tip`], for a message of sam-run itself about the word `refused`.
+pub fn append_typing_tip(message: String, arguments: &[OsString], refused: Option<&str>) -> String {
+    match typing_tip(arguments, refused) {
+        Some(tip) => format!("{message}. Tip: {tip}"),
+        None => message,
+    }
+}
+
+fn typing_tip(arguments: &[OsString], refused: Option<&str>) -> Option<String> {
+    let mut syntax = Syntax {
+        runs_program: true,
+        ..Syntax::default()
+    };
+    for option in Options::command().get_arguments() {
+        let long = option.get_long().map(|long| format!("--{long}"));
+        let short = option.get_short().map(|short| format!("-{short}"));
+
+        if option.get_value_names() == Some(&["SIGNAL".into()]) {
+            syntax.signal_options.extend(long.clone());
+        }
+        if option.get_action().takes_values() {
+            syntax.value_options.extend(long.into_iter().chain(short));
+        }
+    }
+    syntax.tip(arguments.get(1..)?, refused)
 }
 
 /// Escapes the invisible characters in the words that `error` quotes.

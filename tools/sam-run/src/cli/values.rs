@@ -14,6 +14,8 @@ use clap::{Arg, Command, ValueEnum};
 use libsam::engine::settings::values::{Parsed, signal_or_none};
 use libsam::engine::signal::Signal;
 
+use super::host::missing_brackets;
+
 /// The longest name of a socket that systemd allows in LISTEN_FDNAMES.
 const MAX_NAME_BYTES: usize = 255;
 
@@ -56,6 +58,9 @@ impl fmt::Display for Address {
 
 /// Parses `PORT`, `ADDR:PORT` or an absolute path, each with an optional scheme.
 pub fn address(text: &OsStr) -> Result<Address, String> {
+    const EXPECTED: &str =
+        "expected PORT, ADDR:PORT with a numeric address such as 0.0.0.0:80, or unix:PATH";
+
     // An environment file may add blanks or a carriage return, which no client has in its path.
     let bytes = text.as_bytes().trim_ascii();
     let path = match bytes.strip_prefix(b"unix:") {
@@ -71,18 +76,15 @@ pub fn address(text: &OsStr) -> Result<Address, String> {
         return Ok(Address::Unix(OsStr::from_bytes(path).into()));
     }
 
-    text.to_str().and_then(tcp_address).ok_or_else(|| {
-        "expected PORT, ADDR:PORT with a numeric address such as 0.0.0.0:80, or unix:PATH"
-            .to_owned()
-    })
-}
-
-fn tcp_address(text: &str) -> Option<Address> {
-    let text = text.trim();
+    let text = text.to_str().unwrap_or_default().trim();
     let text = text
         .strip_prefix("tcp://")
         .or(text.strip_prefix("tcp:"))
         .unwrap_or(text);
+    tcp_address(text).ok_or_else(|| missing_brackets(text).unwrap_or(EXPECTED.to_owned()))
+}
+
+fn tcp_address(text: &str) -> Option<Address> {
     if let Ok(address) = text.parse() {
         return Some(Address::Tcp(address));
     }

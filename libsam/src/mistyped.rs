@@ -1,0 +1,298 @@
+//! Explains the mistakes that come with typing a command line, or with pasting it from a web page.
+//!
+//! A name or a command may contain any character, so the tools ask for a tip only after a call has
+//! failed.
+
+use std::ffi::OsStr;
+
+use crate::printable::{escape, quote};
+use crate::settings::values::signal;
+
+const EMPTY_WORD: &str = "an empty word is taken for the program: set the variable that it comes \
+                          from, or write $OPTS instead of \"$OPTS\" if that holds options";
+
+const BLANK_WORD: &str = "a blank word is taken for the program: remove the whitespace after the \
+                          backslash that continues the line";
+
+/// What a tool expects on its command line.
+#[derive(Debug, Default)]
+pub struct Syntax {
+    /// The spellings of the options that take a value, such as `--interval` and `-i`.
+    pub value_options: Vec<String>,
+    /// Those of them whose value is a signal.
+    pub signal_options: Vec<String>,
+    /// `true` if the words after the first operand are the arguments of a program.
+    pub runs_program: bool,
+}
+
+impl Syntax {
+    /// Returns a tip about the first mistake in `arguments`, which follow the name of the tool.
+    /// `refused` is the word, or the part of a word, that the error is about.
+    pub fn tip(&self, arguments: &[impl AsRef<OsStr>], refused: Option<&str>) -> Option<String> {
+        let words: Vec<String> = arguments
+            .iter()
+            .map(|word| word.as_ref().to_string_lossy().into_owned())
+            .collect();
+        let refused = refused.filter(|text| !text.is_empty());
+        let mistyped_text = refused.filter(|text| text.contains(is_typographic));
+
+        let mut open_option = None;
+        for (index, word) in words.iter().enumerate() {
+            let mistake = match open_option {
+                Some(option) => self.signal_with_dash(option, word),
+                None => self.mistake_outside_value(word),
+            };
+            let tip = split_quotation(&words[index..])
+                .and_then(|quotation| typography(&quotation))
+                .or(mistake);
+            if tip.is_some() {
+                return tip;
+            }
+            if mistyped_text.is_some_and(|text| word.contains(text)) {
+                return typography(word);
+            }
+
+            // What follows a program or an unknown option may be anything.
+            let is_program = self.runs_program && !word.starts_with('-');
+            let is_unknown_option =
+                word.starts_with('-') && refused.is_some_and(|text| word.starts_with(text));
+            if open_option.is_none() && (is_program || is_unknown_option) {
+                return None;
+            }
+
+            let word = word.trim_end_matches('\r');
+            let takes_value = self.value_options.iter().any(|option| option == word);
+            open_option = (takes_value && open_option.is_none()).then_some(word);
+        }
+        None
+    }
+
+    /// Returns a tip about a word that is an option or an operand, unless it can be meant as it is.
+    fn mistake_outside_value(&self, word: &str) -> Option<String> {
+        if word.is_empty() {
+            return Some(EMPTY_WORD.to_owned());
+        }
+        if word.trim().is_empty() {
+            return Some(BLANK_WORD.to_owned());
+        }
+        if word.starts_with(' ') && word.trim_start().starts_with('-') {
+            return Some(format!(
+                "{} begins with a space and is taken for the program: write {}, without a \
+                 backslash before it",
+                quote(word),
+                escape(word.trim())
+            ));
+        }
+
+        let (name, value) = word.split_once('=').unwrap_or((word, ""));
+        let is_misspelt_option = name.starts_with("--") && name.contains(is_typographic_dash);
+        if is_misspelt_option || word.trim_start_matches('-').starts_with(is_typographic) {
+            return typography(word);
+        }
+        self.signal_with_dash(name, value)
+    }
+
+    /// Returns a tip if the value of `option` is a signal as kill(1) takes it, such as `-QUIT`.
+    fn signal_with_dash(&self, option: &str, value: &str) -> Option<String> {
+        let name = value.strip_prefix(is_dash)?.trim_start_matches(is_dash);
+        let takes_signal = self.signal_options.iter().any(|known| known == option);
+
+        (takes_signal && signal(name).is_ok()).then(|| {
+            let name = name.trim();
+            format!("a signal is given without the dash of kill(1): write {option} {name}")
+        })
+    }
+}
+
+/// Returns the text of a quotation that the first of `words` opens and a later one closes. A shell
+/// splits it, because it knows only straight quotes.
+fn split_quotation(words: &[String]) -> Option<String> {
+    let (first, later) = words.split_first()?;
+    let value = match first.split_once('=') {
+        Some((option, value)) if option.starts_with("--") => value,
+        _ => first,
+    };
+
+    let mut characters = value.chars();
+    let kind = straight_quote(characters.next()?)?;
+    let closes = |character| straight_quote(character) == Some(kind);
+    if characters.any(closes) {
+        return None;
+    }
+
+    let last = later
+        .iter()
+        .position(|word| word.trim_end().ends_with(closes))?;
+    Some(format!("{first} {}", later[..=last].join(" ")))
+}
+
+/// Returns a tip if `text` has typographic quotes or dashes.
+fn typography(text: &str) -> Option<String> {
+    let cause = if text.contains(|character| straight_quote(character).is_some()) {
+        "typographic quotes, which are not quotes to a shell"
+    } else if text.contains(is_typographic_dash) {
+        "a typographic dash where ASCII hyphens belong"
+    } else {
+        return None;
+    };
+
+    let text = text.trim();
+    let plain = plain_spelling(text);
+    Some(escape(&format!("{text} has {cause}: write {plain}")))
+}
+
+/// Returns `text` with straight quotes and hyphens.
+fn plain_spelling(text: &str) -> String {
+    let rest = text.trim_start_matches(is_dash);
+
+    // A word processor makes one dash of one hyphen, and also of two.
+    let mut letters = rest.chars().map(|character| character.is_alphabetic());
+    let hyphens = match (letters.next(), letters.next()) {
+        _ if rest == text => "",
+        (None, _) | (Some(true), Some(true)) => "--",
+        _ => "-",
+    };
+
+    let plain = rest.chars().map(|character| match character {
+        dash if is_dash(dash) => '-',
+        other => straight_quote(other).unwrap_or(other),
+    });
+    hyphens.chars().chain(plain).collect()
+}
+
+/// Returns the straight quote that a typographic one stands for. After a digit, some web pages have
+/// a prime instead.
+fn straight_quote(character: char) -> Option<char> {
+    match character {
+        '“' | '”' | '„' | '‟' | '«' | '»' | '″' => Some('"'),
+        '‘' | '’' | '‚' | '‛' | '‹' | '›' | '′' => Some('\''),
+        _ => None,
+    }
+}
+
+/// Returns `true` for Unicode's hyphens, for its dashes such as the en and the em dash, and for the
+/// minus sign.
+fn is_typographic_dash(character: char) -> bool {
+    matches!(character, '\u{2010}'..='\u{2015}' | '\u{2212}')
+}
+
+fn is_dash(character: char) -> bool {
+    character == '-' || is_typographic_dash(character)
+}
+
+fn is_typographic(character: char) -> bool {
+    is_typographic_dash(character) || straight_quote(character).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the tip for a tool like sam-run. The words of `line` are separated by commas.
+    fn tip(line: &str, refused: Option<&str>) -> Option<String> {
+        let syntax = Syntax {
+            value_options: ["--name", "--check", "-i", "--stop-signal"]
+                .map(String::from)
+                .into(),
+            signal_options: vec!["--stop-signal".to_owned()],
+            runs_program: true,
+        };
+        syntax.tip(&line.split(',').collect::<Vec<_>>(), refused)
+    }
+
+    #[track_caller]
+    fn assert_tip(line: &str, refused: Option<&str>, cause: &str, spelling: &str) {
+        let tip = tip(line, refused).unwrap_or_default();
+
+        assert!(tip.contains(cause), "{line}: {tip}");
+        assert!(tip.ends_with(&format!("write {spelling}")), "{line}: {tip}");
+    }
+
+    #[test]
+    fn signal_loses_its_dash() {
+        for (line, name) in [
+            ("--stop-signal,-QUIT", "QUIT"),
+            ("--stop-signal=-15", "15"),
+            ("--name,web-1,--stop-signal,-15", "15"),
+            ("--stop-signal\r,–sigint\r", "sigint"),
+        ] {
+            assert_tip(
+                line,
+                Some("-1"),
+                "kill(1)",
+                &format!("--stop-signal {name}"),
+            );
+        }
+    }
+
+    #[test]
+    fn typographic_dash_stands_for_one_or_two_hyphens() {
+        for (word, plain) in [
+            ("–interval", "--interval"),
+            ("—interval=5s", "--interval=5s"),
+            ("-–ready", "--ready"),
+            ("––ready", "--ready"),
+            ("--check‑every", "--check-every"),
+            ("−i", "-i"),
+            ("–i5s", "-i5s"),
+            ("—", "--"),
+        ] {
+            assert_tip(&format!("--ready,{word},x"), None, "dash", plain);
+        }
+    }
+
+    #[test]
+    fn refused_value_gets_its_plain_spelling() {
+        assert_tip("-i,“5s”,x", Some("“5s”"), "quotes", "\"5s\"");
+        assert_tip(
+            "--restart=on–failure",
+            Some("on–failure"),
+            "dash",
+            "--restart=on-failure",
+        );
+    }
+
+    #[test]
+    fn quotation_that_the_shell_has_split_is_shown_as_a_whole() {
+        for (line, refused, plain) in [
+            ("--check,“test,-e,x”,--,y", "-e", "\"test -e x\""),
+            ("--check,‘cli,6379,“a”,b’", "6379", "'cli 6379 \"a\" b'"),
+            ("--name=„web,1″,--,y", "1″", "--name=\"web 1\""),
+        ] {
+            assert_tip(line, Some(refused), "quotes", plain);
+        }
+    }
+
+    #[test]
+    fn empty_or_blank_program_is_explained() {
+        assert_eq!(tip("-i,5s,,--ready", Some("")).unwrap(), EMPTY_WORD);
+        for blank in [" ", "\r", "\u{a0}"] {
+            assert_eq!(tip(&format!("{blank},--ready"), None).unwrap(), BLANK_WORD);
+        }
+        assert!(tip(" --ready,x", None).unwrap().contains("write --ready,"));
+    }
+
+    #[test]
+    fn words_that_may_be_meant_as_they_are_get_no_tip() {
+        for (line, refused) in [
+            // The values of other options.
+            ("--name,“5”,--check,echo –n,-i,5,x", "5"),
+            ("--name,–a,--name=–b,--name,,--name,-QUIT,-i,5", "5"),
+            // A program, and its arguments.
+            ("--ready,--,a–b,,–c,“d,e”,--stop-signal,-QUIT", ""),
+            // It is not known whether this option would take a value.
+            ("--nmae,,x", "--nmae"),
+            // The signal is missing.
+            ("--stop-signal,--ready", ""),
+        ] {
+            assert_eq!(tip(line, Some(refused)), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn tip_cannot_control_a_terminal() {
+        let tip = tip("–a\x1b[2J", None).unwrap();
+
+        assert!(!tip.contains('\x1b'), "{tip}");
+    }
+}

@@ -1,0 +1,63 @@
+"""A call that fails because of a typing mistake says how to write it, and a call that works says nothing."""
+
+import shlex
+
+import pytest
+from harness.basics import capture
+from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
+from harness.run import Run
+
+EN_DASH = "\N{EN DASH}"
+EM_DASH = "\N{EM DASH}"
+
+
+@pytest.mark.parametrize(("options", "code", "message"), [
+    ("--stop-signal -QUIT", 125, "write --stop-signal QUIT"),
+    ("--warn-signal -term", 125, "write --warn-signal term"),
+    ("--hang-signal=-6", 125, "write --hang-signal 6"),
+    ("--end-signal -hup", 125, "write --end-signal hup"),
+    ("--stop-timeout 0", 125, "cannot be zero"),
+    ("--listen web=tcp://::1:8080", 125, "[::1]:8080"),
+    ("--check-http http://::1:8080/", 125, "[::1]:8080"),
+    ("--check-http unix:/run/app.sock", 125, "--check 'curl -fsS --unix-socket"),
+    ("--watchdog -i “5s”", 125, 'write "5s"'),
+    ("--check-every 1s --check “test -e x”", 125, 'write "test -e x"'),
+    ("--check “redis-cli ping”", 127, 'write "redis-cli ping"'),
+    (f"--watchdog {EN_DASH}interval 5s", 127, "write --interval"),
+    (f"-i 5s {EM_DASH}watchdog", 125, "write --watchdog"),
+    ("''", 127, "an empty word is taken for the program"),
+    ("' ' --watchdog", 127, "a blank word is taken for the program"),
+])
+def test_sam_run_names_the_mistake(options, code, message):
+    run = Run(options, ["true"])
+
+    run.ends(code, message)
+    assert "similar argument" not in run.log() and "without quotes around" not in run.log()
+
+
+@pytest.mark.parametrize(("tool", "arguments", "code", "message"), [
+    (SAM_STATUS, f"{EN_DASH}json", 3, "write --json"),
+    (SAM_STATUS, "--pid “web”", 3, 'write "web"'),
+    (SAM_STATUS, "--wait 0", 2, "cannot be zero"),
+    (SAM_STATUS, "''", 3, "an empty word"),
+    (SAM_RESTART, f"{EN_DASH}wait 5s web", 2, "write --wait"),
+    (SAM_RESTART, "“my app”", 2, 'write "my app"'),
+    (SAM_RESTART, "' ' web", 2, "a blank word"),
+])
+def test_other_tools_name_the_mistake(tool, arguments, code, message):
+    result = capture(tool, *shlex.split(arguments))
+
+    assert result.returncode == code and message in result.stderr
+
+
+def test_name_check_and_arguments_may_have_any_character():
+    name = f"“web{EN_DASH}1”"
+    arguments = ["", " ", f"{EN_DASH}a", "“b", "c”", "-QUIT"]
+    script = 'printf "%s|" "$@"; echo; exec sleep 1000'
+
+    run = Run(f"--name {name} --check 'echo “x” {EN_DASH}y'", ["sh", "-c", script, "sh", *arguments])
+
+    run.says("|".join([*arguments, ""]))
+    run.shown(program=name, state="running")
+    assert "tip" not in run.log().lower()
+    assert capture(SAM_STATUS, name).stderr == ""
