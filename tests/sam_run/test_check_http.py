@@ -7,12 +7,13 @@ import socket
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, cleanup, sh
+from harness.basics import PATIENCE, capture, cleanup, require, sh
 from harness.network import free_port
-from harness.paths import PYTHON
+from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, name_of, wait_for_end
 from harness.run import AGENT, SLEEP, Run, trapping
 
@@ -60,6 +61,22 @@ def test_http_check_passes_on_success_and_restarts_the_program_on_an_error(serve
     assert server.requests[0] == ("/health?full=1", authority)
     server.status = 400
     run.logged("failed: HTTP status 400", "restarted as instance 2")
+
+
+def test_name_below_localhost_is_loopback_unless_the_resolver_knows_it(server) -> None:
+    # Without DNS, so that no query leaves the host. Nothing listens on 127.0.0.2.
+    Path("nsswitch.conf").write_text("hosts: files\n")
+    Path("hosts").write_text("127.0.0.2 known.localhost\n")
+    mounts = 'mount --bind nsswitch.conf /etc/nsswitch.conf && mount --bind hosts /etc/hosts && exec "$@"'
+    private = ["unshare", "--mount", *sh(mounts)]
+    require(capture(*private, "true").returncode == 0, "cannot replace the files of the resolver")
+
+    known = Run(f"--check-http known.localhost:{server.server_port}", sam_run=[*private, SAM_RUN])
+    known.logged("Connection refused")
+    unknown = Run(f"--check-http app.localhost:{server.server_port}", sam_run=[*private, SAM_RUN])
+
+    assert unknown.shown(state="running") == 0
+    assert set(server.requests) == {("/", f"app.localhost:{server.server_port}")}
 
 
 def test_http_check_of_a_closed_port_says_so() -> None:

@@ -8,7 +8,7 @@ from signal import SIGKILL, SIGSTOP, SIGTERM
 import pytest
 from harness.basics import PATIENCE, require
 from harness.network import free_port, pid_at
-from harness.paths import STATIC, STATIC_SERVER
+from harness.paths import PYTHON, STATIC, STATIC_SERVER
 from harness.processes import is_alive, wait_for_end
 from harness.run import Run, Served, sam_status_prints
 from harness.servers import IS_ROOT
@@ -66,6 +66,13 @@ def test_program_of_static_sam_run_leaves_an_orphan() -> None:
     os.kill(run.first, SIGKILL)
     run.next_instance()
     assert not is_alive(orphan)
+
+
+def test_static_sam_run_takes_a_name_below_localhost_for_loopback() -> None:
+    port = free_port()
+    server = [PYTHON, "-m", "http.server", "--bind", "127.0.0.1", str(port)]
+
+    Run(f"--check-http app.localhost:{port}", server, sam_run=[f"{STATIC}/sam-run"]).shown(state="running")
 
 
 @pytest.mark.parametrize(("option", "lacks"), [

@@ -52,7 +52,7 @@ pub fn run(url: &Url, timeout: Duration, report: impl FnOnce(io::Result<()>)) {
 fn send_request(url: &Url) -> io::Result<Connection> {
     let addresses = || match url.known_addresses() {
         Some(addresses) => Ok(addresses),
-        None => look_up(url),
+        None => look_up(url).or_else(|error| url.fallback_addresses().ok_or(error)),
     };
     Connection::open(addresses, url.request().as_bytes())
 }
@@ -64,7 +64,7 @@ fn look_up(url: &Url) -> io::Result<Vec<SocketAddr>> {
     Ok((url.host.as_str(), url.port).to_socket_addrs()?.collect())
 }
 
-/// The static sam-run refuses host names when it starts.
+/// The static sam-run refuses a host name without fallback addresses when it starts.
 #[cfg(target_feature = "crt-static")]
 fn look_up(_url: &Url) -> io::Result<Vec<SocketAddr>> {
     Err(io::ErrorKind::Unsupported.into())

@@ -18,7 +18,7 @@ pub enum Notification {
     Trigger,
     /// WATCHDOG_USEC: the longest silence allowed from now on.
     Interval(Duration),
-    /// WATCHDOG_USEC=0: the program sends no more WATCHDOG=1.
+    /// WATCHDOG_USEC with 0 or infinity: the program sends no more WATCHDOG=1.
     WatchdogOff,
     /// EXTEND_TIMEOUT_USEC: the current deadline is at least this far away.
     Extend(Duration),
@@ -41,6 +41,9 @@ pub struct Message {
 
 /// The shortest WATCHDOG_USEC that is accepted.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The number of microseconds that stands for infinity in systemd.
+const INFINITY: Duration = Duration::from_micros(u64::MAX);
 
 /// The variables that are forwarded to the service manager. MAINPID is not among them, because the
 /// main process of the service is the supervisor. Nor is WATCHDOG, because the supervisor sends its
@@ -120,7 +123,7 @@ impl Notification {
             (b"WATCHDOG", b"trigger") => Some(Notification::Trigger),
             (b"WATCHDOG_USEC", _) => {
                 let interval = Duration::from_micros(parse_number(value)?);
-                if interval.is_zero() {
+                if interval.is_zero() || interval == INFINITY {
                     return Some(Notification::WatchdogOff);
                 }
                 (interval >= MIN_INTERVAL).then_some(Notification::Interval(interval))
@@ -228,6 +231,14 @@ mod tests {
     fn watchdog_usec_of_zero_turns_the_watchdog_off() {
         assert_eq!(
             notifications(b"WATCHDOG_USEC=0"),
+            [Notification::WatchdogOff]
+        );
+    }
+
+    #[test]
+    fn watchdog_usec_of_infinity_turns_the_watchdog_off() {
+        assert_eq!(
+            notifications(b"WATCHDOG_USEC=18446744073709551615"),
             [Notification::WatchdogOff]
         );
     }
