@@ -8,8 +8,8 @@ use std::ffi::OsStr;
 use crate::printable::{escape, quote};
 use crate::settings::values::signal;
 
-const EMPTY_WORD: &str = "an empty word is taken for the program: set the variable that it comes \
-                          from, or write $OPTS instead of \"$OPTS\" if that holds options";
+const EMPTY_WORD: &str = "an empty word is taken for the program: check the variable that it comes \
+                          from. For a list of options, write $OPTS instead of \"$OPTS\"";
 
 const BLANK_WORD: &str = "a blank word is taken for the program: remove the whitespace after the \
                           backslash that continues the line";
@@ -34,7 +34,6 @@ impl Syntax {
             .map(|word| word.as_ref().to_string_lossy().into_owned())
             .collect();
         let refused = refused.filter(|text| !text.is_empty());
-        let mistyped_text = refused.filter(|text| text.contains(is_typographic));
 
         let mut open_option = None;
         for (index, word) in words.iter().enumerate() {
@@ -48,7 +47,7 @@ impl Syntax {
             if tip.is_some() {
                 return tip;
             }
-            if mistyped_text.is_some_and(|text| word.contains(text)) {
+            if refused.is_some_and(|text| is_typographic_value(text) && has_value(word, text)) {
                 return typography(word);
             }
 
@@ -75,7 +74,7 @@ impl Syntax {
         if word.trim().is_empty() {
             return Some(BLANK_WORD.to_owned());
         }
-        if word.starts_with(' ') && word.trim_start().starts_with('-') {
+        if word.starts_with(' ') {
             return Some(format!(
                 "{} begins with a space and is taken for the program: write {}, without a \
                  backslash before it",
@@ -86,7 +85,11 @@ impl Syntax {
 
         let (name, value) = word.split_once('=').unwrap_or((word, ""));
         let is_misspelt_option = name.starts_with("--") && name.contains(is_typographic_dash);
-        if is_misspelt_option || word.trim_start_matches('-').starts_with(is_typographic) {
+        if is_misspelt_option
+            || word
+                .trim_start_matches('-')
+                .starts_with(is_typographic_dash)
+        {
             return typography(word);
         }
         self.signal_with_dash(name, value)
@@ -102,6 +105,25 @@ impl Syntax {
             format!("a signal is given without the dash of kill(1): write {option} {name}")
         })
     }
+}
+
+/// Returns `true` if straight quotes and hyphens may repair `value`. They cannot repair a range such
+/// as `1s–5s`, whose error already shows the right form.
+fn is_typographic_value(value: &str) -> bool {
+    let is_range = value.starts_with(|character: char| character.is_ascii_digit());
+    value.contains(is_typographic_quote) || (value.contains(is_typographic_dash) && !is_range)
+}
+
+/// Returns `true` if `value` is `word`, is attached to the option in `word`, or is an item of the
+/// list there.
+fn has_value(word: &str, value: &str) -> bool {
+    let attached = match word.strip_prefix("--") {
+        Some(long_option) => long_option.split_once('=').map(|(_, attached)| attached),
+        None => word.strip_prefix('-').and_then(|short| short.get(1..)),
+    };
+
+    let text = attached.unwrap_or(word);
+    text.trim() == value.trim() || text.split(',').any(|item| item == value)
 }
 
 /// Returns the text of a quotation that the first of `words` opens and a later one closes. A shell
@@ -128,7 +150,7 @@ fn split_quotation(words: &[String]) -> Option<String> {
 
 /// Returns a tip if `text` has typographic quotes or dashes.
 fn typography(text: &str) -> Option<String> {
-    let cause = if text.contains(|character| straight_quote(character).is_some()) {
+    let cause = if text.contains(is_typographic_quote) {
         "typographic quotes, which are not quotes to a shell"
     } else if text.contains(is_typographic_dash) {
         "a typographic dash where ASCII hyphens belong"
@@ -138,7 +160,15 @@ fn typography(text: &str) -> Option<String> {
 
     let text = text.trim();
     let plain = plain_spelling(text);
-    Some(escape(&format!("{text} has {cause}: write {plain}")))
+    let has_open_quote = ['"', '\'']
+        .iter()
+        .any(|&kind| plain.matches(kind).count() % 2 == 1);
+    let remedy = if has_open_quote {
+        "use ASCII characters instead".to_owned()
+    } else {
+        format!("write {plain}")
+    };
+    Some(escape(&format!("{text} has {cause}: {remedy}")))
 }
 
 /// Returns `text` with straight quotes and hyphens.
@@ -180,8 +210,8 @@ fn is_dash(character: char) -> bool {
     character == '-' || is_typographic_dash(character)
 }
 
-fn is_typographic(character: char) -> bool {
-    is_typographic_dash(character) || straight_quote(character).is_some()
+fn is_typographic_quote(character: char) -> bool {
+    straight_quote(character).is_some()
 }
 
 #[cfg(test)]
@@ -253,6 +283,23 @@ mod tests {
     }
 
     #[test]
+    fn earlier_value_that_contains_the_refused_one_is_not_blamed() {
+        assert_tip(
+            "--check,echo “5s”,-i“5s”",
+            Some("“5s”"),
+            "quotes",
+            "-i\"5s\"",
+        );
+    }
+
+    #[test]
+    fn tip_recommends_no_unbalanced_quote() {
+        let tip = tip("./Ann’s", Some("./Ann’s")).unwrap();
+
+        assert!(!tip.contains('\''), "{tip}");
+    }
+
+    #[test]
     fn quotation_that_the_shell_has_split_is_shown_as_a_whole() {
         for (line, refused, plain) in [
             ("--check,“test,-e,x”,--,y", "-e", "\"test -e x\""),
@@ -270,6 +317,7 @@ mod tests {
             assert_eq!(tip(&format!("{blank},--ready"), None).unwrap(), BLANK_WORD);
         }
         assert!(tip(" --ready,x", None).unwrap().contains("write --ready,"));
+        assert!(tip("--, ./x", None).unwrap().contains("write ./x,"));
     }
 
     #[test]
@@ -280,6 +328,9 @@ mod tests {
             ("--name,–a,--name=–b,--name,,--name,-QUIT,-i,5", "5"),
             // A program, and its arguments.
             ("--ready,--,a–b,,–c,“d,e”,--stop-signal,-QUIT", ""),
+            ("“a”", ""),
+            // A hyphen would be refused too.
+            ("--restart-delay=1s–5s", "1s–5s"),
             // It is not known whether this option would take a value.
             ("--nmae,,x", "--nmae"),
             // The signal is missing.

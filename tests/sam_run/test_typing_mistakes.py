@@ -50,6 +50,12 @@ def test_other_tools_name_the_mistake(tool, arguments, code, message):
     assert result.returncode == code and message in result.stderr
 
 
+def test_metrics_of_a_missing_program_succeed_without_a_tip():
+    result = capture(SAM_STATUS, "--metrics", "“web”")
+
+    assert result.returncode == 0 and "tip" not in result.stderr
+
+
 def test_name_check_and_arguments_may_have_any_character():
     name = f"“web{EN_DASH}1”"
     arguments = ["", " ", f"{EN_DASH}a", "“b", "c”", "-QUIT"]

@@ -67,8 +67,8 @@ fn unquote(value: &[u8]) -> &[u8] {
 pub fn time(text: &str) -> Parsed<Duration> {
     const EXPECTED: &str = "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
     const NO_UNIT: &str = "the unit is missing: expected a time such as 500ms, 5s or 1m30s";
-    const ZERO: &str = "the time cannot be zero: expected one from 1ms to 24h, such as 500ms, 5s \
-                        or 1m30s, or leave the option out for its default";
+    const ZERO: &str = "the time cannot be zero: give a time from 1ms to 24h, such as 500ms, 5s \
+                        or 1m30s, or leave the option out";
 
     let lacks_unit = parse(text, EXPECTED, |text| with_units(&format!("{text}ms"))).is_ok();
     let is_time = lacks_unit || parse(text, EXPECTED, with_units).is_ok();

@@ -13,8 +13,8 @@ use libsam::engine::text::escape;
 use libsam::engine::{self, session};
 use nix::unistd::Pid;
 
-/// Prints a message on standard error. If that is full or has no reader, the message is lost, but
-/// neither the start nor the exit status is affected.
+/// Prints a message on standard error. If the write fails, the message is lost, but neither the
+/// start nor the exit status is affected.
 pub fn print(text: impl Display) {
     let line = format!("sam-run: {text}\n");
     let _ = without_write_signals(|| io::stderr().write_all(line.as_bytes()));

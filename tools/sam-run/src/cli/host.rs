@@ -52,6 +52,8 @@ pub fn missing_brackets(text: &str) -> Option<String> {
         (address, port) if is_address(address) && port.parse::<u16>().is_ok() => {
             format!("[{address}]:{port}")
         }
+        // `::8080` is a valid address, but only `::1` is likely to be meant as one.
+        (":", port) if matches!(port.parse::<u16>(), Ok(2..)) => format!("[::]:{port}"),
         _ if is_address(text) => format!("[{text}]:PORT"),
         _ => return None,
     };
@@ -122,6 +124,8 @@ mod tests {
         for (text, spelling) in [
             ("::1:8080", "[::1]:8080"),
             (":::80", "[::]:80"),
+            ("::80", "[::]:80"),
+            ("::1", "[::1]:PORT"),
             ("2001:db8::1", "[2001:db8::1]:PORT"),
         ] {
             assert!(missing_brackets(text).unwrap().ends_with(spelling));
