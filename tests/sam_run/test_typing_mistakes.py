@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 from harness.basics import capture
-from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
+from harness.paths import SAM_RESTART, SAM_STATUS
 from harness.run import Run
 
 EN_DASH = "\N{EN DASH}"
