@@ -26,7 +26,7 @@ _sam_run() {
         return
         ;;
     --restart) choices='always on-failure never' ;;
-    --notify-access) choices='main all' ;;
+    --notify-access) choices='main main-only all' ;;
     --*-signal)
         choices=$(compgen -A signal SIG | grep -v JUNK)
         [[ $cur == SIG* ]] || choices=${choices//SIG/}

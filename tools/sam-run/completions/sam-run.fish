@@ -32,7 +32,7 @@ complete -c sam-run -n __sam_run_takes_options -l check-http -x -d 'Take a succe
 complete -c sam-run -n __sam_run_takes_options -l check-every -x -d 'Time between two checks'
 complete -c sam-run -n __sam_run_takes_options -l check-timeout -x -d 'Time after which a check is killed'
 complete -c sam-run -n __sam_run_takes_options -l check-start -x -d 'Time after a start in which the check may fail'
-complete -c sam-run -n __sam_run_takes_options -l notify-access -x -a 'main all' -d 'Processes whose messages count'
+complete -c sam-run -n __sam_run_takes_options -l notify-access -x -a 'main main-only all' -d 'Processes whose messages count'
 complete -c sam-run -n __sam_run_takes_options -l ready -d 'Begin supervision with READY=1'
 complete -c sam-run -n __sam_run_takes_options -l start-timeout -x -d 'longest time until READY=1 or the first passing check'
 complete -c sam-run -n __sam_run_takes_options -l stop-timeout -x -d 'Longest time that a stop may take'

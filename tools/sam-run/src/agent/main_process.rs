@@ -23,6 +23,15 @@ use crate::sys::procfs::{self, Origin, Status};
 /// How often the agent looks for an exit that neither a pidfd nor SIGCHLD announces.
 const EXIT_POLL: Duration = Duration::from_millis(100);
 
+/// The reason for which a notification is ignored.
+#[derive(Debug, Clone, Copy)]
+pub enum Rejection {
+    /// `--notify-access main-only` excludes the sender, as the user has asked.
+    NotMain,
+    /// Something is wrong with the message or its sender, which this text explains.
+    Invalid(&'static str),
+}
+
 pub struct MainProcess {
     handle: ProcessHandle,
     /// `None` until the process has exited.
@@ -166,6 +175,13 @@ impl MainProcess {
         }
     }
 
+    /// Returns `true` if a message of `sender` is the process's own.
+    pub fn is_sender(&self, sender: Sender) -> bool {
+        let pid = Pid::from_raw(sender.pid);
+        // systemd-notify(1) sends in the name of its parent if it has the privilege to do so.
+        pid == self.pid() || pid == getpid()
+    }
+
     /// Checks that `sender` may send notifications. `is_secret` is `true` if only the program knows
     /// the name of the socket.
     ///
@@ -179,29 +195,32 @@ impl MainProcess {
         sender: Sender,
         access: NotifyAccess,
         is_secret: bool,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), Rejection> {
         let pid = Pid::from_raw(sender.pid);
         let accepts_all = access == NotifyAccess::All;
-        // systemd-notify(1) sends in the name of its parent if it has the privilege to do so.
-        let is_main_or_agent = pid == self.pid() || pid == getpid();
-        if is_main_or_agent || (accepts_all && is_secret) {
+        if self.is_sender(sender) || (accepts_all && is_secret) {
             return Ok(());
+        }
+        if access == NotifyAccess::MainOnly {
+            return Err(Rejection::NotMain);
         }
 
         let is_descendant = procfs::is_descendant(pid);
         let may_belong_to_program = is_descendant || process::is_gone(pid);
         if !may_belong_to_program {
-            return Err("the sender is not part of the supervised program");
+            return Err(Rejection::Invalid(
+                "the sender is not part of the supervised program",
+            ));
         }
 
         let is_same_user = self.real_uid() == sender.uid;
         if is_same_user || (accepts_all && is_descendant) {
             return Ok(());
         }
-        Err(
+        Err(Rejection::Invalid(
             "its sender runs as another user than the main process. --notify-access all \
              accepts such messages",
-        )
+        ))
     }
 
     /// Returns the real user id of the process. If /proc hides that, returns the id of sam-run,

@@ -3,8 +3,9 @@
 use nix::unistd::Pid;
 
 use super::Agent;
+use super::main_process::Rejection;
 use crate::cli::options::Restart;
-use crate::notify::message::{MAX_BYTES, Message, Notification, is_too_long};
+use crate::notify::message::{MAX_BYTES, Message, Notification, is_barrier, is_too_long};
 use crate::state::Event;
 use crate::sys::datagram::Received;
 
@@ -13,6 +14,14 @@ const MAX_BATCH: usize = 64;
 
 const TOO_LONG: &str = "it is longer than the limit of 4096 bytes";
 const _: () = assert!(MAX_BYTES == 4096);
+
+const MALFORMED: &str = "it is malformed (it contains a NUL byte)";
+
+const READY_NEEDS_MAIN: &str = "--ready is waiting for READY=1, which --notify-access main-only \
+                                accepts only from the main process";
+
+const WATCHDOG_NEEDS_MAIN: &str = "--watchdog is waiting for WATCHDOG=1, which --notify-access \
+                                   main-only accepts only from the main process";
 
 impl Agent {
     pub(super) fn read_notifications(&mut self) {
@@ -25,8 +34,24 @@ impl Agent {
             // can still be looked up as the sender of the first.
             match self.accept(&received) {
                 Ok(message) => self.handle_message(message),
-                Err(reason) => self.log_rejection(received.sender.pid, reason),
+                Err(Rejection::NotMain) => self.log_if_awaited(&received),
+                Err(Rejection::Invalid(reason)) => self.log_rejection(received.sender.pid, reason),
             }
+        }
+    }
+
+    /// Logs a message that `main-only` excludes, if its sender may be the server for which
+    /// `--ready` or `--watchdog` is waiting.
+    fn log_if_awaited(&mut self, received: &Received) {
+        // systemd-notify(1) sends the barrier in its own name, even if its message was accepted.
+        if is_barrier(&received.bytes) {
+            return;
+        }
+
+        if self.state.awaits_ready() {
+            self.log_rejection(received.sender.pid, READY_NEEDS_MAIN);
+        } else if self.state.awaits_first_watchdog() {
+            self.log_rejection(received.sender.pid, WATCHDOG_NEEDS_MAIN);
         }
     }
 
@@ -43,15 +68,15 @@ impl Agent {
     }
 
     /// Returns the parsed message, or the reason for ignoring it.
-    fn accept(&self, received: &Received) -> Result<Message, &'static str> {
+    fn accept(&self, received: &Received) -> Result<Message, Rejection> {
         let access = self.setup.options.notify_access;
         self.main
             .check_sender(received.sender, access, self.notify.is_secret())?;
 
         if is_too_long(&received.bytes) {
-            return Err(TOO_LONG);
+            return Err(Rejection::Invalid(TOO_LONG));
         }
-        Message::parse(&received.bytes).ok_or("it is malformed (it contains a NUL byte)")
+        Message::parse(&received.bytes).ok_or(Rejection::Invalid(MALFORMED))
     }
 
     fn handle_message(&mut self, mut message: Message) {

@@ -147,6 +147,11 @@ pub fn is_too_long(bytes: &[u8]) -> bool {
     without_final_nul(bytes).len() > MAX_BYTES
 }
 
+/// Returns `true` if a message consists of BARRIER=1 alone.
+pub fn is_barrier(bytes: &[u8]) -> bool {
+    without_final_nul(bytes).trim_ascii_end() == b"BARRIER=1"
+}
+
 fn without_final_nul(bytes: &[u8]) -> &[u8] {
     bytes.strip_suffix(b"\0").unwrap_or(bytes)
 }

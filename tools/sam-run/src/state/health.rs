@@ -43,6 +43,17 @@ pub(super) struct Health {
 }
 
 impl State {
+    /// Returns `true` while `--ready` is waiting for READY=1.
+    pub fn awaits_ready(&self) -> bool {
+        matches!(self.phase, Phase::Starting { .. }) && !self.is_told_to_exit()
+    }
+
+    /// Returns `true` while `--watchdog` is waiting for the first WATCHDOG=1 of this instance.
+    pub fn awaits_first_watchdog(&self) -> bool {
+        let is_running = self.phase == Phase::Running && !self.is_told_to_exit();
+        is_running && self.expects_watchdog && !self.health.has_sent_watchdog
+    }
+
     /// Handles WATCHDOG=1.
     pub(super) fn on_watchdog(&mut self, now: Time) {
         if self.phase != Phase::Running || !self.rules.watchdog {
