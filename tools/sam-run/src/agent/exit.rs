@@ -1,6 +1,7 @@
 //! What happens between the exit of the main process and the exit of the agent: looking for a
 //! daemon to supervise instead, and terminating leftover processes.
 
+use std::mem;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use nix::unistd::Pid;
 use super::Agent;
 use super::leftovers::{self, Leftovers};
 use super::main_process::{MainProcess, possible_daemons};
+use super::named::Named;
 use super::stage::Stage;
 use crate::channel::protocol::Request;
 use crate::cli::exit_code;
@@ -117,8 +119,13 @@ impl Agent {
         }
     }
 
-    /// Makes `pid` the main process of the program. `remark` is appended to the log line.
-    pub(super) fn set_main_process(&mut self, pid: Pid, remark: &str) {
+    /// Makes `pid` the main process of the program, as [`Self::adopt`] does.
+    pub(super) fn set_main_process(
+        &mut self,
+        pid: Pid,
+        remark: &str,
+        other_sender: Option<&Named>,
+    ) {
         if pid == self.main.pid() || matches!(self.stage, Stage::CleaningUp(_)) {
             return;
         }
@@ -128,18 +135,24 @@ impl Agent {
             ));
             return;
         };
-        self.adopt(main, remark);
+        self.adopt(main, remark, other_sender);
     }
 
     /// Continues with `main` as the main process. `remark` is appended to the log line.
-    pub(super) fn adopt(&mut self, main: MainProcess, remark: &str) {
+    /// `other_sender` is the sender of MAINPID=, unless that is the previous main process.
+    pub(super) fn adopt(&mut self, main: MainProcess, remark: &str, other_sender: Option<&Named>) {
         let pid = main.pid();
-        self.main = main;
+        let previous = mem::replace(&mut self.main, main);
         self.stage = Stage::Running;
         self.link.channel.send(Request::SetProgram(pid.as_raw()));
+
+        let named = Named::new(pid);
         self.log.warn(format_args!(
-            "pid {pid} is the main process of the program now{remark}"
+            "{} with pid {pid} is the main process of the program now{remark}",
+            named.name
         ));
+        self.access_hints
+            .note_new_main(named, previous, other_sender);
         self.handle(Event::MainNamed);
 
         if self.state.is_told_to_exit() {
@@ -168,7 +181,7 @@ impl Agent {
                     return;
                 }
                 if let Some(daemon) = candidates.find(|&pid| process::has_left_session(pid)) {
-                    self.set_main_process(daemon, GUESS_HINT);
+                    self.set_main_process(daemon, GUESS_HINT, None);
                 }
             }
             Stage::Handover => self.end_handover_if_failed(status),
@@ -202,6 +215,13 @@ impl Agent {
             self.log.warn(LISTEN_HINT);
         }
 
+        let access_hint = self.access_hints.exit_hint();
+        if let Some(hint) = &access_hint {
+            if self.state.is_voluntary_exit(now, status) {
+                self.log.warn(hint);
+            }
+        }
+
         self.handle(Event::Exited(status));
         if !has_children() {
             process::exit_as(status);
@@ -216,8 +236,10 @@ impl Agent {
         }
 
         let deadline = self.state.cleanup_deadline().unwrap_or(now);
-        let may_be_daemon =
-            is_unexpected && status == ExitStatus::Exited(0) && self.pid_file.is_none();
+        let may_be_daemon = is_unexpected
+            && status == ExitStatus::Exited(0)
+            && self.pid_file.is_none()
+            && access_hint.is_none();
         let leftovers = Leftovers::terminate(now, deadline, helpers, may_be_daemon, &mut self.log);
         self.stage = Stage::CleaningUp(leftovers);
     }

@@ -89,7 +89,7 @@ impl Agent {
             Stage::Handover if is_main || has_finished => self.handle(Event::OtherNamed),
             Stage::Handover => {
                 if let Some(successor) = self.open_program_process(pid) {
-                    self.adopt(successor, ", as the pid file says");
+                    self.adopt(successor, ", as the pid file says", None);
                 }
             }
             _ => {}

@@ -15,6 +15,7 @@ use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, getpgrp, getpid};
 
+use super::named::Named;
 use crate::log::Log;
 use crate::state::Time;
 use crate::sys::process;
@@ -220,27 +221,14 @@ fn is_pipe(link: &str) -> Option<bool> {
     Some(link.starts_with("pipe:"))
 }
 
-/// A process for the log.
-struct Named {
-    pid: Pid,
-    name: String,
-}
-
-impl Named {
-    fn new(pid: Pid) -> Named {
-        let name = procfs::name_of(pid).unwrap_or_else(|| "?".to_owned());
-        Named { pid, name }
-    }
-}
-
 /// A list of processes for the log, such as `node (pid 12), sleep (pid 14)`.
 struct ProcessList<'a>(&'a [Named]);
 
 impl fmt::Display for ProcessList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, Named { pid, name }) in self.0.iter().take(MAX_NAMED).enumerate() {
+        for (index, process) in self.0.iter().take(MAX_NAMED).enumerate() {
             let separator = if index == 0 { "" } else { ", " };
-            write!(f, "{separator}{name} (pid {pid})")?;
+            write!(f, "{separator}{process}")?;
         }
         if self.0.len() > MAX_NAMED {
             write!(f, " and {} more", self.0.len() - MAX_NAMED)?;

@@ -116,6 +116,10 @@ impl MainProcess {
         }
     }
 
+    pub fn is_running(&self) -> bool {
+        self.status.is_none() && !self.has_unhandled_exit()
+    }
+
     /// Returns the time at which to call [`Self::has_unhandled_exit`], if nothing would wake the
     /// agent when the process exits.
     pub fn next_poll(&self, now: Time) -> Option<Time> {

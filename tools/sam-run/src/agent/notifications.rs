@@ -4,6 +4,7 @@ use nix::unistd::Pid;
 
 use super::Agent;
 use super::main_process::Rejection;
+use super::named::Named;
 use crate::cli::options::Restart;
 use crate::notify::message::{MAX_BYTES, Message, Notification, is_barrier, is_too_long};
 use crate::state::Event;
@@ -30,10 +31,14 @@ impl Agent {
                 return;
             };
 
+            // This comes first, because a server may exit right after its STOPPING=1.
+            let is_other = !self.main.is_sender(received.sender);
+            let other_sender = is_other.then(|| Named::new(Pid::from_raw(received.sender.pid)));
+
             // systemd-notify(1) waits until a second message (BARRIER=1) has been received, so it
             // can still be looked up as the sender of the first.
             match self.accept(&received) {
-                Ok(message) => self.handle_message(message),
+                Ok(message) => self.handle_message(message, other_sender.as_ref()),
                 Err(Rejection::NotMain) => self.log_if_awaited(&received),
                 Err(Rejection::Invalid(reason)) => self.log_rejection(received.sender.pid, reason),
             }
@@ -79,7 +84,8 @@ impl Agent {
         Message::parse(&received.bytes).ok_or(Rejection::Invalid(MALFORMED))
     }
 
-    fn handle_message(&mut self, mut message: Message) {
+    /// Acts on a message. `other_sender` is `None` if the main process has sent it.
+    fn handle_message(&mut self, mut message: Message, other_sender: Option<&Named>) {
         if let Some(status) = message.status.take() {
             self.evidence.status = Some(status);
             self.publish_evidence();
@@ -87,11 +93,29 @@ impl Agent {
 
         for &notification in &message.notifications {
             match notification {
-                Notification::MainPid(pid) => self.set_main_process(Pid::from_raw(pid), ""),
+                Notification::MainPid(pid) => {
+                    self.set_main_process(Pid::from_raw(pid), "", other_sender)
+                }
+                Notification::Stopping => {
+                    let is_already_stopping = self.state.has_announced_shutdown();
+                    self.access_hints
+                        .note_stopping(other_sender, is_already_stopping);
+                    self.handle(Event::Notified(notification));
+                }
                 _ => self.handle(Event::Notified(notification)),
             }
         }
         self.relay(message);
+    }
+
+    /// Logs a hint if another process's STOPPING=1 has got the program killed.
+    pub(super) fn explain_kill_after_stopping(&mut self) {
+        if !self.state.is_killed_after_stopping() {
+            return;
+        }
+        if let Some(hint) = self.access_hints.take_kill_hint(self.main.pid()) {
+            self.log.warn(hint);
+        }
     }
 
     /// Forwards the lines of `message` that concern the service manager.

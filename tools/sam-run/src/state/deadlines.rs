@@ -93,6 +93,13 @@ impl State {
         awaits_death && self.is_stop_requested
     }
 
+    /// Returns `true` if the program was killed because it has not exited in time after a
+    /// STOPPING=1 that nobody has asked for.
+    pub fn is_killed_after_stopping(&self) -> bool {
+        let slow_shutdown = Some(Fault::Lapse(Lapse::SlowShutdown));
+        matches!(self.phase, Phase::Killed { fault, .. } if fault == slow_shutdown)
+    }
+
     /// Returns the time by which the program must send READY=1.
     fn start_deadline(&self) -> Option<Time> {
         match self.phase {

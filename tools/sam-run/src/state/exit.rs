@@ -104,8 +104,12 @@ impl State {
 
     /// Returns `true` if the program has exited with status 0 of its own accord.
     pub(super) fn is_voluntary_success(&self, now: Time, status: ExitStatus) -> bool {
-        let is_voluntary = !self.is_expected_to_exit() && !self.follows_warning(now, status);
-        status == ExitStatus::Exited(0) && is_voluntary
+        status == ExitStatus::Exited(0) && self.is_voluntary_exit(now, status)
+    }
+
+    /// Returns `true` if neither a request nor a warning or a kill has led to the exit.
+    pub fn is_voluntary_exit(&self, now: Time, status: ExitStatus) -> bool {
+        !self.is_expected_to_exit() && !self.follows_warning(now, status)
     }
 
     /// Returns `true` if the program has exited because of a warning, not of its own accord.

@@ -47,6 +47,11 @@ impl State {
         }
     }
 
+    /// Returns `true` while a STOPPING=1 that nobody has asked for is in force.
+    pub fn has_announced_shutdown(&self) -> bool {
+        self.stopping.is_some()
+    }
+
     pub(super) fn cancel_announced_shutdown(&mut self, now: Time) {
         self.stopping = None;
         self.stop_deadline = None;
