@@ -34,20 +34,22 @@ impl Syntax {
             .map(|word| word.as_ref().to_string_lossy().into_owned())
             .collect();
         let refused = refused.filter(|text| !text.is_empty());
+        let typographic_value = refused.filter(|text| is_typographic_value(text));
 
         let mut open_option = None;
+        let mut unclosed_kinds = Vec::new();
         for (index, word) in words.iter().enumerate() {
             let mistake = match open_option {
                 Some(option) => self.signal_with_dash(option, word),
                 None => self.mistake_outside_value(word),
             };
-            let tip = split_quotation(&words[index..])
+            let tip = split_quotation(&words[index..], &mut unclosed_kinds)
                 .and_then(|quotation| typography(&quotation))
                 .or(mistake);
             if tip.is_some() {
                 return tip;
             }
-            if refused.is_some_and(|text| is_typographic_value(text) && has_value(word, text)) {
+            if typographic_value.is_some_and(|text| has_value(word, text)) {
                 return typography(word);
             }
 
@@ -128,7 +130,10 @@ fn has_value(word: &str, value: &str) -> bool {
 
 /// Returns the text of a quotation that the first of `words` opens and a later one closes. A shell
 /// splits it, because it knows only straight quotes.
-fn split_quotation(words: &[String]) -> Option<String> {
+///
+/// `unclosed_kinds` collects the kinds of quotes that no later word closes, so that the command
+/// line is searched only once for each.
+fn split_quotation(words: &[String], unclosed_kinds: &mut Vec<char>) -> Option<String> {
     let (first, later) = words.split_first()?;
     let value = match first.split_once('=') {
         Some((option, value)) if option.starts_with("--") => value,
@@ -138,13 +143,17 @@ fn split_quotation(words: &[String]) -> Option<String> {
     let mut characters = value.chars();
     let kind = straight_quote(characters.next()?)?;
     let closes = |character| straight_quote(character) == Some(kind);
-    if characters.any(closes) {
+    if unclosed_kinds.contains(&kind) || characters.any(closes) {
         return None;
     }
 
     let last = later
         .iter()
-        .position(|word| word.trim_end().ends_with(closes))?;
+        .position(|word| word.trim_end().ends_with(closes));
+    let Some(last) = last else {
+        unclosed_kinds.push(kind);
+        return None;
+    };
     Some(format!("{first} {}", later[..=last].join(" ")))
 }
 

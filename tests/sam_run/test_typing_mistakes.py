@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 from harness.basics import capture
-from harness.paths import SAM_RESTART, SAM_STATUS
+from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
 from harness.run import Run
 
 EN_DASH = "\N{EN DASH}"
@@ -67,3 +67,50 @@ def test_name_check_and_arguments_may_have_any_character():
     run.shown(program=name, state="running")
     assert "tip" not in run.log().lower()
     assert capture(SAM_STATUS, name).stderr == ""
+
+
+@pytest.mark.parametrize(("tool", "arguments"), [
+    (SAM_RUN, "--stop-timeout 0 true"),
+    (SAM_STATUS, "--wait 0"),
+    (SAM_RESTART, "--wait 0 web"),
+    (SAM_RESTART, "--wait=0s web"),
+])
+def test_time_of_zero_is_not_answered_with_no_limit(tool, arguments):
+    error = capture(tool, *arguments.split()).stderr
+
+    assert "cannot be zero" in error and "leave" not in error
+    assert ("--no-wait" in error) == (tool == SAM_RESTART)
+
+
+@pytest.mark.parametrize(("options", "code", "meant"), [
+    ("-interval 10s", 125, "--interval"),
+    ("--watchdog -interval=10s", 125, "--interval"),
+    ("-name no-such-program", 127, "--name"),
+    ("--check true -notify-access main-only", 127, "--notify-access"),
+    ("-n web '-ready\r'", 125, "--ready"),
+    ("-version", 125, "--version"),
+])
+def test_long_option_with_one_dash_gets_a_tip(options, code, meant):
+    run = Run(options, ["true"])
+
+    run.ends(code, f"write {meant}\n")
+    assert "similar argument" not in run.log()
+
+
+@pytest.mark.parametrize(("arguments", "code"), [
+    ("--restart never -name=web true", 0),
+    ("-nweb no-such-program -name x", 127),
+    ("-- -name", 127),
+    ("--chek -name x", 125),
+])
+def test_one_dash_gets_no_tip_where_it_is_not_the_cause(arguments, code):
+    result = capture(SAM_RUN, *arguments.split())
+
+    assert result.returncode == code and "two dashes" not in result.stderr
+
+
+def test_open_quotes_do_not_take_quadratic_time():
+    # CPU time does not depend on the load of the host.
+    result = capture("prlimit", "--cpu=3", SAM_RUN, *["--name=“a"] * 80_000)
+
+    assert result.returncode == 125

@@ -26,6 +26,10 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 /// The times that a setting may have.
 pub const TIMES: RangeInclusive<Duration> = MILLISECOND..=DAY;
 
+/// The error of [`time`] for a time of 0.
+pub const ZERO_TIME: &str =
+    "the time cannot be zero: give a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
+
 /// The real-time priorities, see sched(7).
 pub const PRIORITIES: RangeInclusive<i32> = 1..=99;
 
@@ -67,13 +71,11 @@ fn unquote(value: &[u8]) -> &[u8] {
 pub fn time(text: &str) -> Parsed<Duration> {
     const EXPECTED: &str = "expected a time from 1ms to 24h, such as 500ms, 5s or 1m30s";
     const NO_UNIT: &str = "the unit is missing: expected a time such as 500ms, 5s or 1m30s";
-    const ZERO: &str = "the time cannot be zero: give a time from 1ms to 24h, such as 500ms, 5s \
-                        or 1m30s, or leave the option out";
 
     let lacks_unit = parse(text, EXPECTED, |text| with_units(&format!("{text}ms"))).is_ok();
     let is_time = lacks_unit || parse(text, EXPECTED, with_units).is_ok();
     let expected = if is_time && !text.contains(|c| matches!(c, '1'..='9')) {
-        ZERO
+        ZERO_TIME
     } else if lacks_unit {
         NO_UNIT
     } else {

@@ -20,7 +20,7 @@ Exit status:
 #[command(name = "sam-restart", version, after_help = AFTER_HELP)]
 pub struct Options {
     /// Stop waiting after TIME, such as 30s, while the restart continues [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = values::time)]
+    #[arg(long, value_name = "TIME", value_parser = wait_time)]
     pub wait: Option<Duration>,
     /// Return as soon as the supervisor has taken the request
     #[arg(long, conflicts_with = "wait")]
@@ -31,6 +31,13 @@ pub struct Options {
     /// The program's name or its supervisor's pid
     #[arg(value_parser = lossy_string())]
     pub program: String,
+}
+
+fn wait_time(text: &str) -> Result<Duration, String> {
+    values::time(text).map_err(|error| match error {
+        values::ZERO_TIME => format!("{error}. To return at once, use --no-wait"),
+        _ => error.to_owned(),
+    })
 }
 
 #[cfg(test)]
