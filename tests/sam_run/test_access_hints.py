@@ -78,6 +78,15 @@ def test_exit_of_a_helper_that_had_taken_over_names_it(signal, code):
     assert "needs --pid-file" not in run.log() and run.process.returncode == code
 
 
+def test_hint_replaces_the_advice_to_restart_only_on_failure():
+    run = Runner("", "helper:MAINPID={helper}")
+
+    os.kill(run.pids["helper"], SIGUSR1)
+
+    run.logged("--notify-access main-only", "restarted as instance 2")
+    assert "on-failure" not in run.log()
+
+
 @pytest.mark.parametrize(("gone", "running"), [("second", "runner"), ("runner", "second")])
 def test_hint_names_the_displaced_process_that_still_runs(gone, running):
     run = Runner("--restart never", HELLO, *[f"{name}:MAINPID={{{name}}}" for name in ["first", "second", "third"]])
