@@ -17,6 +17,8 @@ const BLANK_WORD: &str = "a blank word is taken for the program: remove the whit
 /// What a tool expects on its command line.
 #[derive(Debug, Default)]
 pub struct Syntax {
+    /// The long options, such as `--name`, that get a tip if they are written with one dash.
+    pub long_options: Vec<String>,
     /// The spellings of the options that take a value, such as `--interval` and `-i`.
     pub value_options: Vec<String>,
     /// Those of them whose value is a signal.
@@ -37,11 +39,12 @@ impl Syntax {
         let typographic_value = refused.filter(|text| is_typographic_value(text));
 
         let mut open_option = None;
+        let mut follows_separator = false;
         let mut unclosed_kinds = Vec::new();
         for (index, word) in words.iter().enumerate() {
             let mistake = match open_option {
                 Some(option) => self.signal_with_dash(option, word),
-                None => self.mistake_outside_value(word),
+                None => self.mistake_outside_value(word, follows_separator),
             };
             let tip = split_quotation(&words[index..], &mut unclosed_kinds)
                 .and_then(|quotation| typography(&quotation))
@@ -62,6 +65,7 @@ impl Syntax {
             }
 
             let word = word.trim_end_matches('\r');
+            follows_separator |= open_option.is_none() && word == "--";
             let takes_value = self.value_options.iter().any(|option| option == word);
             open_option = (takes_value && open_option.is_none()).then_some(word);
         }
@@ -69,7 +73,8 @@ impl Syntax {
     }
 
     /// Returns a tip about a word that is an option or an operand, unless it can be meant as it is.
-    fn mistake_outside_value(&self, word: &str) -> Option<String> {
+    /// `follows_separator` is `true` after `--`.
+    fn mistake_outside_value(&self, word: &str, follows_separator: bool) -> Option<String> {
         if word.is_empty() {
             return Some(EMPTY_WORD.to_owned());
         }
@@ -93,6 +98,13 @@ impl Syntax {
                 .starts_with(is_typographic_dash)
         {
             return typography(word);
+        }
+
+        // The error does not show this mistake, because `-name web` is valid: it means `-n ame`,
+        // and runs `web`.
+        let typed = name.trim_end_matches('\r');
+        if !follows_separator && self.long_options.contains(&format!("-{typed}")) {
+            return Some(format!("{typed} needs two dashes: write -{typed}"));
         }
         self.signal_with_dash(name, value)
     }
@@ -230,6 +242,7 @@ mod tests {
     /// Returns the tip for a tool like sam-run. The words of `line` are separated by commas.
     fn tip(line: &str, refused: Option<&str>) -> Option<String> {
         let syntax = Syntax {
+            long_options: vec!["--name".to_owned()],
             value_options: ["--name", "--check", "-i", "--stop-signal"]
                 .map(String::from)
                 .into(),
@@ -245,6 +258,16 @@ mod tests {
 
         assert!(tip.contains(cause), "{line}: {tip}");
         assert!(tip.ends_with(&format!("write {spelling}")), "{line}: {tip}");
+    }
+
+    #[test]
+    fn long_option_needs_two_dashes_only_where_an_option_can_be() {
+        for line in ["-name,web", "-name=web", "-name\r", "--check,--,-name"] {
+            assert_tip(line, None, "two dashes", "--name");
+        }
+        for line in ["--,-name", "--check,-name", "find,-name"] {
+            assert_eq!(tip(line, None), None, "{line}");
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
+use clap::CommandFactory;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, CommandFactory};
 use libsam::engine::mistyped::Syntax;
 use libsam::engine::settings::values::{switch, time, without_carriage_return};
 use libsam::engine::text::{escape, quote};
@@ -83,10 +83,15 @@ fn typing_tip(arguments: &[OsString], refused: Option<&str>) -> Option<String> {
         runs_program: true,
         ..Syntax::default()
     };
-    for option in Options::command().get_arguments() {
+    let mut command = Options::command();
+    // This adds --help and --version.
+    command.build();
+
+    for option in command.get_arguments() {
         let long = option.get_long().map(|long| format!("--{long}"));
         let short = option.get_short().map(|short| format!("-{short}"));
 
+        syntax.long_options.extend(long.clone());
         if option.get_value_names() == Some(&["SIGNAL".into()]) {
             syntax.signal_options.extend(long.clone());
         }
@@ -95,38 +100,7 @@ fn typing_tip(arguments: &[OsString], refused: Option<&str>) -> Option<String> {
         }
     }
 
-    let words = arguments.get(1..)?;
-    syntax
-        .tip(words, refused)
-        .or_else(|| single_dash_tip(&syntax, words, refused))
-}
-
-/// Returns a tip if one of the options in `words` is a long option with one dash. The error does
-/// not show that, because `-name web` is valid: it means `-n ame`, and runs `web`.
-fn single_dash_tip(syntax: &Syntax, words: &[OsString], refused: Option<&str>) -> Option<String> {
-    let mut command = Options::command();
-    // This adds --help and --version.
-    command.build();
-    let long_names: Vec<_> = command.get_arguments().filter_map(Arg::get_long).collect();
-    let unknown_option = refused.filter(|text| text.starts_with('-'));
-
-    let mut words = words.iter().map(|word| word.to_string_lossy());
-    while let Some(word) = words.next() {
-        let word = word.trim_end_matches('\r');
-        // A word without a dash is the program.
-        let name = word.strip_prefix('-')?.split('=').next()?;
-        if long_names.contains(&name) {
-            return Some(format!("-{name} needs two dashes: write --{name}"));
-        }
-
-        if word == "--" || unknown_option.is_some_and(|option| word.starts_with(option)) {
-            return None;
-        }
-        if syntax.value_options.iter().any(|option| option == word) {
-            words.next();
-        }
-    }
-    None
+    syntax.tip(arguments.get(1..)?, refused)
 }
 
 /// Escapes the invisible characters in the words that `error` quotes.
