@@ -101,7 +101,7 @@ impl State {
     }
 
     /// Returns the time by which the program must send READY=1.
-    fn start_deadline(&self) -> Option<Time> {
+    pub(super) fn start_deadline(&self) -> Option<Time> {
         match self.phase {
             Phase::Starting { deadline } if !self.is_stop_requested => Some(deadline),
             _ => None,

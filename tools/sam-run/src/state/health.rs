@@ -45,7 +45,7 @@ pub(super) struct Health {
 impl State {
     /// Returns `true` while `--ready` is waiting for READY=1.
     pub fn awaits_ready(&self) -> bool {
-        matches!(self.phase, Phase::Starting { .. }) && !self.is_told_to_exit()
+        self.start_deadline().is_some()
     }
 
     /// Returns `true` while `--watchdog` is waiting for the first WATCHDOG=1 of this instance.
