@@ -18,7 +18,7 @@ use super::stage::Stage;
 use crate::channel::protocol::Request;
 use crate::cli::exit_code;
 use crate::pid_file::PidFile;
-use crate::state::{Event, Time};
+use crate::state::{Effect, Event, Time};
 use crate::sys::{process, procfs};
 
 /// The time in which a server finds out that its address is in use. Some retry for seconds.
@@ -222,7 +222,15 @@ impl Agent {
             }
         }
 
-        self.handle(Event::Exited(status));
+        let mut effects = self.state.handle(self.clock.now(), Event::Exited(status));
+        if access_hint.is_some() {
+            // With --restart on-failure, the exit of a helper would leave the program down.
+            effects.retain(|&effect| effect != Effect::ExplainHowToStop);
+        }
+        for effect in effects {
+            self.carry_out(effect);
+        }
+
         if !has_children() {
             process::exit_as(status);
         }
