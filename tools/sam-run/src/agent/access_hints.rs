@@ -6,7 +6,7 @@
 
 use nix::unistd::Pid;
 
-use super::main_process::MainProcess;
+use super::main_process::{MainProcess, Succession};
 use super::named::Named;
 
 const REMEDY: &str = "was only a helper of the program, use --notify-access main-only";
@@ -36,14 +36,8 @@ impl AccessHints {
         }
     }
 
-    /// Records that `main` has replaced `previous`. `other_sender` is `None` unless the cause is
-    /// the MAINPID= of another process than `previous`.
-    pub fn note_new_main(
-        &mut self,
-        main: Named,
-        previous: MainProcess,
-        other_sender: Option<&Named>,
-    ) {
+    /// Records that `main` has replaced `previous`.
+    pub fn note_new_main(&mut self, main: Named, previous: MainProcess, cause: Succession) {
         let (mut sender, mut displaced) = match self.takeover.take() {
             Some(earlier) => (Some(earlier.sender), earlier.displaced),
             None => (None, Vec::new()),
@@ -57,8 +51,11 @@ impl AccessHints {
             return;
         }
 
-        if other_sender.is_some() {
-            sender = other_sender.cloned();
+        if let Succession::MainPid {
+            other_sender: Some(other),
+        } = cause
+        {
+            sender = Some(other.clone());
             displaced.truncate(1);
             displaced.push(previous);
         }

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use super::Agent;
 use super::leftovers::{self, Leftovers};
-use super::main_process::{MainProcess, possible_daemons};
+use super::main_process::{MainProcess, Succession, possible_daemons};
 use super::named::Named;
 use super::stage::Stage;
 use crate::channel::protocol::Request;
@@ -30,9 +30,6 @@ const SUPERVISOR_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 const LISTEN_HINT: &str = "program failed at its start. If its address is in use: --listen has \
                            opened the port, and the program must take the socket from descriptor \
                            3, see LISTEN_FDS in sam-run(1)";
-
-const GUESS_HINT: &str =
-    ", which is a guess. Use --pid-file, or keep the program in the foreground";
 
 impl Agent {
     /// Reaps the children that have exited, and notices the exit of the main process.
@@ -120,12 +117,7 @@ impl Agent {
     }
 
     /// Makes `pid` the main process of the program, as [`Self::adopt`] does.
-    pub(super) fn set_main_process(
-        &mut self,
-        pid: Pid,
-        remark: &str,
-        other_sender: Option<&Named>,
-    ) {
+    pub(super) fn set_main_process(&mut self, pid: Pid, cause: Succession) {
         if pid == self.main.pid() || matches!(self.stage, Stage::CleaningUp(_)) {
             return;
         }
@@ -135,12 +127,11 @@ impl Agent {
             ));
             return;
         };
-        self.adopt(main, remark, other_sender);
+        self.adopt(main, cause);
     }
 
-    /// Continues with `main` as the main process. `remark` is appended to the log line.
-    /// `other_sender` is the sender of MAINPID=, unless that is the previous main process.
-    pub(super) fn adopt(&mut self, main: MainProcess, remark: &str, other_sender: Option<&Named>) {
+    /// Continues with `main` as the main process.
+    pub(super) fn adopt(&mut self, main: MainProcess, cause: Succession) {
         let pid = main.pid();
         let previous = mem::replace(&mut self.main, main);
         self.stage = Stage::Running;
@@ -148,11 +139,11 @@ impl Agent {
 
         let named = Named::new(pid);
         self.log.warn(format_args!(
-            "{} with pid {pid} is the main process of the program now{remark}",
-            named.name
+            "{} with pid {pid} is the main process of the program now{}",
+            named.name,
+            cause.remark()
         ));
-        self.access_hints
-            .note_new_main(named, previous, other_sender);
+        self.access_hints.note_new_main(named, previous, cause);
         self.handle(Event::MainNamed);
 
         if self.state.is_told_to_exit() {
@@ -181,7 +172,7 @@ impl Agent {
                     return;
                 }
                 if let Some(daemon) = candidates.find(|&pid| process::has_left_session(pid)) {
-                    self.set_main_process(daemon, GUESS_HINT, None);
+                    self.set_main_process(daemon, Succession::Guess);
                 }
             }
             Stage::Handover => self.end_handover_if_failed(status),

@@ -8,7 +8,7 @@ use libsam::engine::procfs::{children, shows_our_pids};
 use nix::unistd::Pid;
 
 use super::Agent;
-use super::main_process::MainProcess;
+use super::main_process::{MainProcess, Succession};
 use super::stage::{HANDOVER_POLL, Stage};
 use crate::pid_file::PidFile;
 use crate::state::{self, Event, Time};
@@ -89,7 +89,7 @@ impl Agent {
             Stage::Handover if is_main || has_finished => self.handle(Event::OtherNamed),
             Stage::Handover => {
                 if let Some(successor) = self.open_program_process(pid) {
-                    self.adopt(successor, ", as the pid file says", None);
+                    self.adopt(successor, Succession::PidFile);
                 }
             }
             _ => {}

@@ -13,6 +13,7 @@ use libsam::engine::signal::{Signal, SignalSet};
 use nix::errno::Errno;
 use nix::unistd::{Pid, getpgid, getpgrp, getpid, getuid};
 
+use super::named::Named;
 use crate::cli::options::NotifyAccess;
 use crate::log::Log;
 use crate::state::{self, Hold, Time};
@@ -30,6 +31,30 @@ pub enum Rejection {
     NotMain,
     /// Something is wrong with the message or its sender, which this text explains.
     Invalid(&'static str),
+}
+
+/// The reason for which another process becomes the main process.
+#[derive(Debug, Clone, Copy)]
+pub enum Succession<'a> {
+    /// MAINPID= has named it. `other_sender` is `None` if the previous main process has sent that.
+    MainPid {
+        other_sender: Option<&'a Named>,
+    },
+    PidFile,
+    Guess,
+}
+
+impl Succession<'_> {
+    /// Returns the end of the log line about the new main process.
+    pub fn remark(self) -> &'static str {
+        match self {
+            Succession::MainPid { .. } => "",
+            Succession::PidFile => ", as the pid file says",
+            Succession::Guess => {
+                ", which is a guess. Use --pid-file, or keep the program in the foreground"
+            }
+        }
+    }
 }
 
 pub struct MainProcess {

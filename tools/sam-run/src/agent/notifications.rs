@@ -3,7 +3,7 @@
 use nix::unistd::Pid;
 
 use super::Agent;
-use super::main_process::Rejection;
+use super::main_process::{Rejection, Succession};
 use super::named::Named;
 use crate::cli::options::Restart;
 use crate::notify::message::{MAX_BYTES, Message, Notification, is_barrier, is_too_long};
@@ -94,7 +94,7 @@ impl Agent {
         for &notification in &message.notifications {
             match notification {
                 Notification::MainPid(pid) => {
-                    self.set_main_process(Pid::from_raw(pid), "", other_sender)
+                    self.set_main_process(Pid::from_raw(pid), Succession::MainPid { other_sender })
                 }
                 Notification::Stopping => {
                     let is_already_stopping = self.state.has_announced_shutdown();
