@@ -5,10 +5,10 @@ use nix::unistd::Pid;
 use super::Agent;
 use super::main_process::{Rejection, Succession};
 use super::named::Named;
-use crate::cli::options::Restart;
+use crate::cli::options::{NotifyAccess, Restart};
 use crate::notify::message::{MAX_BYTES, Message, Notification, is_barrier, is_too_long};
 use crate::state::Event;
-use crate::sys::datagram::Received;
+use crate::sys::datagram::{Received, Sender};
 
 /// The number of messages that are read before signals and timers get their turn.
 const MAX_BATCH: usize = 64;
@@ -24,6 +24,14 @@ const READY_NEEDS_MAIN: &str = "--ready is waiting for READY=1, which --notify-a
 const WATCHDOG_NEEDS_MAIN: &str = "--watchdog is waiting for WATCHDOG=1, which --notify-access \
                                    main-only accepts only from the main process";
 
+/// Returns the parsed message, or the reason for ignoring it.
+fn parse(bytes: &[u8]) -> Result<Message, Rejection> {
+    if is_too_long(bytes) {
+        return Err(Rejection::Invalid(TOO_LONG));
+    }
+    Message::parse(bytes).ok_or(Rejection::Invalid(MALFORMED))
+}
+
 impl Agent {
     pub(super) fn read_notifications(&mut self) {
         for _ in 0..MAX_BATCH {
@@ -31,13 +39,16 @@ impl Agent {
                 return;
             };
 
-            // This comes first, because a server may exit right after its STOPPING=1.
-            let is_other = !self.main.is_sender(received.sender);
-            let other_sender = is_other.then(|| Named::new(Pid::from_raw(received.sender.pid)));
+            let parsed = parse(&received.bytes);
+            // This precedes the check of the sender, which may exit right after its STOPPING=1.
+            let other_sender = match &parsed {
+                Ok(message) => self.sender_for_hints(received.sender, message),
+                Err(_) => None,
+            };
 
             // systemd-notify(1) waits until a second message (BARRIER=1) has been received, so it
             // can still be looked up as the sender of the first.
-            match self.accept(&received) {
+            match self.check_sender(received.sender).and(parsed) {
                 Ok(message) => self.handle_message(message, other_sender.as_ref()),
                 Err(Rejection::NotMain) => self.log_if_awaited(&received),
                 Err(Rejection::Invalid(reason)) => self.log_rejection(received.sender.pid, reason),
@@ -72,19 +83,27 @@ impl Agent {
         ));
     }
 
-    /// Returns the parsed message, or the reason for ignoring it.
-    fn accept(&self, received: &Received) -> Result<Message, Rejection> {
-        let access = self.setup.options.notify_access;
-        self.main
-            .check_sender(received.sender, access, self.notify.is_secret())?;
+    /// Looks up the name of a sender other than the main process, if a hint may need it.
+    fn sender_for_hints(&self, sender: Sender, message: &Message) -> Option<Named> {
+        let accepts_others = self.setup.options.notify_access != NotifyAccess::MainOnly;
+        let may_end_program = message.notifications.iter().any(|notification| {
+            matches!(
+                notification,
+                Notification::Stopping | Notification::MainPid(_)
+            )
+        });
 
-        if is_too_long(&received.bytes) {
-            return Err(Rejection::Invalid(TOO_LONG));
-        }
-        Message::parse(&received.bytes).ok_or(Rejection::Invalid(MALFORMED))
+        let is_needed = accepts_others && may_end_program && !self.main.is_sender(sender);
+        is_needed.then(|| Named::new(Pid::from_raw(sender.pid)))
     }
 
-    /// Acts on a message. `other_sender` is `None` if the main process has sent it.
+    fn check_sender(&self, sender: Sender) -> Result<(), Rejection> {
+        let access = self.setup.options.notify_access;
+        self.main
+            .check_sender(sender, access, self.notify.is_secret())
+    }
+
+    /// Acts on a message. `other_sender` is the result of [`Self::sender_for_hints`].
     fn handle_message(&mut self, mut message: Message, other_sender: Option<&Named>) {
         if let Some(status) = message.status.take() {
             self.evidence.status = Some(status);
