@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::policy::Policy;
 use crate::signal::Signal;
-use crate::wrapper::Wrapper;
+use crate::wrapper::{LeftoverPolicy, Wrapper};
 
 pub use self::choices::Choices;
 pub use self::variables::{Malformed, UnknownVariable, variable_names};
@@ -173,6 +173,11 @@ impl Settings {
     /// Returns the signals that sam-run was told to treat like SIGTERM.
     pub fn end_signals(&self) -> &'static [Signal] {
         self.wrapper.map_or(&[], |wrapper| &wrapper.end_signals)
+    }
+
+    /// Returns the wrapper's policy for leftover processes, if there is a wrapper.
+    pub fn leftover_policy(&self) -> Option<LeftoverPolicy> {
+        Some(self.wrapper?.leftovers)
     }
 
     /// Returns the signal that requests a restart. Only the supervisor of a wrapper has one.

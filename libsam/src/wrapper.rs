@@ -87,6 +87,16 @@ pub struct Wrapper {
     pub has_default_delay: bool,
     /// A second name by which sam-status finds the program.
     pub alias: Option<String>,
+    pub leftovers: LeftoverPolicy,
+}
+
+/// What becomes of the other processes of a wrapped program when its main process is gone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum LeftoverPolicy {
+    Terminate,
+    /// They keep running as children of the supervisor, and none of them counts as the program any
+    /// more.
+    Keep,
 }
 
 /// What shows that a wrapped program has started.
@@ -219,7 +229,7 @@ pub struct ExitReport {
     /// The wrapper has decided whether the exit is a response to SIGQUIT. If it is, the wrapper has
     /// stopped health checking.
     pub has_judged_quit: bool,
-    /// The wrapper has killed what the program left behind, so the supervisor need not.
+    /// The wrapper has applied the [`LeftoverPolicy`], so the supervisor need not.
     pub has_cleaned_up: bool,
     /// The last SIGHUP that reached the program's process group directly has reported that the
     /// terminal is gone, see `ControllingTerminal::is_hang_up`. The supervisor misses that signal,

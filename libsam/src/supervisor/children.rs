@@ -4,6 +4,7 @@
 mod daemon_search;
 mod exits;
 mod launch;
+mod main_process;
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -54,6 +55,8 @@ pub struct Child {
     /// The exit status of a process that had claimed the place of this one, and failed before it
     /// was adopted.
     heir_failure: Option<ExitStatus>,
+    /// The main process of a wrapped program whose leftovers are kept.
+    main_process: Option<ProcessHandle>,
 }
 
 impl Child {
@@ -66,6 +69,7 @@ impl Child {
             is_zombie: false,
             has_left_session: false,
             heir_failure: None,
+            main_process: None,
         }
     }
 

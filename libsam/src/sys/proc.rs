@@ -317,6 +317,13 @@ fn children_of_thread(parent: Pid, thread: Pid) -> Vec<Pid> {
     heap::gather(pids.map(Pid::from_raw))
 }
 
+/// Returns `true` if `status` shows that its process has exited. The state is only that of the main
+/// thread, which may have exited before the others.
+pub fn is_zombie(status: &str) -> bool {
+    values_of(status, "State").any(|state| state.starts_with('Z'))
+        && values_of(status, "Threads").any(|count| count == "1")
+}
+
 /// Returns `true` if `thread`, one of [`threads`], has not begun to exit. /proc still lists a
 /// thread for a moment after pthread_join(3) has returned.
 pub fn is_running_thread(thread: Pid) -> bool {

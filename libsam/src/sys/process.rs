@@ -87,6 +87,16 @@ impl ProcessHandle {
         }
     }
 
+    /// Returns `true` if the process is known to have exited. It need not be a child.
+    pub fn has_exited(&self) -> bool {
+        let Some(pidfd) = &self.pidfd else {
+            return !exists(self.pid) || proc::is_zombie(&proc::read(self.pid, "status"));
+        };
+
+        let mut fds = [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
+        ppoll(&mut fds, Some(clock::time_spec(Duration::ZERO)), None) == Ok(1)
+    }
+
     /// Sends a signal, through the pidfd if possible, because the pid may have been reused.
     pub fn send(&self, signal: Signal) -> nix::Result<()> {
         let Some(fd) = self.pidfd.as_ref().map(OwnedFd::as_raw_fd) else {

@@ -80,6 +80,12 @@ pub fn has_children() -> bool {
     has_exited(libc::P_ALL, 0).is_ok()
 }
 
+/// Returns `true` if a child of this process is a member of the process group `group`.
+pub fn has_child_in_group(group: Pid) -> bool {
+    // To waitid(2), group 0 is that of the caller.
+    group.as_raw() > 0 && has_exited(libc::P_PGID, group.as_raw() as libc::id_t).is_ok()
+}
+
 /// Returns `true` if a child has exited but has not been reaped yet.
 pub fn has_zombie() -> bool {
     has_exited(libc::P_ALL, 0) == Ok(true)

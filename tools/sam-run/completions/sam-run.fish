@@ -7,7 +7,7 @@ function __sam_run_command
             string escape -- $words
             return 0
         end
-        string match -qr -- '=|^-[in].|^-+(watchdog|ready|non-blocking|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
+        string match -qr -- '=|^-[in].|^-+(watchdog|ready|keep-leftovers|non-blocking|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
         set -e words[1]
     end
     return 1
@@ -36,6 +36,7 @@ complete -c sam-run -n __sam_run_takes_options -l notify-access -x -a 'main main
 complete -c sam-run -n __sam_run_takes_options -l ready -d 'Begin supervision with READY=1'
 complete -c sam-run -n __sam_run_takes_options -l start-timeout -x -d 'longest time until READY=1 or the first passing check'
 complete -c sam-run -n __sam_run_takes_options -l stop-timeout -x -d 'Longest time that a stop may take'
+complete -c sam-run -n __sam_run_takes_options -l keep-leftovers -d 'End only the main process'
 complete -c sam-run -n __sam_run_takes_options -l listen -x -d 'Pass a socket to every instance'
 complete -c sam-run -n __sam_run_takes_options -l socket-mode -x -d 'Mode of Unix sockets'
 complete -c sam-run -n __sam_run_takes_options -l non-blocking -d 'Pass the sockets with O_NONBLOCK'

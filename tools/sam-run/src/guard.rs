@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 use libsam::engine::control_page::InstanceSide;
 use libsam::engine::error::Error;
-use libsam::engine::process::{ExitStatus, exit_now};
+use libsam::engine::process::{ExitStatus, ProcessHandle, exit_now, is_alive};
 use libsam::engine::session::Session;
 use libsam::engine::signal::Signal;
 use libsam::engine::time;
-use libsam::engine::wrapper::{self, ExitReport};
+use libsam::engine::wrapper::{self, ExitReport, KILL_TIMEOUT, LeftoverPolicy};
 use nix::sys::prctl;
-use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet, kill};
+use nix::sys::signal::{SIGCHLD, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SigSet, kill};
 use nix::sys::signalfd::{SignalFd, siginfo};
 use nix::unistd::{ForkResult, Pid, getpid, getppid};
 
@@ -29,7 +29,8 @@ use crate::channel::{self, GuardEnd};
 use crate::cli::options::Restart;
 use crate::setup::Setup;
 use crate::state::{Rules, State};
-use crate::sys::{self, process};
+use crate::sys::{self, process, procfs};
+use crate::teardown;
 
 /// The time that the program has to exit after the supervisor was killed. The next supervisor may
 /// be started at once, and needs the program's ports.
@@ -58,6 +59,8 @@ struct Guard {
     signals: SignalFd,
     channel: GuardEnd,
     agent: Pid,
+    /// The main process, once it is known, if the other processes of the program are to be kept.
+    main: Option<ProcessHandle>,
     /// The signals that stop the program for good.
     end_signals: Vec<Signal>,
     start: Start,
@@ -144,7 +147,7 @@ impl Guard {
         let (channel, agent_end) =
             channel::pair().map_err(|error| StartError::cannot("open a socket pair", error))?;
 
-        let notify = match setup.notify.prepare_for_start() {
+        let notify = match setup.notify.prepare_for_start(setup.wrapper.leftovers) {
             Ok(None) => &setup.notify,
             Ok(Some(replacement)) => Box::leak(Box::new(replacement)),
             Err(error) => return Err(StartError::cannot("open a socket for notifications", error)),
@@ -181,6 +184,7 @@ impl Guard {
             signals,
             channel,
             agent,
+            main: None,
             end_signals: rules.end_signals.clone(),
             start: Start::Pending,
             kill_deadline: None,
@@ -355,6 +359,9 @@ impl Guard {
             Request::Postpone => self.page.postpone_kill(time::now()),
             Request::SetProgram(pid) => {
                 self.start = Start::Complete;
+                if self.setup.wrapper.leftovers == LeftoverPolicy::Keep {
+                    self.main = Some(ProcessHandle::open(Pid::from_raw(pid)));
+                }
                 self.page.set_program(pid);
                 self.wake_supervisor();
             }
@@ -374,18 +381,33 @@ impl Guard {
         }
     }
 
-    /// Kills whatever the agent has left behind, and exits with `status`.
+    /// Kills only the agent and the main process.
+    fn keep_leftovers(&mut self) {
+        if is_alive(self.agent) {
+            // A living child of the same user accepts the signal.
+            let _ = kill(self.agent, SIGKILL);
+            time::poll_until(KILL_TIMEOUT, || !is_alive(self.agent));
+            // Its last request may name another main process.
+            self.serve_requests();
+        }
+
+        // The pid may have been reused before the handle was opened, or there may be no pidfd.
+        let main = self
+            .main
+            .as_ref()
+            .filter(|main| procfs::is_descendant(main.pid));
+        teardown::keep_leftovers(self.setup, main, teardown::orphaned_helpers());
+    }
+
+    /// Kills whatever must not outlive the instance, and exits with `status`.
     fn finish(&mut self, status: ExitStatus) -> ! {
         self.serve_requests();
 
-        let survivors = process::kill_descendants();
-        if !survivors.is_empty() {
-            let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
-            self.setup.log().warn(format_args!(
-                "could not kill pid {}: it belongs to another user, is in uninterruptible sleep, \
-                 or its memory is still being freed",
-                pids.join(", ")
-            ));
+        // Without a known main process, nothing can be told from it, so nothing is kept.
+        if self.main.is_some() {
+            self.keep_leftovers();
+        } else {
+            teardown::kill_all(self.setup);
         }
 
         self.report.has_cleaned_up = true;

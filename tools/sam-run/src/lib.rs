@@ -17,12 +17,14 @@ mod guard;
 mod inherited;
 mod listen;
 mod log;
+mod named;
 pub mod notify;
 mod pid_file;
 mod setup;
 mod state;
 #[allow(unsafe_code)]
 mod sys;
+mod teardown;
 
 use std::convert::Infallible;
 use std::ffi::OsString;

@@ -162,6 +162,26 @@ impl Sockets {
     }
 }
 
+/// Checks that the program gets no sockets, as `--keep-leftovers` requires. `addresses` are those
+/// of `--listen`.
+///
+/// # Errors
+/// A message for the user.
+pub fn require_no_sockets(addresses: &[Listen]) -> Result<(), String> {
+    let source = if !addresses.is_empty() {
+        "--listen"
+    } else if !inherited_sockets().is_empty() {
+        "the sockets of a service manager (LISTEN_FDS)"
+    } else {
+        return Ok(());
+    };
+
+    Err(format!(
+        "--keep-leftovers cannot be used with {source}: a kept process could take the clients of \
+         the next instance, and hold the socket after a stop. Let the program open its own socket"
+    ))
+}
+
 /// Returns the sockets that a service manager has passed to this process.
 fn inherited_sockets() -> Vec<Slot> {
     if numeric_variable("LISTEN_PID") != Some(getpid().as_raw()) {

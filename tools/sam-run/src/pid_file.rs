@@ -4,6 +4,7 @@
 //! agent. Another user may control the file, so neither its type nor its contents are trusted.
 
 use std::collections::VecDeque;
+use std::ffi::CStr;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
@@ -21,6 +22,8 @@ use nix::unistd::{ForkResult, Pid, pipe2};
 
 use crate::state::Time;
 use crate::sys;
+
+pub const READER_NAME: &CStr = c"sam-pid-file";
 
 /// The most bytes that are read of the file.
 const MAX_BYTES: u64 = 64;
@@ -214,7 +217,7 @@ fn spawn_reader(path: &Path) -> nix::Result<Reader> {
 }
 
 fn run_reader(path: &Path, mut pipe: File) -> ! {
-    let _ = prctl::set_name(c"sam-pid-file");
+    let _ = prctl::set_name(READER_NAME);
     let _ = prctl::set_pdeathsig(SIGKILL);
 
     match read_regular_file(path) {

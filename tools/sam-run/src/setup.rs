@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use libsam::engine::environment::variable;
 use libsam::engine::process::pidfd;
 use libsam::engine::settings::Settings;
-use libsam::engine::wrapper::Wrapper;
+use libsam::engine::wrapper::{LeftoverPolicy, Wrapper};
 use nix::unistd::{Pid, getpid};
 
 use crate::check::Target;
@@ -14,7 +14,7 @@ use crate::cli::options::Options;
 use crate::inherited::descriptors::{self, FirstStart};
 use crate::inherited::signals::InheritedSignals;
 use crate::inherited::terminal::Terminal;
-use crate::listen::Sockets;
+use crate::listen::{self, Sockets};
 use crate::log::Log;
 use crate::notify::socket::NotifySocket;
 use crate::sys::{self, process};
@@ -55,6 +55,10 @@ impl Setup {
         sys::set_variable("SAM_NAME", options.name(variable))
             .map_err(|error| format!("cannot set the name: {error}"))?;
 
+        if wrapper.leftovers == LeftoverPolicy::Keep {
+            listen::require_no_sockets(&options.listen)?;
+        }
+
         // The sockets come first, because they need certain descriptor numbers.
         let sockets = Sockets::open(&options.listen, options.socket_mode)?;
         let notify = match NotifySocket::open() {
@@ -87,11 +91,11 @@ impl Setup {
 
     /// Removes the files that sam-run has created.
     ///
-    /// Only these exact paths are removed, and a directory only if it is empty. sam-run does not
-    /// look for files that other runs have left behind, because a matching name proves nothing.
+    /// A directory is removed only if it is empty. sam-run does not look for files that other runs
+    /// have left behind, because a matching name proves nothing.
     pub fn remove_files(&self) {
         self.sockets.remove_files();
-        self.notify.remove_files();
+        self.notify.remove_files(self.wrapper.leftovers);
     }
 
     /// Removes the files if the supervisor was killed and could not do so itself.

@@ -10,6 +10,7 @@
 //! - `restart`: the shutdown that sam-restart requests
 //! - `deadlines`: timers, and killing a program that misses a deadline
 //! - `exit`: whether an exit is final
+//! - `leftovers`: whether the other processes of the program are kept
 //! - `daemon`: whether the program continues in another process after an exit
 //! - `handover`: the same with `--pid-file`, which needs no guess
 //! - `first_pid`: whether the pid file names a process in time for the start to succeed
@@ -20,6 +21,7 @@ mod exit;
 mod first_pid;
 mod handover;
 mod health;
+mod leftovers;
 mod notifications;
 mod quit;
 mod restart;

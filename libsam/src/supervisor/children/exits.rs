@@ -47,15 +47,25 @@ impl Children {
         Some(Event::Died(status))
     }
 
+    /// Records the exit of the instance `pid`, which is not a child of the supervisor. Returns
+    /// `None` if it is the main process of a wrapped program, and has yet to die of its SIGKILL.
+    fn note_exit_of_non_child(&mut self, pid: Pid) -> Option<Event> {
+        let status = match self.main_process() {
+            Some(main) if main.has_exited() => ExitStatus::SIGKILL,
+            Some(_) => return None,
+            None => ExitStatus::Unknown,
+        };
+
+        // Only the search after an exit with 0 needs the user ID, which is not known here.
+        let unknown_user = 0;
+        self.note_exit(pid, unknown_user, status)
+    }
+
     /// Returns events for an instance that another thread of the application has reaped, and for a
     /// spare that has been reaped by anyone.
     pub fn reaped_by_others(&mut self) -> impl Iterator<Item = Event> {
         let instance_event = match self.living().map(|instance| instance.process.pid) {
-            Some(pid) if wait::is_reaped_by_another(pid) => {
-                // Only the search after an exit with 0 needs the user ID, which is not known here.
-                let unknown_user = 0;
-                self.note_exit(pid, unknown_user, ExitStatus::Unknown)
-            }
+            Some(pid) if wait::is_reaped_by_another(pid) => self.note_exit_of_non_child(pid),
             _ => None,
         };
 

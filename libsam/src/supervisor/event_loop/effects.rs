@@ -14,6 +14,7 @@ use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
 use crate::supervisor::orphans;
 use crate::supervisor::outcome::RegisterOutcome;
 use crate::sys::{clock, listeners, proc, process, signals, terminal, thread, wait};
+use crate::wrapper::LeftoverPolicy;
 
 impl Supervisor {
     /// Carries out an effect. Its result, such as the pid of a new instance, becomes the next
@@ -168,7 +169,7 @@ impl Supervisor {
     }
 
     /// Closes the control page of the exited instance `id`. With SAM_KILL_GROUP=1, kills its
-    /// orphans.
+    /// orphans. Those that a wrapper keeps lose only the terminal.
     fn clean_up(&mut self, id: u32) {
         let Some(page) = self.control_page() else {
             return;
@@ -178,7 +179,9 @@ impl Supervisor {
         let settings = &self.machine.rules.settings;
         let wrapper_has_cleaned_up =
             settings.wrapper.is_some() && page.view().exit_report.has_cleaned_up;
-        if settings.kill_group && !wrapper_has_cleaned_up {
+        if settings.leftover_policy() == Some(LeftoverPolicy::Keep) {
+            terminal::take_foreground_from_children();
+        } else if settings.kill_group && !wrapper_has_cleaned_up {
             self.kill_orphans(id);
         }
     }
@@ -258,8 +261,8 @@ impl Supervisor {
         }
     }
 
-    /// Kills what the dead `wrapper` has left behind. Returns the program's main process if that
-    /// survives.
+    /// Kills what the dead `wrapper` has left behind, unless leftovers are kept. Returns the
+    /// program's main process if that is still alive.
     pub(super) fn kill_wrapped_program(&mut self, wrapper: Pid) -> Option<Pid> {
         let view = self.children.view();
         let program = Pid::from_raw(view.program?);
@@ -268,10 +271,18 @@ impl Supervisor {
             return None;
         }
 
-        if !view.exit_report.has_cleaned_up {
-            self.kill_orphans(self.machine.id);
-        }
-        if !wait::is_alive(program) {
+        let is_alive = match self.machine.rules.settings.leftover_policy()? {
+            _ if view.exit_report.has_cleaned_up => wait::is_alive(program),
+            LeftoverPolicy::Terminate => {
+                self.kill_orphans(self.machine.id);
+                wait::is_alive(program)
+            }
+            LeftoverPolicy::Keep => {
+                self.children.track_main_process();
+                !self.children.main_process()?.has_exited()
+            }
+        };
+        if !is_alive {
             return None;
         }
 
@@ -290,6 +301,9 @@ impl Supervisor {
         };
         if wait::is_alive(program) {
             return true;
+        }
+        if let Some(main) = self.children.main_process() {
+            return !main.has_exited();
         }
 
         // The main process is not a child of the supervisor if its parent has survived too.

@@ -18,6 +18,7 @@ use crate::supervisor::{group_signals, upgrade};
 use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
 use crate::time::MonotonicTime;
+use crate::wrapper::LeftoverPolicy;
 
 /// The longest sleep if ppoll(2) fails, in which case nothing can wake the supervisor.
 const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
@@ -127,6 +128,9 @@ impl Supervisor {
             }
         }
 
+        if self.machine.rules.settings.leftover_policy() == Some(LeftoverPolicy::Keep) {
+            self.children.track_main_process();
+        }
         self.collect_children(events);
 
         // The other signals stay pending in the kernel until an instance is ready for them.

@@ -11,7 +11,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::{MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
+use crate::wrapper::{LeftoverPolicy, MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
 
 /// The shortest wait before the supervisor adopts a process that has not called the library. Until
 /// then the process may still execute another program, as the children of a shell do.
@@ -136,7 +136,9 @@ impl Machine {
         let has_failed = cx.view.marked_failed
             || self.watch.reason.is_some()
             || self.watch.health != Health::Healthy;
-        if has_finished || has_failed {
+        // A kept login looks like a daemon, especially if /proc hides its mappings.
+        let keeps_orphans = self.rules.settings.leftover_policy() == Some(LeftoverPolicy::Keep);
+        if has_finished || has_failed || keeps_orphans {
             return self.handle_exit(ExitStatus::Exited(0), cx);
         }
 

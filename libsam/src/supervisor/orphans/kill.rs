@@ -4,6 +4,7 @@
 //! a master would replace its workers.
 
 use crate::signal::{Pid, Signal};
+use crate::sys::proc::is_zombie;
 use crate::sys::process::ProcessHandle;
 use crate::sys::{clock, heap, proc, process, signals, wait};
 use crate::time::MonotonicTime;
@@ -143,11 +144,4 @@ fn try_push(list: &mut Vec<Pid>, pid: Pid) {
 /// Returns `true` if `status` shows that its process is not a child of `parent`.
 fn has_other_parent(status: &str, parent: Pid) -> bool {
     proc::values_of(status, "PPid").any(|pid| pid.parse() != Ok(parent.as_raw()))
-}
-
-/// Returns `true` if `status` shows that its process has exited. The state is only that of the main
-/// thread, which may have exited before the others.
-fn is_zombie(status: &str) -> bool {
-    proc::values_of(status, "State").any(|state| state.starts_with('Z'))
-        && proc::values_of(status, "Threads").any(|count| count == "1")
 }

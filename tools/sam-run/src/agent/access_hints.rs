@@ -7,7 +7,7 @@
 use nix::unistd::Pid;
 
 use super::main_process::{MainProcess, Succession};
-use super::named::Named;
+use crate::named::Named;
 
 const REMEDY: &str = "was only a helper of the program, use --notify-access main-only";
 

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
 use libsam::engine::time;
-use libsam::engine::wrapper::DAEMON_GRACE;
+use libsam::engine::wrapper::{DAEMON_GRACE, LeftoverPolicy};
 use nix::unistd::Pid;
 
 use super::Agent;
 use super::leftovers::{self, Leftovers};
 use super::main_process::{MainProcess, Succession, possible_daemons};
-use super::named::Named;
 use super::stage::Stage;
 use crate::channel::protocol::Request;
 use crate::cli::exit_code;
+use crate::named::Named;
 use crate::pid_file::PidFile;
 use crate::state::{Effect, Event, Time};
 use crate::sys::{process, procfs};
+use crate::teardown;
 
 /// The time in which a server finds out that its address is in use. Some retry for seconds.
 const BIND_FAILURE_TIME: Duration = Duration::from_secs(10);
@@ -197,10 +198,11 @@ impl Agent {
         }
     }
 
-    /// Handles the exit of the program. Exits at once unless it has left processes behind.
+    /// Handles the exit of the program. Exits at once unless there are leftovers to terminate.
     pub(super) fn clean_up(&mut self, status: ExitStatus) {
         let now = self.clock.now();
         let is_unexpected = !self.state.is_expected_to_exit();
+        let policy = self.state.leftover_policy_after_exit(now, status);
 
         if is_unexpected && self.may_have_failed_to_bind(status, now) {
             self.log.warn(LISTEN_HINT);
@@ -222,18 +224,11 @@ impl Agent {
             self.carry_out(effect);
         }
 
-        if !has_children() {
+        if policy == LeftoverPolicy::Keep || !has_children() {
             process::exit_as(status);
         }
 
-        let helpers = self.helpers();
-        if let Some(check) = &mut self.check {
-            check.abort();
-        }
-        if let Some(pid_file) = &mut self.pid_file {
-            pid_file.abort();
-        }
-
+        let helpers = self.abort_helpers();
         let deadline = self.state.cleanup_deadline().unwrap_or(now);
         let may_be_daemon = is_unexpected
             && status == ExitStatus::Exited(0)
@@ -241,6 +236,18 @@ impl Agent {
             && access_hint.is_none();
         let leftovers = Leftovers::terminate(now, deadline, helpers, may_be_daemon, &mut self.log);
         self.stage = Stage::CleaningUp(leftovers);
+    }
+
+    /// Tells the check and the reader of the pid file to exit, and returns their processes.
+    fn abort_helpers(&mut self) -> Vec<Pid> {
+        let helpers = self.helpers();
+        if let Some(check) = &mut self.check {
+            check.abort();
+        }
+        if let Some(pid_file) = &mut self.pid_file {
+            pid_file.abort();
+        }
+        helpers
     }
 
     /// Returns `true` if the program may have tried to bind an address that `--listen` has taken.
@@ -252,11 +259,18 @@ impl Agent {
 
     /// Kills the program and exits, because the guard was killed. If the supervisor is alive, then
     /// it has killed the guard, and will restart the program.
-    pub(super) fn exit_without_guard(&self) -> ! {
-        process::kill_descendants();
+    pub(super) fn exit_without_guard(&mut self) -> ! {
+        let is_terminating = matches!(self.stage, Stage::CleaningUp(_));
+        let policy = self.state.leftover_policy(self.clock.now());
+        if policy == LeftoverPolicy::Keep && !is_terminating {
+            let helpers = self.abort_helpers();
+            teardown::keep_leftovers(self.setup, self.main.living_handle(), helpers);
+        } else {
+            process::kill_descendants();
+        }
 
         // A supervisor that was killed together with the guard may not have exited yet. A live
-        // supervisor cuts the wait short by killing the agent.
+        // supervisor cuts the wait short by killing the agent, unless leftovers are kept.
         if let Some(pidfd) = &self.setup.supervisor_pidfd {
             process::wait_for_input([pidfd.as_fd()], Some(SUPERVISOR_EXIT_TIMEOUT));
             self.setup.remove_files_if_orphaned();

@@ -5,8 +5,8 @@
 //! get SIGTERM and a moment before SIGKILL. A filter gets its SIGTERM only some time after the
 //! other processes have exited, by when it has usually exited by itself.
 
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
 use libsam::engine::orphans;
 use libsam::engine::process::{ProcessHandle, exists};
@@ -15,14 +15,11 @@ use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM, killpg};
 use nix::unistd::{Pid, getpgrp, getpid};
 
-use super::named::Named;
 use crate::log::Log;
+use crate::named::{Named, ProcessList};
 use crate::state::Time;
 use crate::sys::process;
 use crate::sys::procfs::{self, Status, descendants};
-
-/// The most processes that a log line names.
-const MAX_NAMED: usize = 5;
 
 /// The longest time that a filter gets to exit by itself, and again to act on SIGTERM. It gets less
 /// if that is more than half of the time until the kill.
@@ -219,22 +216,6 @@ fn is_pipe(link: &str) -> Option<bool> {
         return None;
     }
     Some(link.starts_with("pipe:"))
-}
-
-/// A list of processes for the log, such as `node (pid 12), sleep (pid 14)`.
-struct ProcessList<'a>(&'a [Named]);
-
-impl fmt::Display for ProcessList<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, process) in self.0.iter().take(MAX_NAMED).enumerate() {
-            let separator = if index == 0 { "" } else { ", " };
-            write!(f, "{separator}{process}")?;
-        }
-        if self.0.len() > MAX_NAMED {
-            write!(f, " and {} more", self.0.len() - MAX_NAMED)?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@ use libsam::engine::signal::{Signal, SignalSet};
 use nix::errno::Errno;
 use nix::unistd::{Pid, getpgid, getpgrp, getpid, getuid};
 
-use super::named::Named;
 use crate::cli::options::NotifyAccess;
 use crate::log::Log;
+use crate::named::Named;
 use crate::state::{self, Hold, Time};
 use crate::sys::datagram::Sender;
 use crate::sys::process;
@@ -101,6 +101,11 @@ impl MainProcess {
 
     pub fn pid(&self) -> Pid {
         self.handle.pid
+    }
+
+    /// Returns the handle, or `None` once the agent has handled the exit.
+    pub fn living_handle(&self) -> Option<&ProcessHandle> {
+        self.status.is_none().then_some(&self.handle)
     }
 
     /// Returns the pid, or `None` once the agent has handled the exit.

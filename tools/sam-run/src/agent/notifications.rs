@@ -4,8 +4,8 @@ use nix::unistd::Pid;
 
 use super::Agent;
 use super::main_process::{Rejection, Succession};
-use super::named::Named;
 use crate::cli::options::{NotifyAccess, Restart};
+use crate::named::Named;
 use crate::notify::message::{MAX_BYTES, Message, Notification, is_barrier, is_too_long};
 use crate::state::Event;
 use crate::sys::datagram::{Received, Sender};

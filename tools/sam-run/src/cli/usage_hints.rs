@@ -37,9 +37,10 @@ const GUESSES: [(&str, &[&str]); 7] = [
 ];
 
 /// The options that take no value.
-const SWITCHES: [&str; 6] = [
+const SWITCHES: [&str; 7] = [
     "--watchdog",
     "--ready",
+    "--keep-leftovers",
     "--non-blocking",
     "--quorum",
     "--cmap",

@@ -10,6 +10,7 @@ use libsam::engine::settings::values::{self as setting, restart_delay, switch, t
 use libsam::engine::settings::{Notify, Settings, variable_names};
 use libsam::engine::signal::Signal;
 use libsam::engine::text::quote;
+use libsam::engine::wrapper::LeftoverPolicy;
 
 use super::host;
 use super::options::{Options, Restart};
@@ -106,6 +107,29 @@ impl Review<'_> {
         }
     }
 
+    /// Warns if SAM_KILL_GROUP contradicts the policy for leftover processes.
+    fn kill_group(&mut self) {
+        let name = "SAM_KILL_GROUP";
+        match self.options.leftover_policy() {
+            LeftoverPolicy::Terminate => self.always_on(
+                name,
+                "sam-run terminates the processes that the program leaves behind, unless you use \
+                 --keep-leftovers",
+            ),
+            LeftoverPolicy::Keep => {
+                if self
+                    .values(name)
+                    .iter()
+                    .any(|text| switch(text) != Ok(false))
+                {
+                    self.warn(format!(
+                        "{name} is ignored, because --keep-leftovers overrides it"
+                    ));
+                }
+            }
+        }
+    }
+
     fn unsupported_variables(&mut self) {
         for (name, option) in option_variables() {
             // SAM_START_TIMEOUT limits the time until `sam_start`, which the program never calls.
@@ -116,10 +140,7 @@ impl Review<'_> {
             }
         }
 
-        self.always_on(
-            "SAM_KILL_GROUP",
-            "sam-run always terminates the processes that the program leaves behind",
-        );
+        self.kill_group();
         self.always_on(
             "SAM_PROCESS_GROUP",
             "sam-run always runs the program in its own process group",

@@ -6,6 +6,7 @@
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 
+use libsam::engine::process::has_child_in_group;
 use libsam::engine::signal::Received;
 use libsam::engine::terminal::ControllingTerminal;
 use nix::sys::signal::{Signal, killpg};
@@ -85,6 +86,17 @@ impl Terminal {
         };
 
         if foreground == getpgrp() || is_empty(foreground) {
+            let _ = tcsetpgrp(file, self.job);
+        }
+    }
+
+    /// Puts the job back in the foreground, if the group of one of the caller's children is there.
+    pub fn return_foreground_from_children(&self) {
+        let Some((file, foreground)) = self.foreground() else {
+            return;
+        };
+
+        if has_child_in_group(foreground) {
             let _ = tcsetpgrp(file, self.job);
         }
     }

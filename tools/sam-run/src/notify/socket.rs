@@ -10,6 +10,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
+use libsam::engine::wrapper::LeftoverPolicy;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::socket::{UnixAddr, setsockopt, sockopt};
 use nix::unistd::geteuid;
@@ -25,7 +26,7 @@ const MAX_DISCARDED: usize = 10_000;
 /// The prefix of the name of the socket's directory, or of the socket itself if it is abstract.
 const PREFIX: &str = "sam-run-";
 
-/// The notify socket, which all instances of a supervisor share.
+/// The notify socket, which all instances of a supervisor share unless leftovers are kept.
 #[derive(Debug)]
 pub struct NotifySocket {
     pub socket: UnixDatagram,
@@ -60,8 +61,13 @@ impl NotifySocket {
     /// Prepares the socket for a new instance.
     ///
     /// Discards what the previous instance has sent. Returns a replacement if the socket file has
-    /// vanished, for example because somebody has cleaned up /tmp.
-    pub fn prepare_for_start(&self) -> io::Result<Option<NotifySocket>> {
+    /// vanished, for example because somebody has cleaned up /tmp, or if kept processes may still
+    /// send to the socket of the previous instance.
+    pub fn prepare_for_start(&self, leftovers: LeftoverPolicy) -> io::Result<Option<NotifySocket>> {
+        if leftovers == LeftoverPolicy::Keep {
+            return self.open_with_new_name().map(Some);
+        }
+
         if let Some(file) = &self.file {
             if !file.exists() {
                 let replacement = NotifySocket::open_at(file.path())
@@ -72,6 +78,20 @@ impl NotifySocket {
 
         self.discard_messages();
         Ok(None)
+    }
+
+    /// Opens another socket in the same directory, and removes the earlier one there.
+    fn open_with_new_name(&self) -> io::Result<NotifySocket> {
+        let Some(file) = &self.file else {
+            return NotifySocket::open_abstract();
+        };
+
+        let directory = directory_of(file.path());
+        if is_own_directory(directory) {
+            remove_instance_sockets(directory);
+        }
+        NotifySocket::open_at(&directory.join(random_name()?))
+            .or_else(|_| NotifySocket::open_abstract())
     }
 
     fn discard_messages(&self) {
@@ -90,7 +110,7 @@ impl NotifySocket {
     }
 
     /// Removes the socket file or its replacement, and their directory if it is then empty.
-    pub fn remove_files(&self) {
+    pub fn remove_files(&self, leftovers: LeftoverPolicy) {
         let Some(file) = &self.file else { return };
         let directory = directory_of(file.path());
         if !is_own_directory(directory) {
@@ -100,6 +120,9 @@ impl NotifySocket {
         // Nobody else knows the name, so a socket there is ours even if it is a replacement.
         if socket_file::is_socket(file.path()) {
             let _ = fs::remove_file(file.path());
+        }
+        if leftovers == LeftoverPolicy::Keep {
+            remove_instance_sockets(directory);
         }
         let _ = fs::remove_dir(directory);
     }
@@ -179,6 +202,16 @@ fn base_directories() -> Vec<PathBuf> {
     }
     directories.push(PathBuf::from("/tmp"));
     directories
+}
+
+/// Removes the sockets in the private `directory` of this supervisor. Only the guard that has
+/// created one knows its name, and that guard may have been killed.
+fn remove_instance_sockets(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if socket_file::is_socket(&entry.path()) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 fn directory_of(socket: &Path) -> &Path {

@@ -1,5 +1,5 @@
 //! The guess whether the program continues in another process after its main process has exited.
-//! It applies only without `--pid-file`.
+//! It applies only without `--pid-file` and `--keep-leftovers`.
 //!
 //! A process that serves a client, such as a session of sshd, looks just like a daemon: it has the
 //! program's name and a session of its own. What sets a daemon apart is that programs daemonize
@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::MAX_DAEMON_AGE;
+use libsam::engine::wrapper::{LeftoverPolicy, MAX_DAEMON_AGE};
 
 use super::{State, Time};
 use crate::sys::procfs::Origin;
@@ -22,8 +22,10 @@ impl State {
     pub fn may_have_daemonized(&self, now: Time, status: ExitStatus) -> bool {
         let healthy_since = self.health.healthy_since;
         let has_long_been_healthy = healthy_since.is_some_and(|since| now >= since + STARTUP_TIME);
+        let may_guess =
+            !self.rules.pid_file && self.rules.wrapper.leftovers == LeftoverPolicy::Terminate;
 
-        !self.rules.pid_file && self.is_voluntary_success(now, status) && !has_long_been_healthy
+        may_guess && self.is_voluntary_success(now, status) && !has_long_been_healthy
     }
 }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
+use libsam::engine::wrapper::LeftoverPolicy;
 
 use super::first_pid::FirstPid;
 use super::silence::Warning;
@@ -25,6 +26,7 @@ const HANDOVER_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Handover {
+    pub(super) began: Time,
     deadline: Time,
     /// `true` if the handover is part of the start, which fails if the deadline passes.
     is_start: bool,
@@ -39,8 +41,13 @@ impl State {
     /// Returns `true` while a handover is under way and may still succeed.
     pub fn awaits_successor(&self, now: Time) -> bool {
         let is_wanted = !self.is_expected_to_exit() && self.warning == Warning::None;
+        // A successor that is not found would be kept, and go on serving after the stop.
+        let must_be_stopped = self.is_stop_requested
+            && !self.is_killed()
+            && self.leftover_policy(now) == LeftoverPolicy::Keep;
+
         let deadline = self.handover.map(|handover| handover.deadline);
-        is_wanted && deadline.is_some_and(|deadline| now < deadline)
+        (is_wanted || must_be_stopped) && deadline.is_some_and(|deadline| now < deadline)
     }
 
     /// Returns `true` if a request for a restart has to wait for the end of a handover, which decides
@@ -85,7 +92,11 @@ impl State {
         if is_start {
             deadline = deadline.max(self.end_of_start());
         }
-        self.handover = Some(Handover { deadline, is_start });
+        self.handover = Some(Handover {
+            began: now,
+            deadline,
+            is_start,
+        });
     }
 
     /// Gives a starting program until `until` to write its pid file.
@@ -115,14 +126,20 @@ impl State {
         }
     }
 
+    /// Returns `true` if the program is starting, and the pid file may yet name its daemon.
+    pub(super) fn awaits_first_daemon(&self, now: Time) -> bool {
+        match self.handover {
+            Some(handover) => handover.is_start,
+            None => self.awaits_main_pid(now),
+        }
+    }
+
     /// Returns `true` if the program seems to have left a daemon during its start, which has exited
     /// before the pid file named it.
     pub fn has_lost_daemon(&self, now: Time) -> bool {
-        let is_start = match self.handover {
-            Some(handover) => handover.is_start,
-            None => self.awaits_main_pid(now),
-        };
-        is_start && self.first_pid.has_lost_orphan() && !self.health.has_sent_ready
+        self.awaits_first_daemon(now)
+            && self.first_pid.has_lost_orphan()
+            && !self.health.has_sent_ready
     }
 
     /// Returns `true` if the start has failed because no daemon has taken over.

@@ -10,6 +10,7 @@ mod first_pid;
 mod fixtures;
 mod handover;
 mod health;
+mod leftovers;
 mod notifications;
 mod quit;
 mod restart;

@@ -88,7 +88,7 @@ pub fn kill_descendants() -> Vec<Pid> {
 }
 
 /// Reaps all children that have exited.
-fn reap_all() {
+pub fn reap_all() {
     while next_change().is_some() {}
 }
 

@@ -15,7 +15,7 @@ use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
 use crate::time::MonotonicTime;
-use crate::wrapper::{ExitReport, StartEvidence, Wrapper};
+use crate::wrapper::{ExitReport, LeftoverPolicy, StartEvidence, Wrapper};
 
 pub const INTERVAL: Duration = ms(100);
 pub const PID: Pid = Pid::from_raw(4711);
@@ -292,6 +292,7 @@ pub static WRAPPER: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
     end_signals: vec![Signal::WINCH],
     has_default_delay: true,
     alias: None,
+    leftovers: LeftoverPolicy::Terminate,
 });
 
 pub fn wrapper_settings() -> Settings {

@@ -1,5 +1,7 @@
 //! The decisions that differ under sam-run.
 
+use std::sync::LazyLock;
+
 use super::fixtures::*;
 use crate::policy::Recovery;
 use crate::settings::Settings;
@@ -7,7 +9,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::machine::{Effect, Event, Machine};
-use crate::wrapper::ExitReport;
+use crate::wrapper::{ExitReport, LeftoverPolicy, Wrapper};
 
 #[test]
 fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
@@ -192,4 +194,57 @@ fn survivor_is_not_awaited_if_no_restart_can_follow() {
         }
         assert!(effects.contains(&finish), "{events:?}: {effects:?}");
     }
+}
+
+fn keeping_leftovers(recovery: Recovery) -> Machine {
+    static KEEPING: LazyLock<Wrapper> = LazyLock::new(|| Wrapper {
+        leftovers: LeftoverPolicy::Keep,
+        ..WRAPPER.clone()
+    });
+    let settings = Settings {
+        wrapper: Some(&KEEPING),
+        ..wrapper_settings()
+    };
+    machine_of(rules(recovery, settings))
+}
+
+#[test]
+fn kept_leftovers_are_not_searched_for_a_daemon() {
+    let mut machine = keeping_leftovers(Recovery::Restart);
+
+    let effects = machine.step(1050, Event::Died(ExitStatus::Exited(0)), &started(1001));
+
+    assert!(effects.contains(&launch(2)), "{effects:?}");
+}
+
+#[test]
+fn main_process_among_kept_leftovers_is_killed_and_awaited() {
+    let (page, survived) = survivor();
+    let mut machine = keeping_leftovers(Recovery::Restart);
+
+    assert_eq!(
+        machine.step(1050, survived, &page),
+        [Effect::Send(Signal::KILL)]
+    );
+    assert!(!machine.tick(900_000, &page).contains(&launch(2)));
+    assert_eq!(machine.wake_at_ms(), None);
+
+    let effects = machine.report_exit(900_001, killed_by(Signal::KILL), &page);
+    assert!(effects.contains(&launch(2)), "{effects:?}");
+}
+
+#[test]
+fn last_main_process_among_kept_leftovers_is_awaited_for_a_second() {
+    let (page, survived) = survivor();
+    let mut machine = keeping_leftovers(Recovery::Quit);
+
+    assert_eq!(
+        machine.step(1050, survived, &page),
+        [Effect::Send(Signal::KILL)]
+    );
+    assert_eq!(machine.tick(2049, &page), []);
+    assert_eq!(machine.wake_at_ms(), Some(2050));
+
+    let effects = machine.tick(2050, &page);
+    assert!(effects.contains(&Effect::Finish(killed_by(Signal::KILL))));
 }

@@ -673,6 +673,7 @@ fn no_sequence_of_acts_breaks_a_promise() {
         (1, "--check true --stop-timeout 100s"),
         (1, "--check true --pid-file x --restart on-failure"),
         (2, "--watchdog --ready --pid-file x"),
+        (1, "--check true --pid-file x --keep-leftovers"),
     ] {
         let states = explore(id, arguments, depth);
         println!("{arguments:46} depth {depth}, {states:9} states");

@@ -1,0 +1,98 @@
+//! The last step of an instance, which kills whatever must not outlive it.
+//!
+//! The guard takes this step, or the agent if the guard was killed.
+
+use std::ffi::CStr;
+
+use libsam::engine::process::{ProcessHandle, has_children};
+use libsam::engine::procfs::{children, shows_our_pids};
+use libsam::engine::signal::Signal;
+use libsam::engine::time;
+use libsam::engine::wrapper::KILL_TIMEOUT;
+use nix::sys::signal::{SIGCONT, kill};
+use nix::unistd::Pid;
+
+use crate::named::{Named, ProcessList};
+use crate::setup::Setup;
+use crate::sys::{process, procfs};
+use crate::{check, pid_file};
+
+/// The process name of the agent, and of a helper that it has only just forked.
+pub const AGENT_NAME: &CStr = c"sam-agent";
+
+/// Kills all descendants of the caller.
+pub fn kill_all(setup: &Setup) {
+    log_survivors(setup, &process::kill_descendants());
+}
+
+/// Kills only the `main` process, if it is still running, and logs which processes are kept.
+///
+/// Also waits for `helpers`, which are children of the caller that have been told to exit.
+pub fn keep_leftovers(setup: &Setup, main: Option<&ProcessHandle>, helpers: Vec<Pid>) {
+    setup.terminal.return_foreground_from_children();
+
+    for &helper in &helpers {
+        // A stopped check could not kill its command.
+        let _ = kill(helper, SIGCONT);
+    }
+    let mut dying = helpers;
+    if let Some(main) = main.filter(|main| !main.has_exited()) {
+        // If the signal is refused, the process is logged as a survivor.
+        let _ = main.send(Signal::KILL);
+        dying.push(main.pid);
+    }
+
+    time::poll_until(KILL_TIMEOUT, || {
+        dying.retain(|&pid| !procfs::has_exited(pid));
+        dying.is_empty()
+    });
+    process::reap_all();
+
+    log_survivors(setup, &dying);
+    log_kept(setup, &dying);
+}
+
+/// Returns the helpers that the caller has inherited from a dead agent. Their parent-death signal
+/// has told them to exit.
+pub fn orphaned_helpers() -> Vec<Pid> {
+    let names = [check::PROCESS_NAME, pid_file::READER_NAME, AGENT_NAME].map(CStr::to_bytes);
+    let is_helper =
+        |&pid: &Pid| procfs::name_of(pid).is_some_and(|name| names.contains(&name.as_bytes()));
+    children().into_iter().filter(is_helper).collect()
+}
+
+fn log_survivors(setup: &Setup, survivors: &[Pid]) {
+    if survivors.is_empty() {
+        return;
+    }
+
+    let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
+    setup.log().warn(format_args!(
+        "could not kill pid {}: it belongs to another user, is in uninterruptible sleep, or its \
+         memory is still being freed",
+        pids.join(", ")
+    ));
+}
+
+fn log_kept(setup: &Setup, survivors: &[Pid]) {
+    const KEEPING: &str = "keeping what the program left behind";
+
+    if !has_children() {
+        return;
+    }
+    if !shows_our_pids() {
+        setup.log().warn(KEEPING);
+        return;
+    }
+
+    let kept: Vec<_> = procfs::descendants(&[])
+        .into_iter()
+        .filter(|pid| !survivors.contains(pid))
+        .map(Named::new)
+        .collect();
+    if !kept.is_empty() {
+        setup
+            .log()
+            .warn(format_args!("{KEEPING}: {}", ProcessList(&kept)));
+    }
+}
