@@ -119,8 +119,8 @@ class Run:
         return wait_for(f"{members} in sam-status", matching).returncode
 
     def status(self) -> dict[str, Any]:
-        """Returns what `sam-status --json` shows at the moment."""
-        return json.loads(capture(SAM_STATUS, "--json", str(self.pid)).stdout)[0]
+        """Waits until `sam-status --json` lists the program, and returns what it shows at that moment."""
+        return wait_for("the status page", lambda: json.loads(capture(SAM_STATUS, "--json", str(self.pid)).stdout))[0]
 
     def ends(self, code: int, *logged: str) -> None:
         assert self.process.wait(PATIENCE) == code, self.process.returncode

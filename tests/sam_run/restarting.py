@@ -10,11 +10,13 @@ from harness.run import Run, acting
 
 def restart(run, *options):
     """Runs sam-restart to its end."""
+    run.shown()
     return capture(SAM_RESTART, *options, str(run.pid), timeout=PATIENCE)
 
 
 def begin_restart(run, *options):
     """Runs sam-restart in the background. Its log is its standard error."""
+    run.shown()
     return Run(None, [SAM_RESTART, *options, str(run.pid)])
 
 

@@ -57,6 +57,7 @@ def test_no_hint_if_the_shutdown_was_requested(is_restart):
     run = Runner("--stop-timeout 5s", "database:STOPPING=1", wrapper=DEAF_TO_SIGTERM)
 
     if is_restart:
+        run.shown()
         assert capture(SAM_RESTART, "--no-wait", str(run.pid)).returncode == 0
     else:
         os.kill(run.pid, SIGTERM)

@@ -225,8 +225,9 @@ def test_check_that_is_aborted_by_a_crash_leaves_the_port_to_the_next_instance()
     options = f"--check-http 127.0.0.1:{port} {ONE_CHECK} --restart-limit 3/hour"
     run = Run(options, [PYTHON, "-c", MUTE_SERVER, str(port)])
 
-    for _ in range(3):
+    for instance in [1, 2, 3]:
         run.says("asked")
+        run.shown(instance=instance)
         os.kill(run.status()["pid"], SIGKILL)
 
     run.says("asked")

@@ -30,6 +30,7 @@ def test_new_version_takes_over_the_socket_and_no_client_is_refused():
     install(1)
     run = Run(f"--listen 127.0.0.1:{port}", ["./server"])
     wait_for("the old version", lambda: ask(port, b"", b"version 1"))
+    run.shown()
 
     with clients(port, b"", b"version") as counts:
         wait_for("the clients", lambda: counts["answered"])

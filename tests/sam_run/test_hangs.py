@@ -69,6 +69,7 @@ def test_warning_arrives_where_the_kernel_has_no_memory_for_its_sender() -> None
 def test_slow_start_is_no_failed_check_and_can_be_waited_for() -> None:
     run = Run("--check 'echo >>tries; test -e up' --check-every=1h --check-start=1h")
     wait_for("three checks", lambda: len(read("tries")) >= 3)
+    run.shown()
     waiting = Run(None, [SAM_STATUS, str(run.pid), "--wait", "1min"])
     assert capture(SAM_STATUS, str(run.pid), "--wait", "200ms").returncode == 1
     write("up", "")

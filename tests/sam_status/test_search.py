@@ -6,7 +6,7 @@ import re
 import resource
 import shutil
 
-from harness.basics import capture, require, sh
+from harness.basics import capture, require, sh, wait_for
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
 from harness.run import Run
 
@@ -40,7 +40,11 @@ def start_programs(name, count, gap=(0, 0)):
     arguments = [f"{PREFIX}/lib/libsam.so.4", count, FILES, *gap]
     variables = {"SAM_NAME": name, "SAM_LOG": "off", "SAM_STANDBY": "0"}
     run = Run(None, [PYTHON, "-S", "-c", PROGRAMS, *map(str, arguments)], variables)
-    return sorted(int(run.line()) for _ in range(count))
+    supervisors = sorted(int(run.line()) for _ in range(count))
+
+    # An instance can print before its supervisor has written the status page.
+    wait_for("the status pages", lambda: supervisors_in(capture(SAM_STATUS, "--json", *map(str, supervisors))) == supervisors)
+    return supervisors
 
 
 def supervisors_in(result):
@@ -106,6 +110,7 @@ signal.pause()
 """
     run = Run(None, [PYTHON, "-S", "-c", script, f"{PREFIX}/lib/libsam.so.4"])
     thread = run.line()
+    run.shown()
 
     assert supervisors_in(capture(SAM_STATUS, "--json", str(run.pid))) == [run.pid]
     assert supervisors_in(capture(SAM_STATUS, "--json", thread)) == []

@@ -55,6 +55,7 @@ def test_program_of_static_sam_run_is_shown_by_sam_status() -> None:
 
 def test_program_of_static_sam_run_is_restarted_by_static_sam_restart() -> None:
     run = bare("--watchdog")
+    run.shown()
     subprocess.check_call([f"{STATIC}/sam-restart", str(run.pid)], timeout=PATIENCE)
     assert pid_at(run.port) != run.first
 

@@ -6,6 +6,7 @@ use super::assert_at_most;
 use super::strace::{self, Trace, is_one_of};
 use crate::common::host::{Ability, require};
 use crate::common::{Program, Status::Exit, prefix, tools::Scratch, unique_name, wait_until};
+use crate::sam_status::query::wait_for_state;
 
 /// The library's calls in a new instance until `sam_register` returns. Measured: 16.
 const MAX_INSTANCE_CALLS: usize = 22;
@@ -176,6 +177,7 @@ pub fn supervisor_is_found_among_processes_with_too_many_descriptors() {
     let program = Program::steps(&[IDLE]).wrapped_by(&with_150_descriptors);
     let running = program.start();
     running.wait_for_instance(1);
+    wait_for_state(&running, "running");
 
     // Run sam-status, and let strace count its calls.
     let directory = Scratch::new("looks-of-sam-status");
