@@ -65,6 +65,7 @@ crate::common::runner::tests![
     start::start_mounts_the_cgroup_hierarchy_if_necessary,
     start::only_the_start_fails_on_a_host_without_cgroups,
     stop::stop_lets_the_program_shut_down_in_order,
+    stop::stop_ends_the_leftovers_that_sam_run_keeps,
     stop::stop_kills_what_remains_after_the_supervisor_was_killed,
     stop::stop_kills_a_forking_service_with_and_without_cgroup_kill,
     stop::stop_terminates_a_descendant_in_another_cgroup,

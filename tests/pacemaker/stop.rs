@@ -34,6 +34,24 @@ pub fn stop_lets_the_program_shut_down_in_order() {
     assert!(!machine.cgroups.of("web").exists());
 }
 
+pub fn stop_ends_the_leftovers_that_sam_run_keeps() {
+    let elsewhere = Cgroup::new(&cgroup_v2());
+    let machine = Machine::new();
+    install_script(&machine.namespace, "helper", DISGUISED_HELPER);
+    let resource = machine.start("sam-run --keep-leftovers -- sh -c 'helper; exec sleep 1000'");
+    machine.wait_for_log("disguised");
+
+    // The first helper moves to another cgroup, as a login does with pam_systemd(8).
+    let directory = elsewhere.0.display();
+    machine.shell(&format!(
+        "helper=$(pgrep -o -u 65534)
+        sam-restart web && kill -0 $helper && echo $helper >{directory}/cgroup.procs"
+    ));
+
+    resource.expect("monitor", SUCCESS);
+    resource.with_short_timeout().expect_complete_stop();
+}
+
 pub fn stop_kills_what_remains_after_the_supervisor_was_killed() {
     let commands = [
         "steps 'initialize 0; register; ignore TERM; fork { exec helper }; start; sleep'",

@@ -1,8 +1,6 @@
 """sam-run on a host without pidfds, with a /proc that denies facts, and with a mount that hangs."""
 
 import os
-import shutil
-import subprocess
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
@@ -12,7 +10,7 @@ from harness.mounts import (
     hang_mount,
     run_in_mount_namespace,
 )
-from harness.paths import PYTHON, REPOSITORY, SAM_RUN, SAM_STATUS
+from harness.paths import PYTHON, SAM_RUN, SAM_STATUS
 from harness.processes import (
     children,
     send,
@@ -42,17 +40,6 @@ signal.sigwait([signal.SIGTERM])
 print("saved")
 """
 HIDDEN_WRAPPER = HIDDEN + "import subprocess, sys; subprocess.run(sys.argv[1:])"
-
-
-@pytest.fixture(scope="session")
-def without_pidfd(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Returns the command of a sam-run for which pidfd_open(2) fails with ENOSYS."""
-    require(shutil.which("cc"), "cc is not installed")
-    launcher = str(tmp_path_factory.mktemp("launcher") / "without_pidfd")
-    subprocess.check_call(["cc", REPOSITORY / "c-tests/without_pidfd.c", "-o", launcher])
-    probe = capture(launcher, "true")
-    require(probe.returncode == 0, probe.stdout)
-    return [launcher, SAM_RUN]
 
 
 def test_server_below_two_shells_saves_its_data_without_pidfds(without_pidfd: list[str]) -> None:
@@ -145,8 +132,8 @@ def test_pid_file_on_a_hung_mount_does_not_prevent_the_restart() -> None:
     assert run.end_by(SIGTERM) == -SIGTERM
 
 
-def start_that_waits_for_a_hung_mount() -> Run:
-    run = run_in_mount_namespace(sh("echo up; exec sleep 1000"))
+def start_that_waits_for_a_hung_mount(options: str = "") -> Run:
+    run = run_in_mount_namespace(sh("echo up; exec sleep 1000"), options)
     run.says("up")
     program = run.program()
     hang_mount(run, "work")
@@ -175,3 +162,12 @@ def test_sigterm_stops_a_start_that_waits_for_a_hung_mount() -> None:
 
     assert run.end_by(SIGTERM) == -SIGKILL
     run.logged("giving up on the start of the program")
+
+
+def test_agent_that_waits_for_a_hung_mount_is_not_kept() -> None:
+    run = start_that_waits_for_a_hung_mount("--keep-leftovers --check true -i 2s")
+    [agent] = children(next(filter(children, children(run.pid))))
+
+    run.logged("restarted as instance 3")
+
+    wait_for_end(agent)

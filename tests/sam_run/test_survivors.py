@@ -78,6 +78,30 @@ def test_restart_waits_for_a_program_that_survives_sigkill(killed: int | None) -
     run.says("up")
 
 
+@pytest.mark.parametrize("killed", [None, GUARD, AGENT], ids=["hang", "guard", "agent"])
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["released", "stopped"])
+def test_kept_job_runs_on_beside_a_program_that_survives_sigkill(killed: int | None, is_stopped: bool) -> None:
+    command = sh('sleep 1000 & echo $!; exec "$@"', *STORAGE_USER)
+    run = run_in_mount_namespace(command, f"--keep-leftovers {'' if killed else STORAGE_CHECK}")
+    job = int(run.line())
+    run.says("up")
+    chain, server = block_on_storage(run)
+    if killed:
+        os.kill(chain[killed], SIGKILL)
+
+    run.logged(f"could not kill pid {chain[PROGRAM]}: ")
+    wait_for_end(chain[GUARD], chain[AGENT])
+    run.shown(state="being killed", pid=chain[PROGRAM], instance=1)
+
+    if is_stopped:
+        assert run.end_by(SIGTERM) == -SIGKILL
+        run.logged("has not exited yet")
+    else:
+        os.kill(server, SIGKILL)
+        run.logged("restarted as instance 2")
+    assert is_alive(job)
+
+
 # Starts four sleep(1) below other processes, and executes its arguments. The file `ran` shows that a shell has outlived its child.
 WITH_WORKERS = sh("""
     (sleep 1000; echo >../ran) &

@@ -1,26 +1,24 @@
 """With --pid-file and no check, real daemons are restarted when they exit, and followed when they move to a new process."""
 
 import os
-import pwd
 import socket
-import subprocess
 from pathlib import Path
 from signal import SIGHUP, SIGQUIT, SIGTERM, SIGUSR2
 
 import pytest
 from harness import servers
-from harness.basics import PATIENCE, capture, cleanup, read, wait_for
+from harness.basics import PATIENCE, capture, read, wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
 from harness.paths import LIBRARIES, SAM_RUN
 from harness.processes import children, wait_for_end
 from harness.run import Run
-from harness.servers import HTTP, IS_ROOT, Server, write
+from harness.servers import HTTP, Server, write
 from harness.terminal import Terminal
 
+from .logins import SSH_UID, log_in, start_client
+
 OK = b"HTTP/1.1 200"
-# Root uses the account "daemon", because nss-systemd(8) reports that of "nobody" as locked.
-SSH_UID = 1 if IS_ROOT else os.getuid()
 
 
 def follows(run: Run, other_than: int | None = None, instance: int = 1) -> int:
@@ -28,14 +26,6 @@ def follows(run: Run, other_than: int | None = None, instance: int = 1) -> int:
     pid = wait_for("the pid file", lambda: (found := int(read("pid") or 0)) != other_than and found)
     assert run.shown(pid=pid, state="running", instance=instance) == 0
     return pid
-
-
-def start_client(*words: str) -> subprocess.Popen[str]:
-    environment = os.environ | {"LD_LIBRARY_PATH": LIBRARIES}
-    client = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment)
-    cleanup.enter_context(client)
-    cleanup.callback(client.kill)
-    return client
 
 
 @pytest.mark.parametrize("mode", ["--detach", "--no-detach"])
@@ -77,20 +67,6 @@ def test_sshd_keeps_a_logged_in_session_over_sighup() -> None:
     far_end.sendall(b"still here\n")
     assert session.stdout.readline() == "still here\n"
     log_in(port)
-
-
-def log_in(port: int) -> tuple[subprocess.Popen[str], socket.socket]:
-    """Logs in with the host's key, and returns ssh and the socket to which it forwards its input and output.
-
-    The user that runs sshd may have no shell, so the session cannot run a command."""
-    destination = cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
-    destination.settimeout(PATIENCE)
-    user = pwd.getpwuid(SSH_UID).pw_name
-    options = ["-Fnone", "-oBatchMode=yes", "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null", "-ikey"]
-
-    ssh = [*servers.as_user(SSH_UID), unpacked("usr/bin/ssh"), *options, f"-p{port}", f"-l{user}"]
-    session = start_client(*ssh, f"-W127.0.0.1:{destination.getsockname()[1]}", "127.0.0.1")
-    return session, cleanup.enter_context(destination.accept()[0])
 
 
 def test_nginx_upgrades_without_a_failed_request() -> None:
