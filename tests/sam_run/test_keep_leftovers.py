@@ -18,7 +18,7 @@ from harness.processes import (
     stop,
     wait_for_end,
 )
-from harness.run import Run
+from harness.run import AGENT, GUARD, SUPERVISOR, Run
 from harness.servers import IS_ROOT
 from harness.terminal import Terminal
 
@@ -218,10 +218,22 @@ def test_next_instance_gets_the_terminal(how):
     first.assert_only_jobs_survive()
 
 
+def test_terminal_is_taken_back_from_a_grandchild():
+    script = "(sleep 1000 & exec setsid sh -c 'echo detached; exec sleep 1000') & exec sleep 1000"
+    terminal = Terminal([SAM_RUN, "--keep-leftovers", "--", *sh(script)])
+    terminal.see("detached")
+
+    assert restart(terminal.run).returncode == 0
+
+    assert os.tcgetpgrp(terminal.terminal) == terminal.run.status()["pid"]
+
+
 @pytest.mark.parametrize(("options", "end"), [
     ("", "exit 0"),
     ("", "exit 1"),
     ("--pid-file wrong --start-timeout 2s", "sleep 1.2"),
+    ("--pid-file wrong --start-timeout 2s", "wait"),
+    ("--pid-file wrong --check false --check-start 1s -i 1s", "wait"),
 ])
 def test_daemon_of_a_failed_start_does_not_multiply(options, end):
     run = Run(f"--keep-leftovers {options}", sh(f"setsid sleep 1000 & echo $!; {end}"))
@@ -238,6 +250,19 @@ def test_stop_ends_a_daemon_that_has_not_written_its_pid_file_yet():
     run.end_by(SIGTERM)
 
     assert not is_alive(daemon)
+
+
+@pytest.mark.parametrize("killed", [SUPERVISOR, GUARD, AGENT])
+def test_death_of_sam_run_ends_a_daemon_that_has_not_written_its_pid_file_yet(killed):
+    run = Run("--keep-leftovers --pid-file pid", sh("trap '' TERM; setsid sleep 1000 & echo $!"))
+    daemon = int(run.line())
+    wait_for("the exit of the launcher", lambda: name_of(parent_of(daemon)) == "sam-agent")
+    agent = parent_of(daemon)
+    wait_for("the launcher to be reaped", lambda: "sh" not in map(name_of, children(agent)))
+
+    os.kill([run.pid, parent_of(agent), agent][killed], SIGKILL)
+
+    wait_for_end(daemon)
 
 
 def test_stop_during_a_handover_ends_the_successor():

@@ -59,8 +59,12 @@ struct Guard {
     signals: SignalFd,
     channel: GuardEnd,
     agent: Pid,
-    /// The main process, once it is known, if the other processes of the program are to be kept.
+    /// The policy that the agent has put in force.
+    leftovers: LeftoverPolicy,
+    /// The main process, which the guard tracks only with `--keep-leftovers`.
     main: Option<ProcessHandle>,
+    /// The process group in which the program was started.
+    program_group: Option<Pid>,
     /// The signals that stop the program for good.
     end_signals: Vec<Signal>,
     start: Start,
@@ -184,7 +188,9 @@ impl Guard {
             signals,
             channel,
             agent,
+            leftovers: LeftoverPolicy::Terminate,
             main: None,
+            program_group: None,
             end_signals: rules.end_signals.clone(),
             start: Start::Pending,
             kill_deadline: None,
@@ -359,12 +365,14 @@ impl Guard {
             Request::Postpone => self.page.postpone_kill(time::now()),
             Request::SetProgram(pid) => {
                 self.start = Start::Complete;
+                self.program_group.get_or_insert(Pid::from_raw(pid));
                 if self.setup.wrapper.leftovers == LeftoverPolicy::Keep {
                     self.main = Some(ProcessHandle::open(Pid::from_raw(pid)));
                 }
                 self.page.set_program(pid);
                 self.wake_supervisor();
             }
+            Request::SetLeftovers(policy) => self.leftovers = policy,
             Request::Show(condition) => self.page.set_condition(condition),
             Request::Report(report) => {
                 self.report = report;
@@ -391,6 +399,10 @@ impl Guard {
             self.serve_requests();
         }
 
+        if let Some(group) = self.program_group {
+            self.setup.terminal.return_foreground_from(group);
+        }
+
         // The pid may have been reused before the handle was opened, or there may be no pidfd.
         let main = self
             .main
@@ -403,11 +415,9 @@ impl Guard {
     fn finish(&mut self, status: ExitStatus) -> ! {
         self.serve_requests();
 
-        // Without a known main process, nothing can be told from it, so nothing is kept.
-        if self.main.is_some() {
-            self.keep_leftovers();
-        } else {
-            teardown::kill_all(self.setup);
+        match self.leftovers {
+            LeftoverPolicy::Terminate => teardown::kill_all(self.setup),
+            LeftoverPolicy::Keep => self.keep_leftovers(),
         }
 
         self.report.has_cleaned_up = true;

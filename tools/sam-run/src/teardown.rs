@@ -29,8 +29,6 @@ pub fn kill_all(setup: &Setup) {
 ///
 /// Also waits for `helpers`, which are children of the caller that have been told to exit.
 pub fn keep_leftovers(setup: &Setup, main: Option<&ProcessHandle>, helpers: Vec<Pid>) {
-    setup.terminal.return_foreground_from_children();
-
     for &helper in &helpers {
         // A stopped check could not kill its command.
         let _ = kill(helper, SIGCONT);

@@ -202,7 +202,7 @@ impl Agent {
     pub(super) fn clean_up(&mut self, status: ExitStatus) {
         let now = self.clock.now();
         let is_unexpected = !self.state.is_expected_to_exit();
-        let policy = self.state.leftover_policy_after_exit(now, status);
+        self.set_leftover_policy(self.state.leftover_policy_after_exit(now, status));
 
         if is_unexpected && self.may_have_failed_to_bind(status, now) {
             self.log.warn(LISTEN_HINT);
@@ -224,7 +224,7 @@ impl Agent {
             self.carry_out(effect);
         }
 
-        if policy == LeftoverPolicy::Keep || !has_children() {
+        if self.leftovers == LeftoverPolicy::Keep || !has_children() {
             process::exit_as(status);
         }
 
@@ -260,9 +260,8 @@ impl Agent {
     /// Kills the program and exits, because the guard was killed. If the supervisor is alive, then
     /// it has killed the guard, and will restart the program.
     pub(super) fn exit_without_guard(&mut self) -> ! {
-        let is_terminating = matches!(self.stage, Stage::CleaningUp(_));
-        let policy = self.state.leftover_policy(self.clock.now());
-        if policy == LeftoverPolicy::Keep && !is_terminating {
+        if self.leftovers == LeftoverPolicy::Keep {
+            self.setup.terminal.return_foreground();
             let helpers = self.abort_helpers();
             teardown::keep_leftovers(self.setup, self.main.living_handle(), helpers);
         } else {

@@ -53,6 +53,7 @@ impl Agent {
             Stage::Handover => HANDOVER_POLL,
             Stage::Running if self.state.awaits_main_pid(now) => self.state.start_poll_period(now),
             Stage::Running if self.state.lacks_first_pid() => LATE_POLL,
+            Stage::Running if self.state.needs_pid_to_keep_leftovers() => LATE_POLL,
             _ => return None,
         };
         self.pid_file.as_ref()?.due(period)

@@ -1,7 +1,7 @@
 //! The messages between the guard and the agent, and their encoding.
 
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Condition, ExitReport, RestartRequest};
+use libsam::engine::wrapper::{Condition, ExitReport, LeftoverPolicy, RestartRequest};
 
 /// An encoded message: its kind, and a value.
 pub type Packet = [i32; 2];
@@ -14,7 +14,7 @@ pub trait Encode: Sized {
     fn decode(packet: Packet) -> Option<Self>;
 }
 
-/// A call of libsam that the agent asks the guard to make.
+/// What the agent asks the guard to do, which is usually a call of libsam.
 ///
 /// The agent cannot call libsam itself, because libsam would take a call from a forked child as a
 /// sign that the instance had daemonized.
@@ -28,6 +28,8 @@ pub enum Request {
     SetProgram(i32),
     Show(Condition),
     Report(ExitReport),
+    /// Apply this policy if the instance ends from now on.
+    SetLeftovers(LeftoverPolicy),
 }
 
 /// Something that the guard has learned from the supervisor.
@@ -53,6 +55,8 @@ impl Encode for Request {
             Request::SetProgram(pid) => [5, pid],
             Request::Show(condition) => [6, condition as i32],
             Request::Report(report) => [7, report.to_bits().into()],
+            Request::SetLeftovers(LeftoverPolicy::Terminate) => [8, 1],
+            Request::SetLeftovers(LeftoverPolicy::Keep) => [8, 2],
         }
     }
 
@@ -71,6 +75,8 @@ impl Encode for Request {
                 let bits = u16::try_from(bits).ok()?;
                 Some(Request::Report(ExitReport::from_bits(bits)))
             }
+            [8, 1] => Some(Request::SetLeftovers(LeftoverPolicy::Terminate)),
+            [8, 2] => Some(Request::SetLeftovers(LeftoverPolicy::Keep)),
             _ => None,
         }
     }
@@ -109,6 +115,8 @@ mod tests {
             Request::Heartbeat,
             Request::Postpone,
             Request::SetProgram(i32::MAX),
+            Request::SetLeftovers(LeftoverPolicy::Terminate),
+            Request::SetLeftovers(LeftoverPolicy::Keep),
         ];
         requests.extend(Condition::ALL.map(Request::Show));
         // Every combination of the eight flags of a report, with each lapse.
@@ -134,8 +142,8 @@ mod tests {
 
     #[test]
     fn unknown_packet_is_not_a_message() {
-        // Kinds 0 and 8 do not exist. The others have a value that does not fit their kind.
-        for packet in [[0, 0], [1, 1], [6, 99], [7, -1], [8, 0]] {
+        // Kinds 0 and 9 do not exist. The others have a value that does not fit their kind.
+        for packet in [[0, 0], [1, 1], [6, 99], [7, -1], [8, 0], [9, 0]] {
             assert_eq!(Request::decode(packet), None);
         }
 

@@ -6,7 +6,6 @@
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 
-use libsam::engine::process::has_child_in_group;
 use libsam::engine::signal::Received;
 use libsam::engine::terminal::ControllingTerminal;
 use nix::sys::signal::{Signal, killpg};
@@ -81,22 +80,16 @@ impl Terminal {
     /// Puts the job back in the foreground, if the caller's process group or a group that no longer
     /// exists is there.
     pub fn return_foreground(&self) {
-        let Some((file, foreground)) = self.foreground() else {
-            return;
-        };
-
-        if foreground == getpgrp() || is_empty(foreground) {
-            let _ = tcsetpgrp(file, self.job);
-        }
+        self.return_foreground_from(getpgrp());
     }
 
-    /// Puts the job back in the foreground, if the group of one of the caller's children is there.
-    pub fn return_foreground_from_children(&self) {
+    /// Like [`Self::return_foreground`], for `group` instead of the caller's process group.
+    pub fn return_foreground_from(&self, group: Pid) {
         let Some((file, foreground)) = self.foreground() else {
             return;
         };
 
-        if has_child_in_group(foreground) {
+        if foreground == group || is_empty(foreground) {
             let _ = tcsetpgrp(file, self.job);
         }
     }

@@ -29,7 +29,7 @@ pub(super) struct Handover {
     pub(super) began: Time,
     deadline: Time,
     /// `true` if the handover is part of the start, which fails if the deadline passes.
-    is_start: bool,
+    pub(super) is_start: bool,
 }
 
 impl State {
@@ -44,7 +44,7 @@ impl State {
         // A successor that is not found would be kept, and go on serving after the stop.
         let must_be_stopped = self.is_stop_requested
             && !self.is_killed()
-            && self.leftover_policy(now) == LeftoverPolicy::Keep;
+            && self.leftover_policy() == LeftoverPolicy::Keep;
 
         let deadline = self.handover.map(|handover| handover.deadline);
         (is_wanted || must_be_stopped) && deadline.is_some_and(|deadline| now < deadline)
@@ -126,20 +126,14 @@ impl State {
         }
     }
 
-    /// Returns `true` if the program is starting, and the pid file may yet name its daemon.
-    pub(super) fn awaits_first_daemon(&self, now: Time) -> bool {
-        match self.handover {
-            Some(handover) => handover.is_start,
-            None => self.awaits_main_pid(now),
-        }
-    }
-
     /// Returns `true` if the program seems to have left a daemon during its start, which has exited
     /// before the pid file named it.
     pub fn has_lost_daemon(&self, now: Time) -> bool {
-        self.awaits_first_daemon(now)
-            && self.first_pid.has_lost_orphan()
-            && !self.health.has_sent_ready
+        let is_start = match self.handover {
+            Some(handover) => handover.is_start,
+            None => self.awaits_main_pid(now),
+        };
+        is_start && self.first_pid.has_lost_orphan() && !self.health.has_sent_ready
     }
 
     /// Returns `true` if the start has failed because no daemon has taken over.

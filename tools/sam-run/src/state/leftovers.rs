@@ -1,7 +1,8 @@
 //! Whether the other processes of the program are kept when its main process is gone.
 //!
-//! `--keep-leftovers` does not apply to a start that has failed or was interrupted. The daemon
-//! itself may be among its leftovers, and each attempt would add a copy that nobody supervises.
+//! `--keep-leftovers` does not apply to an exit in the first second, or before the pid file has
+//! named the main process. The daemon itself may then be among the leftovers, and each start would
+//! add a copy that nobody supervises.
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::{LeftoverPolicy, NEW_INSTANCE_AGE};
@@ -9,13 +10,19 @@ use libsam::engine::wrapper::{LeftoverPolicy, NEW_INSTANCE_AGE};
 use super::{State, Time};
 
 impl State {
-    /// Returns the policy for an instance that sam-run ends `now`.
-    pub fn leftover_policy(&self, now: Time) -> LeftoverPolicy {
-        if self.awaits_first_daemon(now) {
+    /// Returns the policy for an instance that sam-run ends at this moment.
+    pub fn leftover_policy(&self) -> LeftoverPolicy {
+        let is_launching = self.handover.is_some_and(|handover| handover.is_start);
+        if self.rules.pid_file && (!self.first_pid.is_main() || is_launching) {
             LeftoverPolicy::Terminate
         } else {
             self.rules.wrapper.leftovers
         }
+    }
+
+    /// Returns `true` if `--keep-leftovers` is still waiting for the pid file.
+    pub fn needs_pid_to_keep_leftovers(&self) -> bool {
+        self.leftover_policy() != self.rules.wrapper.leftovers
     }
 
     /// Returns the policy after an exit with `status`. The call must precede
@@ -25,7 +32,7 @@ impl State {
         if exited_at < NEW_INSTANCE_AGE && self.is_voluntary_exit(now, status) {
             LeftoverPolicy::Terminate
         } else {
-            self.leftover_policy(now)
+            self.leftover_policy()
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::state::Event;
 fn nothing_is_kept_by_default() {
     let state = Program::first("").state;
 
-    assert_eq!(state.leftover_policy(ms(ONE_DAY_MS)), Terminate);
+    assert_eq!(state.leftover_policy(), Terminate);
     assert_eq!(
         state.leftover_policy_after_exit(ms(ONE_DAY_MS), CRASH),
         Terminate
@@ -59,13 +59,20 @@ fn wait_for_a_successor_does_not_count_towards_the_first_second() {
 #[test]
 fn nothing_is_kept_until_the_pid_file_has_named_the_daemon() {
     let mut program = Program::first("--keep-leftovers --pid-file x");
-    assert_eq!(program.state.leftover_policy(ms(2000)), Terminate);
+    assert_eq!(program.state.leftover_policy(), Terminate);
+    assert_eq!(
+        program
+            .state
+            .leftover_policy_after_exit(ms(ONE_DAY_MS), CRASH),
+        Terminate
+    );
+    assert!(program.state.needs_pid_to_keep_leftovers());
 
     program.handle(2000, Event::Handover);
-    assert_eq!(program.state.leftover_policy(ms(ONE_DAY_MS)), Terminate);
+    assert_eq!(program.state.leftover_policy(), Terminate);
 
     program.handle(3000, Event::MainNamed);
-    assert_eq!(program.state.leftover_policy(ms(3000)), Keep);
+    assert_eq!(program.state.leftover_policy(), Keep);
 }
 
 #[test]
