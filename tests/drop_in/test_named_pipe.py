@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from signal import SIGTERM
 
 import pytest
@@ -34,12 +35,11 @@ int main(void)
         struct pollfd input = {.fd = fd, .events = POLLIN};
         if (poll(&input, 1, 250) < 1)
             continue;
-        if (READ != 1)
-            return 1;
-        if (byte != '\n') {
+        byte = 0;
+        while (length < sizeof command && READ == 1 && byte != '\n')
             command[length++] = byte;
+        if (byte != '\n')
             continue;
-        }
 
         command[length] = '\0';
         length = 0;
@@ -59,10 +59,10 @@ def printed_call(function):
     return re.search(rf"`({function}\(.*?\))`", section)[1]
 
 
-def send(*commands):
+def send(*commands, end="\n"):
     """Opens the pipe, writes to it and closes it. Fails if the pipe has no reader."""
     with open(os.open("commands", os.O_WRONLY | os.O_NONBLOCK), "w") as pipe:
-        print(*commands, sep="\n", file=pipe)
+        print(*commands, sep="\n", end=end, file=pipe)
 
 
 @pytest.mark.parametrize("failure", ["crash", "hang"])
@@ -78,6 +78,12 @@ def test_no_command_is_stuck_or_lost_in_a_restart(failure):
     for number in range(10):
         send(number)
         run.says(f"1 {number}")
+
+    # A writer that pauses for longer than the interval does not stop the heartbeats.
+    send("first", end=" ")
+    time.sleep(1.5)
+    send("second")
+    run.says("1 first second")
 
     send(*range(10), failure, *range(10, 100))
 

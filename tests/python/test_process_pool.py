@@ -33,6 +33,7 @@ async def serve():
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     async with instance, await asyncio.start_server(answer, sock=listener):
         await stop.wait()
+        print("last job in", await run_in_pool(pool, work, b"work"), flush=True)
 
 if __name__ == "__main__":
     from multiprocessing import resource_tracker
@@ -68,3 +69,15 @@ def test_instance_is_restarted_after_the_death_of_a_worker_but_not_after_its_exc
     run.logged("BrokenProcessPool", "exited 1")
     assert run.end_by(SIGTERM) == 0
     wait_for_end(worker, next_worker)
+
+
+def test_pool_works_during_a_shutdown_that_was_signalled_to_the_process_group():
+    port = free_port()
+    run = run_python(guide_program("BrokenProcessPool") + SERVER, {"PORT": str(port)})
+    run.shown(state="running")
+    instance_and_worker(port)
+
+    os.killpg(run.pid, SIGTERM)
+
+    assert run.line().startswith("last job in")
+    assert "BrokenProcessPool" not in run.log()
