@@ -160,7 +160,7 @@ def test_running_check_is_not_kept(how):
 
 
 def test_supervisor_adopts_no_login_that_proc_hides():
-    limited = ["setpriv", "--bounding-set", "-sys_ptrace,-sys_admin"]
+    limited = ["setpriv", "--bounding-set", "-all,+kill,+setuid,+dac_override"]
     require(capture(*limited, "true").returncode == 0, "cannot drop capabilities")
     run = start("", "setuid", sam_run=[*limited, SAM_RUN])
     instance = Instance(run)
@@ -250,6 +250,19 @@ def test_stop_ends_a_daemon_that_has_not_written_its_pid_file_yet():
     run.end_by(SIGTERM)
 
     assert not is_alive(daemon)
+    run.logged("keeping nothing, because the pid file has not named the main process")
+
+
+def test_pid_file_that_is_written_after_the_time_for_the_start_still_counts():
+    script = "sleep 1000 & echo $!; sleep 1; echo $$ >pid; exec sleep 1000"
+    run = Run("--keep-leftovers --pid-file pid --check true --check-start 100ms", sh(script))
+    job = int(run.line())
+
+    # The file is read every five seconds by then.
+    time.sleep(8)
+    run.end_by(SIGTERM)
+
+    assert is_alive(job)
 
 
 @pytest.mark.parametrize("killed", [SUPERVISOR, GUARD, AGENT])

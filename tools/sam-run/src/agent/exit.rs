@@ -32,6 +32,8 @@ const LISTEN_HINT: &str = "program failed at its start. If its address is in use
                            opened the port, and the program must take the socket from descriptor \
                            3, see LISTEN_FDS in sam-run(1)";
 
+const NOTHING_KEPT: &str = "keeping nothing, because the pid file has not named the main process";
+
 impl Agent {
     /// Reaps the children that have exited, and notices the exit of the main process.
     pub(super) fn reap(&mut self) {
@@ -204,6 +206,9 @@ impl Agent {
         let is_unexpected = !self.state.is_expected_to_exit();
         self.set_leftover_policy(self.state.leftover_policy_after_exit(now, status));
 
+        if self.state.needs_pid_to_keep_leftovers() && self.has_program_processes() {
+            self.log.warn(NOTHING_KEPT);
+        }
         if is_unexpected && self.may_have_failed_to_bind(status, now) {
             self.log.warn(LISTEN_HINT);
         }

@@ -157,7 +157,7 @@ impl Agent {
 
     /// Returns `true` if the agent has children other than its own helpers. Without /proc, the
     /// helpers count too while they run.
-    fn has_program_processes(&self) -> bool {
+    pub(super) fn has_program_processes(&self) -> bool {
         if !shows_our_pids() {
             return has_children();
         }
