@@ -53,7 +53,7 @@ def instance_and_worker(port):
 @pytest.mark.parametrize("is_busy", [False, True], ids=["idle", "busy"])
 def test_instance_is_restarted_after_the_death_of_a_worker_but_not_after_its_exception(is_busy):
     port = free_port()
-    run = run_python(guide_program("BrokenProcessPool") + SERVER, {"PORT": str(port)})
+    run = run_python(guide_program("BrokenProcessPool") + SERVER, {"PORT": str(port), "SAM_PROCESS_GROUP": "1"})
     run.shown(state="running")
     assert ask(port, b"raise", timeout=PATIENCE) == b"ValueError"
     instance, worker = instance_and_worker(port)
@@ -73,11 +73,12 @@ def test_instance_is_restarted_after_the_death_of_a_worker_but_not_after_its_exc
 
 def test_pool_works_during_a_shutdown_that_was_signalled_to_the_process_group():
     port = free_port()
-    run = run_python(guide_program("BrokenProcessPool") + SERVER, {"PORT": str(port)})
+    run = run_python(guide_program("BrokenProcessPool") + SERVER, {"PORT": str(port), "SAM_PROCESS_GROUP": "1"})
     run.shown(state="running")
     instance_and_worker(port)
 
     os.killpg(run.pid, SIGTERM)
 
     assert run.line().startswith("last job in")
+    run.ends(0)
     assert "BrokenProcessPool" not in run.log()
