@@ -68,13 +68,23 @@ static void close_unknown_descriptors(void)
 	}
 }
 
+static void daemonize(void)
+{
+	pid_t parent = getpid();
+
+	record("daemonizes");
+	if (daemon(1, 1) != 0)
+		fail("daemon");
+
+	/* On a busy host, the parent could outlive a whole scenario, and its status 0 would be that of the instance. */
+	while (getppid() == parent)
+		usleep(1000);
+}
+
 void detach(const char *moment)
 {
-	if (has("daemon", moment)) {
-		record("daemonizes");
-		if (daemon(1, 1) != 0)
-			fail("daemon");
-	}
+	if (has("daemon", moment))
+		daemonize();
 	if (has("close_all", moment))
 		close_unknown_descriptors();
 }

@@ -37,8 +37,10 @@ def with_descendants(pids: set[int]) -> set[int]:
 class Daemon:
     """One run of the daemon. The calling process must be a subreaper, so that it inherits every orphan."""
 
-    def __init__(self, program: Path, library: Path, habits: Combination, launcher: Sequence[str] = ()) -> None:
+    def __init__(self, program: Path, library: Path, habits: Combination, launcher: Sequence[str] = (),
+                 awaits_adoption: bool = False) -> None:
         self.habits = habits
+        self.awaits_adoption = awaits_adoption
         self.directory = Path(tempfile.mkdtemp(dir="."))
         self.directory.chmod(0o777)
         (self.directory / "empty").mkdir()
@@ -54,6 +56,9 @@ class Daemon:
 
         arguments = [f"{factor}={value}" for factor, value in habits.items()]
         environment = {"LD_LIBRARY_PATH": str(library), "HABITS_ADDRESS": self.address}
+        if awaits_adoption:
+            # The default log leaves out adoptions.
+            environment["SAM_LOG"] = "stderr"
         with (self.directory / "log").open("w") as log:
             self.process = subprocess.Popen([*launcher, program, *arguments], cwd=self.directory, env=environment,
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
@@ -90,6 +95,11 @@ class Daemon:
         except EndedEarlyError:
             return False
         return True
+
+    def wait_for_adoption(self) -> None:
+        if self.awaits_adoption:
+            line = f"pid {self.instance} is supervised in its place"
+            self.wait_for("the adoption", lambda: line in self.log())
 
     def kill(self) -> None:
         def kill_remaining() -> bool:
@@ -189,7 +199,10 @@ class Daemon:
             "exit status": self.statuses.get(self.main),
         }
 
+    def log(self) -> str:
+        return read(str(self.directory / "log"))
+
     def report(self) -> str:
         """Returns the journal and the log, for the message of a failed test."""
         records = [" ".join(map(str, record)) for record in self.journal.records()]
-        return "\n".join([*records, read(str(self.directory / "log"))])
+        return "\n".join([*records, self.log()])

@@ -50,6 +50,11 @@ def exit_status(habits: Combination, expected: Observations, actual: Observation
     expected["exit status"] = 0 if may_be_lost and actual["exit status"] == 0 else status_of_last_instance(habits)
 
 
+def clean_exit_needs_adoption(habits: Combination) -> bool:
+    """Without /proc, the supervisor can miss the status of a daemon that calls sam_stop and exits before its adoption."""
+    return habits["daemon"] == "after" and habits["chroot"] == "before" and habits["scenario"] != "hang"
+
+
 def finalize_releases_sockets(habits: Combination) -> bool:
     """Without its descriptors and its privileges, an instance can wake the supervisor only through the cluster helper."""
     return not (habits["close_all"] == "after" and habits["setuid"] == "after" and habits["cluster"] == "no")

@@ -21,6 +21,7 @@ def command(daemon: Daemon, letter: str) -> bool:
 
 
 def clean_exit(daemon: Daemon) -> None:
+    daemon.wait_for_adoption()
     # Leaves time for a spare to appear. If it is late, the test only misses what it would do.
     time.sleep(0.02)
     daemon.probe()
@@ -60,6 +61,7 @@ def upgrade(daemon: Daemon) -> None:
 
 
 def terminate(daemon: Daemon, send_signal: Callable[[], None]) -> None:
+    daemon.wait_for_adoption()
     if daemon.habits["signals"].startswith("ignored"):
         send_signal()
         daemon.journal.send("x")

@@ -24,6 +24,7 @@ from drop_in.daemon import Daemon
 from drop_in.differences import (
     DIFFERENCES,
     TESTS_RUN_UNDER_FILTER,
+    clean_exit_needs_adoption,
     expect,
     finalize_releases_sockets,
     habits_for_corosync,
@@ -52,7 +53,7 @@ def run_both(build, corosync, run_reference, habits):
         reference, theirs = run_reference(play_reference)
 
         patience = {"expects_release": "yes"} if finalize_releases_sockets(habits) else {}
-        subject = Daemon(build / "habits", build / "ours", habits | patience)
+        subject = Daemon(build / "habits", build / "ours", habits | patience, awaits_adoption=clean_exit_needs_adoption(habits))
         ours = play(subject)
 
     return theirs, ours, f"corosync's libsam:\n{reference.report()}\nlibsam-rs:\n{subject.report()}"
@@ -71,6 +72,8 @@ def test_every_difference_is_listed(build, corosync, run_reference, habits):
     differences = [f"{key}: expected {expected.get(key)}, observed {ours.get(key)}"
                    for key in expected | ours if expected.get(key) != ours.get(key)]
     if differences:
+        # A log that is cut short shows only the end of the output.
+        print(*differences, sep="\n")
         pytest.fail("\n".join(differences), pytrace=False)
 
 
