@@ -76,6 +76,16 @@ def start(options="", modes="", **more):
     return Run(f"--keep-leftovers {pid_file} {options}", [*wrapper, *SERVER, *modes.split()], **more)
 
 
+@pytest.mark.parametrize("victim", ["guard", "agent"])
+def test_line_about_kept_processes_follows_the_log_settings(victim):
+    run = start(env={"SAM_LOG_TIME": "1"})
+
+    Instance(run).end(victim)
+
+    run.logged(KEEPING)
+    assert re.search(rf"\d\d:\d\d:\d\d sam\[{run.pid}\]: {KEEPING}", run.log())
+
+
 @pytest.mark.parametrize(("how", "options", "modes"), [
     ("exit", "", ""),
     ("exit", "", "daemon"),

@@ -408,7 +408,7 @@ impl Guard {
             .main
             .as_ref()
             .filter(|main| procfs::is_descendant(main.pid));
-        teardown::keep_leftovers(self.setup, main, teardown::orphaned_helpers());
+        teardown::keep_leftovers(&mut self.setup.log(), main, teardown::orphaned_helpers());
     }
 
     /// Kills whatever must not outlive the instance, and exits with `status`.

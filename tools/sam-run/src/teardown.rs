@@ -12,6 +12,7 @@ use libsam::engine::wrapper::KILL_TIMEOUT;
 use nix::sys::signal::{SIGCONT, kill};
 use nix::unistd::Pid;
 
+use crate::log::Log;
 use crate::named::{Named, ProcessList};
 use crate::setup::Setup;
 use crate::sys::{process, procfs};
@@ -22,13 +23,16 @@ pub const AGENT_NAME: &CStr = c"sam-agent";
 
 /// Kills all descendants of the caller.
 pub fn kill_all(setup: &Setup) {
-    log_survivors(setup, &process::kill_descendants());
+    let survivors = process::kill_descendants();
+    if !survivors.is_empty() {
+        log_survivors(&mut setup.log(), &survivors);
+    }
 }
 
 /// Kills only the `main` process, if it is still running, and logs which processes are kept.
 ///
 /// Also waits for `helpers`, which are children of the caller that have been told to exit.
-pub fn keep_leftovers(setup: &Setup, main: Option<&ProcessHandle>, helpers: Vec<Pid>) {
+pub fn keep_leftovers(log: &mut Log, main: Option<&ProcessHandle>, helpers: Vec<Pid>) {
     for &helper in &helpers {
         // A stopped check could not kill its command.
         let _ = kill(helper, SIGCONT);
@@ -46,8 +50,10 @@ pub fn keep_leftovers(setup: &Setup, main: Option<&ProcessHandle>, helpers: Vec<
     });
     process::reap_all();
 
-    log_survivors(setup, &dying);
-    log_kept(setup, &dying);
+    if !dying.is_empty() {
+        log_survivors(log, &dying);
+    }
+    log_kept(log, &dying);
 }
 
 /// Returns the helpers that the caller has inherited from a dead agent. Their parent-death signal
@@ -59,27 +65,23 @@ pub fn orphaned_helpers() -> Vec<Pid> {
     children().into_iter().filter(is_helper).collect()
 }
 
-fn log_survivors(setup: &Setup, survivors: &[Pid]) {
-    if survivors.is_empty() {
-        return;
-    }
-
+fn log_survivors(log: &mut Log, survivors: &[Pid]) {
     let pids: Vec<String> = survivors.iter().map(Pid::to_string).collect();
-    setup.log().warn(format_args!(
+    log.warn(format_args!(
         "could not kill pid {}: it belongs to another user, is in uninterruptible sleep, or its \
          memory is still being freed",
         pids.join(", ")
     ));
 }
 
-fn log_kept(setup: &Setup, survivors: &[Pid]) {
+fn log_kept(log: &mut Log, survivors: &[Pid]) {
     const KEEPING: &str = "keeping what the program left behind";
 
     if !has_children() {
         return;
     }
     if !shows_our_pids() {
-        setup.log().warn(KEEPING);
+        log.warn(KEEPING);
         return;
     }
 
@@ -89,8 +91,6 @@ fn log_kept(setup: &Setup, survivors: &[Pid]) {
         .map(Named::new)
         .collect();
     if !kept.is_empty() {
-        setup
-            .log()
-            .warn(format_args!("{KEEPING}: {}", ProcessList(&kept)));
+        log.warn(format_args!("{KEEPING}: {}", ProcessList(&kept)));
     }
 }

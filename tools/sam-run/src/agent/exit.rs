@@ -268,7 +268,7 @@ impl Agent {
         if self.leftovers == LeftoverPolicy::Keep {
             self.setup.terminal.return_foreground();
             let helpers = self.abort_helpers();
-            teardown::keep_leftovers(self.setup, self.main.living_handle(), helpers);
+            teardown::keep_leftovers(&mut self.log, self.main.living_handle(), helpers);
         } else {
             process::kill_descendants();
         }
