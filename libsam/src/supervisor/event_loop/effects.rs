@@ -271,16 +271,14 @@ impl Supervisor {
             return None;
         }
 
-        let is_alive = match self.machine.rules.settings.leftover_policy()? {
-            _ if view.exit_report.has_cleaned_up => wait::is_alive(program),
-            LeftoverPolicy::Terminate => {
-                self.kill_orphans(self.machine.id);
-                wait::is_alive(program)
-            }
-            LeftoverPolicy::Keep => {
-                self.children.track_main_process();
-                !self.children.main_process()?.has_exited()
-            }
+        let is_alive = if view.exit_report.has_cleaned_up {
+            wait::is_alive(program)
+        } else if self.machine.rules.settings.leftover_policy() == Some(LeftoverPolicy::Keep) {
+            self.children.track_main_process();
+            !self.children.main_process()?.has_exited()
+        } else {
+            self.kill_orphans(self.machine.id);
+            wait::is_alive(program)
         };
         if !is_alive {
             return None;

@@ -10,7 +10,9 @@ use std::time::Duration;
 use std::{fs, io, iter};
 
 use libsam::engine::process::is_alive;
-use libsam::engine::procfs::{children_of, has_execed, is_mid_exec, read, start_time, values_of};
+use libsam::engine::procfs::{
+    children_of, has_execed, is_mid_exec, is_zombie, read, start_time, values_of,
+};
 use libsam::engine::signal::Signal;
 use libsam::engine::time::since_boot;
 use nix::unistd::{Pid, getpid};
@@ -59,13 +61,6 @@ impl Status {
         let mask = self.value(name).map(|mask| u128::from_str_radix(mask, 16));
         matches!(mask, Some(Ok(mask)) if mask & (1 << (signal.number() - 1)) != 0)
     }
-
-    /// Returns `true` if the whole process has exited. The state is only that of the main thread,
-    /// which may have exited before the others.
-    fn is_zombie(&self) -> bool {
-        let state = self.value("State").unwrap_or_default();
-        state.starts_with('Z') && self.value("Threads") == Some("1")
-    }
 }
 
 /// Returns the name of a process, which may be a zombie.
@@ -80,7 +75,7 @@ pub fn has_exited(pid: Pid) -> bool {
     if process::is_child(pid) {
         return !is_alive(pid);
     }
-    process::is_gone(pid) || Status::of(pid).is_some_and(|status| status.is_zombie())
+    process::is_gone(pid) || is_zombie(&read(pid, "status"))
 }
 
 /// Returns what the standard input of a process refers to, such as `/dev/null` or `pipe:[4711]`.
