@@ -6,6 +6,7 @@
 
 mod callbacks;
 mod comparison_table;
+mod daemon_claims;
 mod daemons;
 mod data;
 mod descriptors;
@@ -58,6 +59,7 @@ pub fn tests() -> Module {
 fn rows_by_subject() -> Vec<(&'static str, Vec<Row>)> {
     vec![
         ("callbacks", callbacks::rows()),
+        ("daemon_claims", daemon_claims::rows()),
         ("daemons", daemons::rows()),
         ("data", data::rows()),
         ("descriptors", descriptors::rows()),

@@ -4,7 +4,7 @@ use super::Children;
 use crate::shared::control_page::Phase;
 use crate::signal::Pid;
 use crate::supervisor::finalize_socket::FinalizeSocket;
-use crate::supervisor::machine::{DaemonizedChild, ExitedInstance, Orphan};
+use crate::supervisor::machine::{Claims, DaemonizedChild, ExitedInstance, Orphan};
 use crate::supervisor::orphans;
 use crate::sys::{clock, process, wait};
 use crate::wrapper::DAEMON_GRACE;
@@ -16,6 +16,7 @@ impl Children {
         &mut self,
         socket: &mut FinalizeSocket,
         known_children: &[Pid],
+        has_new_heartbeat: bool,
     ) -> DaemonizedChild {
         let Some(instance) = &self.instance else {
             return DaemonizedChild::None;
@@ -35,20 +36,19 @@ impl Children {
             return DaemonizedChild::None;
         }
 
-        // After sam_stop, a process that has only sent heartbeats is probably a worker that is
-        // about to exit, so only the stronger claim of an heir counts.
         let phase = page.view().phase;
         let is_stopped = phase == Phase::Stopped;
-        let claimant = if is_stopped {
-            page.heir()
-        } else {
-            page.claimant()
+        let last_caller = page.claimant().map(Pid::from_raw);
+        let claims = Claims {
+            last_caller,
+            is_last_caller_our_child: last_caller.is_some_and(wait::is_alive),
+            heir: page.heir().map(Pid::from_raw),
         };
         let is_grace_over = clock::since_boot() > exit.at + DAEMON_GRACE;
         let exited = ExitedInstance {
             user: exit.user,
             exited_at: exit.at,
-            claimant: claimant.map(Pid::from_raw),
+            claimant: claims.claimant(phase, has_new_heartbeat),
             expects_start: phase != Phase::Started && !is_grace_over,
         };
         let waker = socket.waker_of_instance();
@@ -61,8 +61,8 @@ impl Children {
             self.ask_socket_about(&mut orphans, socket);
         }
 
-        // Do not wait long for such a worker, which may itself be waiting for getppid() to return
-        // 1. A daemon has left the session by now.
+        // After sam_stop, do not wait long for a worker, which may itself be waiting for getppid()
+        // to return 1. A daemon has left the session by now.
         if is_stopped && is_grace_over {
             let may_be_daemon =
                 |pid| Some(pid) == exited.claimant || !process::shares_session_with(pid);

@@ -44,9 +44,10 @@ impl Supervisor {
             Effect::DropSpare => self.children.kill_spare(),
             Effect::ReleaseListeners => self.release_listeners(),
             Effect::ReleaseAll => self.release_all(),
-            Effect::FindDaemonizedChild => {
+            Effect::FindDaemonizedChild { has_new_heartbeat } => {
                 let had_spare = self.children.spare.is_some();
-                events.push_front(Event::Searched(self.find_daemonized_child()));
+                let found = self.find_daemonized_child(has_new_heartbeat);
+                events.push_front(Event::Searched(found));
                 if had_spare && self.children.spare.is_none() {
                     events.push_front(Event::SpareLost);
                 }
@@ -187,7 +188,7 @@ impl Supervisor {
     }
 
     /// Looks among the orphans for the process that continues after daemon(3).
-    fn find_daemonized_child(&mut self) -> DaemonizedChild {
+    fn find_daemonized_child(&mut self, has_new_heartbeat: bool) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
         let is_stopped = self.children.view().phase == Phase::Stopped;
@@ -203,8 +204,11 @@ impl Supervisor {
         }
 
         let known_children = self.known_children();
-        self.children
-            .find_daemonized_child(&mut self.finalize_socket, &known_children)
+        self.children.find_daemonized_child(
+            &mut self.finalize_socket,
+            &known_children,
+            has_new_heartbeat,
+        )
     }
 
     fn release_listeners(&mut self) {

@@ -56,6 +56,34 @@ pub struct Orphan {
     pub users: [u32; 2],
 }
 
+/// The processes that have asked on the control page to take the place of the instance. A hostile
+/// instance may name any process.
+#[derive(Debug, Clone, Copy)]
+pub struct Claims {
+    /// The last fork to call the library.
+    pub last_caller: Option<Pid>,
+    /// `true` if that process is a living child of the supervisor.
+    pub is_last_caller_our_child: bool,
+    /// The last orphan to start or stop health checking.
+    pub heir: Option<Pid>,
+}
+
+impl Claims {
+    /// Returns the process whose claim counts.
+    pub fn claimant(&self, phase: Phase, has_new_heartbeat: bool) -> Option<Pid> {
+        if phase == Phase::Stopped {
+            // A process that has only sent heartbeats is probably a worker that is about to exit.
+            self.heir
+        } else if has_new_heartbeat && !self.is_last_caller_our_child {
+            // The heartbeats of a daemon's workers hide its own call. Without a heartbeat since the
+            // exit, the heir may be an old job, which would be killed as hung.
+            self.heir.or(self.last_caller)
+        } else {
+            self.last_caller
+        }
+    }
+}
+
 /// An instance that exited with 0.
 #[derive(Debug, Clone, Copy)]
 pub struct ExitedInstance {
@@ -120,6 +148,27 @@ impl ExitedInstance {
     }
 }
 
+/// The progress of the search for a daemonized child.
+#[derive(Debug, Clone, Copy, PartialEq, Hash)]
+pub(super) struct Search {
+    exited_at: MonotonicTime,
+    /// `true` once the one search that may follow the time limit has been requested.
+    has_requested_last: bool,
+}
+
+impl Search {
+    /// Asks the event loop to look at the orphans.
+    pub(super) fn request(self, cx: &mut EventContext) {
+        let has_new_heartbeat = self.has_new_heartbeat(cx);
+        cx.effects
+            .push(Effect::FindDaemonizedChild { has_new_heartbeat });
+    }
+
+    fn has_new_heartbeat(self, cx: &EventContext) -> bool {
+        past(cx.now, cx.view.heartbeat) > Some(self.exited_at)
+    }
+}
+
 impl Machine {
     /// Handles an exit with 0. Starts the search for a daemonized child, unless the instance has
     /// failed or has clearly finished.
@@ -142,12 +191,16 @@ impl Machine {
             return self.handle_exit(ExitStatus::Exited(0), cx);
         }
 
+        let search = Search {
+            exited_at: cx.now,
+            has_requested_last: false,
+        };
         self.retry = Backoff::default();
-        self.enter(State::Searching(cx.now), None);
-        cx.effects.push(Effect::FindDaemonizedChild);
+        self.enter(State::Searching(search), None);
+        search.request(cx);
     }
 
-    /// Handles the result of a search that began when the instance exited, at `exited_at`.
+    /// Handles the result of a search.
     ///
     /// A process that has called the library is adopted. If no heartbeat is due, so is the only
     /// process that still might call it, because nobody else would forward signals to that process.
@@ -155,7 +208,7 @@ impl Machine {
     /// supervisor only waits for it.
     pub(super) fn handle_search_result(
         &mut self,
-        exited_at: MonotonicTime,
+        search: Search,
         found: DaemonizedChild,
         cx: &mut EventContext,
     ) {
@@ -163,12 +216,12 @@ impl Machine {
 
         let adopts_silent = self.interval_in_force(cx.view).is_none()
             && cx.view.phase != Phase::Stopped
-            && cx.now >= exited_at + SETTLE_TIME;
+            && cx.now >= search.exited_at + SETTLE_TIME;
         match found {
             DaemonizedChild::Caller(pid) => self.adopt(pid, cx),
             DaemonizedChild::Silent(Some(pid)) if adopts_silent => self.adopt(pid, cx),
             DaemonizedChild::Failed(status) => self.handle_exit(status, cx),
-            _ => self.continue_search(exited_at, found, cx),
+            _ => self.continue_search(search, found, cx),
         }
     }
 
@@ -180,17 +233,12 @@ impl Machine {
         }
     }
 
-    /// Schedules another search, or gives up if the time limit has passed.
-    fn continue_search(
-        &mut self,
-        exited_at: MonotonicTime,
-        found: DaemonizedChild,
-        cx: &mut EventContext,
-    ) {
+    /// Schedules another search, unless the time limit has passed.
+    fn continue_search(&mut self, search: Search, found: DaemonizedChild, cx: &mut EventContext) {
         let limit = self.search_limit(found, cx.view);
-        let deadline = limit.map(|limit| exited_at + limit);
+        let deadline = limit.map(|limit| search.exited_at + limit);
         if deadline.is_some_and(|deadline| cx.now >= deadline) {
-            return self.give_up_search(exited_at, found, cx);
+            return self.handle_search_timeout(search, found, cx);
         }
 
         let is_first_search = self.wake.is_none();
@@ -202,22 +250,33 @@ impl Machine {
         self.wake = Some(deadline.map_or(retry_at, |deadline| deadline.min(retry_at)));
     }
 
+    /// Gives up, except that a new heartbeat earns one last search. A daemon may have called
+    /// `sam_start` while the supervisor was reading /proc, in which case `found` is out of date.
+    fn handle_search_timeout(
+        &mut self,
+        mut search: Search,
+        found: DaemonizedChild,
+        cx: &mut EventContext,
+    ) {
+        if search.has_requested_last || !search.has_new_heartbeat(cx) {
+            return self.give_up_search(search, found, cx);
+        }
+
+        search.has_requested_last = true;
+        self.state = State::Searching(search);
+        search.request(cx);
+    }
+
     /// Treats the exit like any other, unless the program may still be running out of the
     /// supervisor's reach. A restart would then run it twice, so the supervisor exits.
     ///
     /// A process that has stayed silent is left running. It may be a daemon without heartbeats, but
     /// a background job makes the same system calls.
-    fn give_up_search(
-        &mut self,
-        exited_at: MonotonicTime,
-        found: DaemonizedChild,
-        cx: &mut EventContext,
-    ) {
+    fn give_up_search(&mut self, search: Search, found: DaemonizedChild, cx: &mut EventContext) {
         let may_be_silent = self.interval_in_force(cx.view).is_none();
-        let has_new_heartbeat = past(cx.now, cx.view.heartbeat) > Some(exited_at);
         let may_be_running = found == DaemonizedChild::OutOfReach
             && cx.view.phase != Phase::Stopped
-            && (has_new_heartbeat || may_be_silent);
+            && (search.has_new_heartbeat(cx) || may_be_silent);
         if !may_be_running {
             return self.handle_exit(ExitStatus::Exited(0), cx);
         }
@@ -316,6 +375,35 @@ mod tests {
         is_detached: Some(true),
         ..SESSION_LEADER
     };
+
+    #[test]
+    fn heir_counts_after_sam_stop_or_if_a_new_heartbeat_comes_from_no_child() {
+        let last_caller = Some(OTHER_DAEMON.pid);
+        let heir = Some(PID);
+
+        for (phase, has_new_heartbeat, is_last_caller_our_child, heir, expected) in [
+            (Phase::Started, true, false, heir, heir),
+            (Phase::Started, true, true, heir, last_caller),
+            (Phase::Started, false, false, heir, last_caller),
+            // The caller may become a child before the orphans are listed.
+            (Phase::Started, true, false, None, last_caller),
+            (Phase::Stopped, false, true, heir, heir),
+            (Phase::Stopped, true, true, None, None),
+        ] {
+            let claims = Claims {
+                last_caller,
+                is_last_caller_our_child,
+                heir,
+            };
+
+            let claimant = claims.claimant(phase, has_new_heartbeat);
+
+            assert_eq!(
+                claimant, expected,
+                "{phase:?}, {has_new_heartbeat}, {claims:?}"
+            );
+        }
+    }
 
     #[test]
     fn claimant_is_chosen_if_it_is_a_fork_that_the_instance_could_signal() {

@@ -12,6 +12,9 @@ use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
 const DAEMON: Pid = Pid::from_raw(72);
 const ADOPT: Effect = Effect::Adopt(DAEMON);
 const FINISH: Effect = Effect::Finish(SUCCESS);
+const SEARCH_AFTER_HEARTBEAT: Effect = Effect::FindDaemonizedChild {
+    has_new_heartbeat: true,
+};
 
 /// Lets the instance exit with 0 at 1050 ms, and answers every search with `found`. Returns the
 /// time at which the state machine acts, and its actions.
@@ -23,8 +26,11 @@ fn search_until_decided(
     let mut now = 1050;
     let mut effects = machine.step(now, Event::Died(SUCCESS), page);
     loop {
-        assert_eq!(effects, [Effect::FindDaemonizedChild]);
-        let decision = actions(machine.step(now, Event::Searched(found), page));
+        assert!(matches!(effects[..], [Effect::FindDaemonizedChild { .. }]));
+        let mut decision = actions(machine.step(now, Event::Searched(found), page));
+        if decision == [SEARCH_AFTER_HEARTBEAT] {
+            decision = actions(machine.step(now, Event::Searched(found), page));
+        }
         if !decision.is_empty() {
             return (now, decision);
         }
@@ -72,6 +78,46 @@ fn search_leads_to_an_adoption_a_restart_or_the_exit_of_the_supervisor() {
             in_time.contains(&decided_ms),
             "{found:?} at {decided_ms} ms"
         );
+    }
+}
+
+#[test]
+fn sam_start_during_a_search_leads_to_exactly_one_more() {
+    for (stale, if_not_found) in [
+        (DaemonizedChild::None, launch(2)),
+        (Silent(None), launch(2)),
+        (Silent(Some(DAEMON)), launch(2)),
+        (OutOfReach, FINISH),
+    ] {
+        let mut machine = machine();
+        machine.step(
+            1050,
+            Event::Died(SUCCESS),
+            &view(Phase::Stopped, 1040, 1030),
+        );
+
+        let effects = machine.step(3001, Event::Searched(stale), &started(3000));
+        assert_eq!(effects, [SEARCH_AFTER_HEARTBEAT], "{stale:?}");
+
+        // A further heartbeat does not prolong the search.
+        let page = view(Phase::Started, 3000, 3002);
+        for (found, expected) in [(Caller(DAEMON), ADOPT), (stale, if_not_found)] {
+            let effects = machine.clone().step(3003, Event::Searched(found), &page);
+            assert_eq!(actions(effects), [expected], "{stale:?}, {found:?}");
+        }
+    }
+}
+
+#[test]
+fn old_or_forged_heartbeat_leads_to_no_further_search() {
+    for heartbeat in [1040, 9000] {
+        let page = view(Phase::Started, 1040, heartbeat);
+        let mut machine = machine();
+        machine.step(1050, Event::Died(SUCCESS), &page);
+
+        let effects = machine.step(1051, Event::Searched(DaemonizedChild::None), &page);
+
+        assert_eq!(actions(effects), [launch(2)], "{heartbeat}");
     }
 }
 
@@ -135,7 +181,7 @@ fn silent_process_is_awaited_but_not_adopted_after_sam_stop() {
             ..Settings::default()
         });
         let effects = machine.step(1010, Event::Died(SUCCESS), &page);
-        assert_eq!(effects, [Effect::FindDaemonizedChild]);
+        assert_eq!(effects, [SEARCH]);
 
         let effects = machine.step(9000, Event::Searched(Silent(Some(DAEMON))), &page);
 

@@ -31,6 +31,11 @@ pub const TERM: Event = termination(Signal::TERM);
 pub const QUIT: Event = termination(Signal::QUIT);
 pub const RESTART: Event = Event::RestartRequested { sender: None };
 
+/// The request for a search if no heartbeat has followed the exit.
+pub const SEARCH: Effect = Effect::FindDaemonizedChild {
+    has_new_heartbeat: false,
+};
+
 /// The result of an inspection that finds the instance writing its core file.
 pub const FOUND_DYING: Event = Event::Inspected {
     traced: false,
@@ -267,7 +272,7 @@ impl Machine {
     /// Reports the exit of an instance that leaves no daemonized child. Returns the [`actions`].
     pub fn report_exit(&mut self, now: u64, status: ExitStatus, view: &View) -> Vec<Effect> {
         let effects = actions(self.step(now, Event::Died(status), view));
-        if effects != [Effect::FindDaemonizedChild] {
+        if effects != [SEARCH] {
             return effects;
         }
         actions(self.step(now, Event::Searched(DaemonizedChild::None), view))

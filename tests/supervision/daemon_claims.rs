@@ -1,0 +1,89 @@
+//! Daemons whose call of the library is easy for the supervisor to miss, and jobs that must not be
+//! taken for such a daemon. `daemons.rs` has the ordinary cases.
+
+use crate::common::Status::Exit;
+use crate::common::host::Ability;
+use crate::common::rows::{Row, row};
+
+/// The output if the daemon is left running, and is restarted only after it has crashed.
+const ALIVE_THEN_RESTARTED: &str = "instance 1, alive, instance 2";
+
+pub fn rows() -> Vec<Row> {
+    [starts_during_the_search(), daemons_with_workers(), jobs()].concat()
+}
+
+fn starts_during_the_search() -> Vec<Row> {
+    let mut rows = Vec::new();
+    for mode in ["heartbeats", "callback"] {
+        for habit in ["after-stop", "beside-helper"] {
+            rows.push(
+                row(format!("sam_start during the search: {mode}, {habit}"))
+                    .c_program(&format!("start_during_search {mode} {habit}"))
+                    .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED),
+            );
+        }
+    }
+    rows
+}
+
+fn daemons_with_workers() -> Vec<Row> {
+    // The supervisor is stopped until the worker has replaced the daemon as the last caller.
+    // H: the worker has sent a heartbeat. E: it may exit.
+    let with_worker = |name: &str, setup: &str, start: &str| {
+        row(format!(
+            "a daemon calls sam_start and forks a worker {name}"
+        ))
+        .script(format!("{setup}; register"))
+        .instance(
+            1,
+            format!(
+                "kill supervisor STOP; go_on; setsid; orphan; {start}; \
+                     fork {{ heartbeat; set H; beat 1; await E }}; await H; kill supervisor CONT; \
+                     sleep 3750; say alive; set E; wait; raise KILL"
+            ),
+        )
+        .instance(2, "exit 0")
+        .libsam_rs(Exit(0), ALIVE_THEN_RESTARTED)
+    };
+    let setup = "initialize 2500";
+    let without_root = "user 65534; initialize 2500";
+
+    vec![
+        with_worker("that sends the heartbeats", setup, "start"),
+        with_worker("beside a callback", setup, "callback; start"),
+        with_worker("without root", without_root, "start").needs(Ability::OtherUser),
+    ]
+}
+
+/// The instance exits with 0 to be restarted, and leaves an old job, which is neither adopted nor
+/// killed. J: the job is set up. R: the program was restarted. D: the job is done.
+fn jobs() -> Vec<Row> {
+    let jobs = [
+        (
+            "whose child sends heartbeats",
+            "setsid; fork { any { beat; await R } }; set J; wait",
+        ),
+        (
+            "that has called sam_start long ago",
+            "go_on; orphan; stop; start; set J; await R",
+        ),
+    ];
+
+    let mut rows = Vec::new();
+    for (name, job) in jobs {
+        rows.push(
+            row(format!("a job {name} outlives an exit with 0"))
+                .script("initialize 2500; register")
+                .instance(
+                    1,
+                    format!(
+                        "start; fork {{ {job}; say done; set D }}; \
+                         await J; fork heartbeat; beat; sleep 2500; exit 0"
+                    ),
+                )
+                .instance(2, "set R; await D")
+                .libsam_rs(Exit(0), "instance 1, instance 2, done"),
+        );
+    }
+    rows
+}
