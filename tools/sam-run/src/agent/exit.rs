@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use super::Agent;
 use super::leftovers::{self, Leftovers};
-use super::main_process::{MainProcess, Succession, possible_daemons};
+use super::main_process::{MainProcess, Succession, has_possible_daemon, possible_daemons};
 use super::stage::Stage;
 use crate::channel::protocol::Request;
 use crate::cli::exit_code;
@@ -112,7 +112,7 @@ impl Agent {
 
         let may_be_daemon = self.state.may_have_daemonized(exited_at, status) && has_children();
         match name {
-            Some(name) if may_be_daemon && !possible_daemons(&name, exited_at).is_empty() => {
+            Some(name) if may_be_daemon && has_possible_daemon(&name, exited_at) => {
                 self.stage = Stage::Daemonizing { name, exited_at };
             }
             _ => self.clean_up(status),
@@ -169,13 +169,12 @@ impl Agent {
         match &mut self.stage {
             Stage::Running => {}
             Stage::Daemonizing { name, exited_at } => {
+                // The candidates come first, because the agent may have stalled past the deadline.
                 let mut candidates = possible_daemons(name, *exited_at).into_iter();
-                if now >= *exited_at + DAEMON_GRACE || !has_children() {
-                    self.clean_up(status);
-                    return;
-                }
                 if let Some(daemon) = candidates.find(|&pid| process::has_left_session(pid)) {
                     self.set_main_process(daemon, Succession::Guess);
+                } else if now >= *exited_at + DAEMON_GRACE || !has_children() {
+                    self.clean_up(status);
                 }
             }
             Stage::Handover => self.end_handover_if_failed(status),

@@ -278,3 +278,11 @@ pub fn possible_daemons(name: &str, exited_at: Time) -> Vec<Pid> {
     };
     children().into_iter().filter(is_candidate).collect()
 }
+
+/// Returns `true` if there are [`possible_daemons`].
+///
+/// Looks twice, because the middle process of a double fork may exit after it has been listed. Its
+/// child appears only in the next list.
+pub fn has_possible_daemon(name: &str, exited_at: Time) -> bool {
+    (0..2).any(|_| !possible_daemons(name, exited_at).is_empty())
+}
