@@ -43,7 +43,7 @@ def test_log_says_what_the_threads_were_doing(hang, how: str, expected: str) -> 
     require_system_calls_in_proc()
     run = hang(how)
     run.logged(f" was stuck: {expected}\n")
-    assert re.search(r"instance (\d+) \(pid \d+\) silent for .*\n(.*never sent.*\n)?.*: instance \1 was stuck: ", run.log())
+    assert re.search(r"instance (\d+) \(pid \d+\) silent for .*\n(.*has not sent.*\n)?.*: instance \1 was stuck: ", run.log())
 
 
 def diagnosed(run: Run, pattern: str) -> re.Match[str]:

@@ -376,17 +376,19 @@ fn gdb_stops_in_the_instance_and_causes_no_restart() {
 
     let session = &blocks(&read("docs/writing.md"), "console")[0];
     let gdb = session.trim_start_matches("$ ").trim_end();
-    // cat(1) waits for the supervisor, which outlives gdb.
-    let script = format!("{gdb} -nx -batch -ex 'break work' -ex run 2>&1 | cat");
+    // cat(1) waits for the supervisor, which outlives gdb. gdb prints its lines in pieces, so they
+    // must not share a pipe with the log.
+    let script = format!("{gdb} -nx -batch -ex 'break work' -ex run 2>&1 >stdout | cat");
     let mut shell = cmd!("sh", "-c", script);
     shell
         .current_dir(&scratch.0)
         .env("SAM_LOG", "stderr")
         .env_remove("DEBUGINFOD_URLS");
-    let printed = output(shell);
+    let log = output(shell);
 
-    assert_contains(&printed, &["work (instance=1)", "the supervisor ends"]);
-    assert!(!printed.contains("instance 2"), "{printed}");
+    assert_contains(&read(scratch.path("stdout")), &["work (instance=1)"]);
+    assert_contains(&log, &["the supervisor ends"]);
+    assert!(!log.contains("instance 2"), "{log}");
 }
 
 fn only_a_global_object_is_destroyed_in_the_supervisor_too() {

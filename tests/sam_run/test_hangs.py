@@ -49,7 +49,7 @@ def test_silent_program_is_warned_and_restarted_although_it_lives() -> None:
     first, second = run.first, run.next_instance()
     run.logged(f"instance 1 has pid {first}", f"instance 1 (pid {first}) silent for", "sent SIGTERM", "as instance 2")
     assert set(re.findall(r"pid (\d+)", run.log())) <= {str(first), str(second)}
-    assert not re.search("SIGRT|sam_st|never sent|for good", run.log())
+    assert not re.search("SIGRT|sam_st|has not sent|for good", run.log())
 
 
 def test_program_that_ignores_the_warning_is_killed_with_its_descendants() -> None:

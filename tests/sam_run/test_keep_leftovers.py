@@ -1,13 +1,15 @@
 """With --keep-leftovers, only the main process is ended, and a kept process never stands in for it."""
 
+import ctypes
 import os
 import re
+import select
 import time
 from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGTERM, SIGUSR1, SIGUSR2
 
 import pytest
-from harness.basics import PATIENCE, capture, read, require, sh, wait_for
+from harness.basics import PATIENCE, capture, cleanup, read, require, sh, wait_for
 from harness.paths import HERE, PYTHON, SAM_RUN
 from harness.processes import (
     children,
@@ -263,13 +265,27 @@ def test_stop_ends_a_daemon_that_has_not_written_its_pid_file_yet():
     run.logged("keeping nothing, because the pid file has not named the main process")
 
 
+def watch_reads(path):
+    """Returns a descriptor that becomes readable when some process has read data from the file."""
+    in_access = 1
+    libc = ctypes.CDLL(None)
+    events = libc.inotify_init1(os.O_CLOEXEC)
+    require(events >= 0, "inotify is not available")
+    cleanup.callback(os.close, events)
+    require(libc.inotify_add_watch(events, os.fsencode(path), in_access) >= 0, "inotify is not available")
+    return events
+
+
 def test_pid_file_that_is_written_after_the_time_for_the_start_still_counts():
+    Path("pid").touch()
+    reads = watch_reads("pid")
     script = "sleep 1000 & echo $!; sleep 1; echo $$ >pid; exec sleep 1000"
     run = Run("--keep-leftovers --pid-file pid --check true --check-start 100ms", sh(script))
     job = int(run.line())
+    agent = parent_of(parent_of(job))
 
-    # The file is read every five seconds by then.
-    time.sleep(8)
+    wait_for("a read of the pid", lambda: select.select([reads], [], [], 0)[0])
+    wait_for("the agent to reap the reader", lambda: "sam-pid-file" not in map(name_of, children(agent)))
     run.end_by(SIGTERM)
 
     assert is_alive(job)
