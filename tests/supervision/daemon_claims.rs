@@ -51,39 +51,42 @@ fn daemons_with_workers() -> Vec<Row> {
     vec![
         with_worker("that sends the heartbeats", setup, "start"),
         with_worker("beside a callback", setup, "callback; start"),
+        with_worker(
+            "during a stall of the supervisor",
+            setup,
+            "start; sleep 2500",
+        ),
         with_worker("without root", without_root, "start").needs(Ability::OtherUser),
     ]
 }
 
-/// The instance exits with 0 to be restarted, and leaves an old job, which is neither adopted nor
-/// killed. J: the job is set up. R: the program was restarted. D: the job is done.
+/// The instance exits with 0 to be restarted, and leaves old jobs, which are neither adopted nor
+/// killed. J: a job is set up. R: the program was restarted. D: a job is done.
 fn jobs() -> Vec<Row> {
-    let jobs = [
-        (
-            "whose child sends heartbeats",
-            "setsid; fork { any { beat; await R } }; set J; wait",
-        ),
-        (
-            "that has called sam_start long ago",
-            "go_on; orphan; stop; start; set J; await R",
-        ),
-    ];
+    let nested = "fork { setsid; fork { any { beat; await R } }; set J; wait; set D }; await J";
+    let old_heir = "fork { go_on; orphan; stop; start; set J; await R; set D }; await J";
 
     let mut rows = Vec::new();
-    for (name, job) in jobs {
-        rows.push(
-            row(format!("a job {name} outlives an exit with 0"))
-                .script("initialize 2500; register")
-                .instance(
-                    1,
-                    format!(
-                        "start; fork {{ {job}; say done; set D }}; \
-                         await J; fork heartbeat; beat; sleep 2500; exit 0"
-                    ),
-                )
-                .instance(2, "set R; await D")
-                .libsam_rs(Exit(0), "instance 1, instance 2, done"),
-        );
+    for (name, jobs) in [
+        ("a job whose child sends heartbeats", vec![nested]),
+        ("a job that has called sam_start long ago", vec![old_heir]),
+        ("both kinds of job", vec![old_heir, nested]),
+    ] {
+        for (mode, start) in [("heartbeats", "start"), ("callback", "callback; start")] {
+            // The last fork replaces the job as the last caller.
+            let first = format!(
+                "{start}; {}; fork heartbeat; beat; sleep 2500; exit 0",
+                jobs.join("; ")
+            );
+            let second = format!("repeat {} {{ set R; await D }}; say done", jobs.len());
+            rows.push(
+                row(format!("an exit with 0 leaves {name}: {mode}"))
+                    .script("initialize 2500; register")
+                    .instance(1, first)
+                    .instance(2, second)
+                    .libsam_rs(Exit(0), "instance 1, instance 2, done"),
+            );
+        }
     }
     rows
 }

@@ -1,10 +1,10 @@
 //! Gathers the facts from which the state machine's rules choose a daemonized child.
 
 use super::Children;
-use crate::shared::control_page::Phase;
+use crate::shared::control_page::{Phase, SupervisorSide};
 use crate::signal::Pid;
 use crate::supervisor::finalize_socket::FinalizeSocket;
-use crate::supervisor::machine::{Claims, DaemonizedChild, ExitedInstance, Orphan};
+use crate::supervisor::machine::{Claims, DaemonizedChild, ExitedInstance, Orphan, SignOfLife};
 use crate::supervisor::orphans;
 use crate::sys::{clock, process, wait};
 use crate::wrapper::DAEMON_GRACE;
@@ -16,7 +16,7 @@ impl Children {
         &mut self,
         socket: &mut FinalizeSocket,
         known_children: &[Pid],
-        has_new_heartbeat: bool,
+        sign: SignOfLife,
     ) -> DaemonizedChild {
         let Some(instance) = &self.instance else {
             return DaemonizedChild::None;
@@ -38,17 +38,11 @@ impl Children {
 
         let phase = page.view().phase;
         let is_stopped = phase == Phase::Stopped;
-        let last_caller = page.claimant().map(Pid::from_raw);
-        let claims = Claims {
-            last_caller,
-            is_last_caller_our_child: last_caller.is_some_and(wait::is_alive),
-            heir: page.heir().map(Pid::from_raw),
-        };
         let is_grace_over = clock::since_boot() > exit.at + DAEMON_GRACE;
         let exited = ExitedInstance {
             user: exit.user,
             exited_at: exit.at,
-            claimant: claims.claimant(phase, has_new_heartbeat),
+            claimant: read_claims(page).claimant(phase, sign),
             expects_start: phase != Phase::Started && !is_grace_over,
         };
         let waker = socket.waker_of_instance();
@@ -115,5 +109,19 @@ impl Children {
         } else {
             DaemonizedChild::OutOfReach
         }
+    }
+}
+
+fn read_claims(page: &SupervisorSide) -> Claims {
+    let last_caller = page.claimant().map(Pid::from_raw);
+    let heir = page.heir().map(Pid::from_raw);
+
+    Claims {
+        last_caller,
+        heir,
+        is_caller_living_child: last_caller.is_some_and(wait::is_alive),
+        is_caller_in_heirs_session: last_caller
+            .zip(heir)
+            .is_some_and(|(caller, heir)| process::is_in_session_of(caller, heir)),
     }
 }

@@ -10,7 +10,7 @@ use crate::shared::control_page::{Phase, SupervisorSide};
 use crate::signal::{Pid, Received, Signal};
 use crate::supervisor::children::ForkResult;
 use crate::supervisor::log_event::{LogEvent, LogKind};
-use crate::supervisor::machine::{DaemonizedChild, Effect, Event};
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, SignOfLife};
 use crate::supervisor::orphans;
 use crate::supervisor::outcome::RegisterOutcome;
 use crate::sys::{clock, listeners, proc, process, signals, terminal, thread, wait};
@@ -44,9 +44,9 @@ impl Supervisor {
             Effect::DropSpare => self.children.kill_spare(),
             Effect::ReleaseListeners => self.release_listeners(),
             Effect::ReleaseAll => self.release_all(),
-            Effect::FindDaemonizedChild { has_new_heartbeat } => {
+            Effect::FindDaemonizedChild(sign) => {
                 let had_spare = self.children.spare.is_some();
-                let found = self.find_daemonized_child(has_new_heartbeat);
+                let found = self.find_daemonized_child(sign);
                 events.push_front(Event::Searched(found));
                 if had_spare && self.children.spare.is_none() {
                     events.push_front(Event::SpareLost);
@@ -188,7 +188,7 @@ impl Supervisor {
     }
 
     /// Looks among the orphans for the process that continues after daemon(3).
-    fn find_daemonized_child(&mut self, has_new_heartbeat: bool) -> DaemonizedChild {
+    fn find_daemonized_child(&mut self, sign: SignOfLife) -> DaemonizedChild {
         let has_own_children =
             self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
         let is_stopped = self.children.view().phase == Phase::Stopped;
@@ -204,11 +204,8 @@ impl Supervisor {
         }
 
         let known_children = self.known_children();
-        self.children.find_daemonized_child(
-            &mut self.finalize_socket,
-            &known_children,
-            has_new_heartbeat,
-        )
+        self.children
+            .find_daemonized_child(&mut self.finalize_socket, &known_children, sign)
     }
 
     fn release_listeners(&mut self) {

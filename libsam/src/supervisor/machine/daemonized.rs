@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::claims::SignOfLife;
 use super::health::{Health, past};
 use super::limits::DEFAULT_WARNING_GRACE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
@@ -54,34 +55,6 @@ pub struct Orphan {
     pub started: Duration,
     /// The real and the saved user id. A process with one of these ids may signal it.
     pub users: [u32; 2],
-}
-
-/// The processes that have asked on the control page to take the place of the instance. A hostile
-/// instance may name any process.
-#[derive(Debug, Clone, Copy)]
-pub struct Claims {
-    /// The last fork to call the library.
-    pub last_caller: Option<Pid>,
-    /// `true` if that process is a living child of the supervisor.
-    pub is_last_caller_our_child: bool,
-    /// The last orphan to start or stop health checking.
-    pub heir: Option<Pid>,
-}
-
-impl Claims {
-    /// Returns the process whose claim counts.
-    pub fn claimant(&self, phase: Phase, has_new_heartbeat: bool) -> Option<Pid> {
-        if phase == Phase::Stopped {
-            // A process that has only sent heartbeats is probably a worker that is about to exit.
-            self.heir
-        } else if has_new_heartbeat && !self.is_last_caller_our_child {
-            // The heartbeats of a daemon's workers hide its own call. Without a heartbeat since the
-            // exit, the heir may be an old job, which would be killed as hung.
-            self.heir.or(self.last_caller)
-        } else {
-            self.last_caller
-        }
-    }
 }
 
 /// An instance that exited with 0.
@@ -159,9 +132,14 @@ pub(super) struct Search {
 impl Search {
     /// Asks the event loop to look at the orphans.
     pub(super) fn request(self, cx: &mut EventContext) {
-        let has_new_heartbeat = self.has_new_heartbeat(cx);
-        cx.effects
-            .push(Effect::FindDaemonizedChild { has_new_heartbeat });
+        let sign = if !self.has_new_heartbeat(cx) {
+            SignOfLife::None
+        } else if cx.view.since + MAX_DAEMON_AGE >= self.exited_at {
+            SignOfLife::StartAndHeartbeat
+        } else {
+            SignOfLife::Heartbeat
+        };
+        cx.effects.push(Effect::FindDaemonizedChild(sign));
     }
 
     fn has_new_heartbeat(self, cx: &EventContext) -> bool {
@@ -375,35 +353,6 @@ mod tests {
         is_detached: Some(true),
         ..SESSION_LEADER
     };
-
-    #[test]
-    fn heir_counts_after_sam_stop_or_if_a_new_heartbeat_comes_from_no_child() {
-        let last_caller = Some(OTHER_DAEMON.pid);
-        let heir = Some(PID);
-
-        for (phase, has_new_heartbeat, is_last_caller_our_child, heir, expected) in [
-            (Phase::Started, true, false, heir, heir),
-            (Phase::Started, true, true, heir, last_caller),
-            (Phase::Started, false, false, heir, last_caller),
-            // The caller may become a child before the orphans are listed.
-            (Phase::Started, true, false, None, last_caller),
-            (Phase::Stopped, false, true, heir, heir),
-            (Phase::Stopped, true, true, None, None),
-        ] {
-            let claims = Claims {
-                last_caller,
-                is_last_caller_our_child,
-                heir,
-            };
-
-            let claimant = claims.claimant(phase, has_new_heartbeat);
-
-            assert_eq!(
-                claimant, expected,
-                "{phase:?}, {has_new_heartbeat}, {claims:?}"
-            );
-        }
-    }
 
     #[test]
     fn claimant_is_chosen_if_it_is_a_fork_that_the_instance_could_signal() {

@@ -7,14 +7,12 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::supervisor::machine::DaemonizedChild::{Caller, OutOfReach, Silent};
-use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine, SignOfLife};
 
 const DAEMON: Pid = Pid::from_raw(72);
 const ADOPT: Effect = Effect::Adopt(DAEMON);
 const FINISH: Effect = Effect::Finish(SUCCESS);
-const SEARCH_AFTER_HEARTBEAT: Effect = Effect::FindDaemonizedChild {
-    has_new_heartbeat: true,
-};
+const SEARCH_AFTER_HEARTBEAT: Effect = Effect::FindDaemonizedChild(SignOfLife::StartAndHeartbeat);
 
 /// Lets the instance exit with 0 at 1050 ms, and answers every search with `found`. Returns the
 /// time at which the state machine acts, and its actions.
@@ -26,7 +24,7 @@ fn search_until_decided(
     let mut now = 1050;
     let mut effects = machine.step(now, Event::Died(SUCCESS), page);
     loop {
-        assert!(matches!(effects[..], [Effect::FindDaemonizedChild { .. }]));
+        assert!(matches!(effects[..], [Effect::FindDaemonizedChild(_)]));
         let mut decision = actions(machine.step(now, Event::Searched(found), page));
         if decision == [SEARCH_AFTER_HEARTBEAT] {
             decision = actions(machine.step(now, Event::Searched(found), page));

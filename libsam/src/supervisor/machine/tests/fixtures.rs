@@ -13,7 +13,9 @@ use crate::settings::{HangSignal, RestartDelay, Rules, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogEvent, LogKind, WarnReason};
-use crate::supervisor::machine::{DaemonizedChild, Effect, Event, EventContext, Machine};
+use crate::supervisor::machine::{
+    DaemonizedChild, Effect, Event, EventContext, Machine, SignOfLife,
+};
 use crate::time::MonotonicTime;
 use crate::wrapper::{ExitReport, LeftoverPolicy, StartEvidence, Wrapper};
 
@@ -32,9 +34,7 @@ pub const QUIT: Event = termination(Signal::QUIT);
 pub const RESTART: Event = Event::RestartRequested { sender: None };
 
 /// The request for a search if no heartbeat has followed the exit.
-pub const SEARCH: Effect = Effect::FindDaemonizedChild {
-    has_new_heartbeat: false,
-};
+pub const SEARCH: Effect = Effect::FindDaemonizedChild(SignOfLife::None);
 
 /// The result of an inspection that finds the instance writing its core file.
 pub const FOUND_DYING: Event = Event::Inspected {

@@ -521,7 +521,7 @@ impl World {
             Effect::Launch { id, .. } => events.push_front(self.launch(id)),
             Effect::MakeSpare => events.push_front(self.make_spare()),
             Effect::DropSpare => self.has_spare = false,
-            Effect::FindDaemonizedChild { .. } => {
+            Effect::FindDaemonizedChild(_) => {
                 events.push_front(Event::Searched(self.daemonized_child));
             }
             Effect::Adopt(_) => self.adopt(),
