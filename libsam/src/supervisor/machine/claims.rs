@@ -9,7 +9,7 @@ pub enum SignOfLife {
     None,
     /// Some process has sent a heartbeat since the exit.
     Heartbeat,
-    /// In addition, health checking was started shortly before the exit, or after it.
+    /// In addition, health checking was started shortly before the exit was noticed, or later.
     StartAndHeartbeat,
 }
 
@@ -40,8 +40,8 @@ impl Claims {
 
     /// Returns `true` if the heir seems to be a daemon, and the last caller one of its workers.
     ///
-    /// The heir may also be a job that called `sam_start` long ago, and would be killed as hung. A
-    /// heartbeat from outside its session says nothing about such a process.
+    /// The heir may also be a job that called `sam_start` long ago, and would be killed as hung. So
+    /// without a recent start, the heartbeat has to come from the heir's session.
     fn is_heir_hidden_by_worker(&self, sign: SignOfLife) -> bool {
         let speaks_for_heir = match sign {
             SignOfLife::None => false,
