@@ -41,9 +41,15 @@ def deaf_service_manager(path: Path) -> dict[str, str]:
     return {"NOTIFY_SOCKET": str(path), "SAM_NOTIFY": "ready", "WATCHDOG_USEC": "400000"}
 
 
+def reminders_within(seconds: float) -> int:
+    """Returns how often sam-run logs that it still waits for a check: after 30 s, and whenever the wait has doubled."""
+    return int(seconds // 30).bit_length()
+
+
 class Program:
     def __init__(self, state: State, steps: Path) -> None:
         self.state = state
+        self.launched_at = time.monotonic()
         self.samples: list[Sample] = []
         self.directory = Path(tempfile.mkdtemp(dir=".")).absolute()
         (self.directory / "steps").symlink_to(steps)
@@ -110,6 +116,8 @@ class Program:
 
         # A restart may have been under way at each end of the period.
         justified = self.state.lines_per_restart * (restarts + 2) + self.state.lines_per_minute * minutes
+        if self.state.awaits_first_check:
+            justified += reminders_within(time.monotonic() - self.launched_at)
         if len(lines) > justified:
             findings.append(f"the log has grown by {len(lines)} lines instead of {justified:.0f}, last by: {lines[-1]}")
         return findings

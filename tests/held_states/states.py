@@ -48,6 +48,7 @@ class State:
     # The reasons for which the log may grow.
     lines_per_restart: int = 0
     lines_per_minute: int = 0
+    awaits_first_check: bool = False
     has_pending_sighup: bool = False
     log_is_blocked: bool = False
     has_deaf_service_manager: bool = False
@@ -103,10 +104,11 @@ PATIENTLY = [*OFTEN, "--interval", "24h", "--check-start", "24h"]
 
 SAM_RUN_STATES = [
     State("passing checks", sam_run(["--check", "true", *OFTEN]), "running"),
-    State("checks that never pass", sam_run(["--check", "echo no; false", *PATIENTLY]), "starting"),
+    State("checks that never pass", sam_run(["--check", "echo no; false", *PATIENTLY]), "starting",
+          awaits_first_check=True),
     State("checks that have begun to fail", sam_run(["--check", "mkdir checked", *PATIENTLY]), "running"),
     State("checks that time out", sam_run(["--check", "sleep 10 & wait", "--check-timeout", "100ms", *PATIENTLY]),
-          "starting"),
+          "starting", awaits_first_check=True),
     # A check has a line for each way in which it fails: by its status, and on a busy host by its timeout.
     State("restarts for failing checks",
           sam_run(["--check", "false", "--interval", "300ms", "--check-start", "300ms", "--restart-delay", "50ms"]),
