@@ -4,7 +4,6 @@ import os
 import shutil
 import signal
 import socket
-import subprocess
 import time
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 from harness.basics import PATIENCE, capture, cleanup, read, require, wait_for
 from harness.network import ask, clients, free_port
 from harness.paths import REPOSITORY, SAM_STATUS
+from harness.preload import build_preload
 from harness.processes import children, is_pending, stop, wait_for_end
 from harness.run import Run
 from harness.servers import IS_ROOT
@@ -217,10 +217,9 @@ def test_restart_opens_the_users_log_in_a_sticky_directory(prefork, monkeypatch)
     require(IS_ROOT, "only root can give a program rights, or become another user")
     os.chmod(".", 0o1777)
     # The sysctl applies to the whole host, so the test does not set it.
-    source = REPOSITORY / "c-tests/preload/protected_regular.c"
-    subprocess.check_call(["cc", "-shared", "-fPIC", source, "-o", "protected.so"])
+    library = build_preload("protected_regular")
     with monkeypatch.context() as patch:
-        patch.setenv("LD_PRELOAD", os.path.abspath("protected.so"))
+        patch.setenv("LD_PRELOAD", library)
         server = Server(prefork, "nobody")
 
     os.kill(server.master(), signal.SIGKILL)

@@ -1,17 +1,16 @@
 """What sam-run does when sam-restart asks for a restart."""
 
 import os
-import shutil
 import socket
-import subprocess
 import time
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGQUIT, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import PATIENCE, require, sh
+from harness.basics import PATIENCE, sh
 from harness.network import unix_socket
-from harness.paths import PYTHON, REPOSITORY, SAM_RUN
+from harness.paths import PYTHON, SAM_RUN
+from harness.preload import build_preload
 from harness.processes import stop, wait_for_end
 from harness.run import AGENT, GUARD, IDLE, NOTIFY, Run, acting
 from harness.terminal import Terminal
@@ -60,10 +59,7 @@ def test_server_that_is_killed_behind_a_wrapper_is_reported(stop_signal):
 
 
 def test_late_request_does_not_replace_the_exit_status_of_sam_run():
-    require(shutil.which("cc"), "cc is not installed")
-    subprocess.check_call(["cc", "-shared", "-fPIC", REPOSITORY / "c-tests/preload/late_request.c", "-o", "late.so"])
-
-    run = Run("--no-restart-on 7", sh("exit 7"), {"LD_PRELOAD": os.path.abspath("late.so")})
+    run = Run("--no-restart-on 7", sh("exit 7"), {"LD_PRELOAD": build_preload("late_request")})
 
     run.says("late request")
     run.ends(7)

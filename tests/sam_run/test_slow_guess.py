@@ -1,14 +1,13 @@
 """The guess of a daemon, if the agent is delayed in the middle of its first look."""
 
 import os
-import shutil
-import subprocess
 import time
 from pathlib import Path
 from signal import SIGKILL, SIGUSR1
 
-from harness.basics import require, wait_for
-from harness.paths import PYTHON, REPOSITORY
+from harness.basics import wait_for
+from harness.paths import PYTHON
+from harness.preload import build_preload
 from harness.processes import is_alive, wait_for_end
 from harness.run import Run
 
@@ -32,10 +31,7 @@ while True:
 
 def hold_first_look(kind):
     """Returns the run and the program's child, which the agent has listed but not examined yet."""
-    require(shutil.which("cc"), "cc is not installed")
-    subprocess.check_call(["cc", "-shared", "-fPIC", REPOSITORY / "c-tests/preload/held_look.c", "-o", "held.so"])
-
-    run = Run("--restart on-failure", [PYTHON, "-c", PROGRAM, kind], {"LD_PRELOAD": os.path.abspath("held.so")})
+    run = Run("--restart on-failure", [PYTHON, "-c", PROGRAM, kind], {"LD_PRELOAD": build_preload("held_look")})
     child = int(run.line())
     wait_for("the first look", Path("held").exists)
     return run, child

@@ -1,12 +1,10 @@
 //! Daemons whose call of the library is easy for the supervisor to miss, and jobs that must not be
 //! taken for such a daemon. `daemons.rs` has the ordinary cases.
 
+use super::daemons::ALIVE_THEN_RESTARTED;
 use crate::common::Status::Exit;
 use crate::common::host::Ability;
 use crate::common::rows::{Row, row};
-
-/// The output if the daemon is left running, and is restarted only after it has crashed.
-const ALIVE_THEN_RESTARTED: &str = "instance 1, alive, instance 2";
 
 pub fn rows() -> Vec<Row> {
     [starts_during_the_search(), daemons_with_workers(), jobs()].concat()
@@ -38,8 +36,8 @@ fn daemons_with_workers() -> Vec<Row> {
             1,
             format!(
                 "kill supervisor STOP; go_on; setsid; orphan; {start}; \
-                     fork {{ heartbeat; set H; beat 1; await E }}; await H; kill supervisor CONT; \
-                     sleep 3750; say alive; set E; wait; raise KILL"
+                 fork {{ heartbeat; set H; beat 1; await E }}; await H; kill supervisor CONT; \
+                 sleep 3750; say alive; set E; wait; raise KILL"
             ),
         )
         .instance(2, "exit 0")

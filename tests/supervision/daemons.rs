@@ -15,7 +15,7 @@ const START_LATE: &str = "sleep 5000; start";
 /// Sends heartbeats for one and a half intervals, to show that the process is left running.
 const STAY_ALIVE: &str = "beat; sleep 3750; say alive";
 /// The output if the daemon is left running, and is restarted only after it has terminated.
-const ALIVE_THEN_RESTARTED: &str = "instance 1, alive, instance 2";
+pub(super) const ALIVE_THEN_RESTARTED: &str = "instance 1, alive, instance 2";
 
 pub fn rows() -> Vec<Row> {
     [
