@@ -9,6 +9,7 @@
 //!
 //! An instance wakes the helper through a futex in shared memory, and so needs no descriptor.
 
+pub mod grace;
 pub mod helper;
 mod keys;
 pub mod mailbox;

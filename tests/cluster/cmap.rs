@@ -10,7 +10,7 @@ use crate::common::constants::{CMAP, CS_OK, QUIT, QUORUM, RESTART};
 use crate::common::{Built, build, wait_until};
 
 /// Returns the key `last_updated`, converted from nanoseconds.
-fn last_updated_ms(node: &Node, program: &Program) -> u64 {
+pub fn last_updated_ms(node: &Node, program: &Program) -> u64 {
     let value = &node.keys_of(program)["last_updated"];
     let digits = value.strip_prefix("(u64) = ").expect("a u64");
     let nanoseconds: u64 = digits.parse().unwrap();

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, fs, thread};
 
-use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
+use nix::sys::signal::Signal::{SIGCONT, SIGSTOP, SIGTERM};
 
-use super::{namespace::Namespace, program::Program};
+use super::{namespace::Namespace, program::Program, timing::observe_for};
 use crate::common::runner::{explain_failure, skip};
 use crate::common::tools::{command_of, output_of};
 use crate::common::{Process, Running, signal, wait_until};
@@ -105,6 +105,13 @@ impl Node {
         drop(self.daemon.take().expect("corosync runs"));
     }
 
+    /// Shuts corosync down and starts it again without a pause, as a package upgrade does.
+    pub fn restart(&mut self) {
+        signal(self.pid(), SIGTERM);
+        self.daemon.take().expect("corosync runs").wait_for_exit();
+        self.start();
+    }
+
     /// Stops corosync with SIGSTOP, so that it does not answer.
     pub fn freeze(&self) {
         signal(self.pid(), SIGSTOP);
@@ -186,6 +193,20 @@ impl Node {
     /// Waits until corosync has logged `text`.
     pub fn wait_for_log(&self, text: &str) {
         wait_until(text, || self.log().contains(text));
+    }
+
+    /// Waits until corosync's watchdog service has logged the failure of a program.
+    pub fn wait_for_watchdog_failure(&self, program: &Program) {
+        self.wait_for_log(&format!("resource \"{}\" failed!", program.supervisor));
+    }
+
+    /// Like [`Self::assert_no_watchdog_failure`], once the service has had time to check the keys
+    /// of programs with this interval.
+    pub fn assert_no_watchdog_failure_follows(&self, interval_ms: u64) {
+        // New keys are first checked after 6 s or two intervals, and then once per interval.
+        let first_check_ms = (2 * interval_ms).max(6000);
+        observe_for(first_check_ms + interval_ms);
+        self.assert_no_watchdog_failure();
     }
 
     /// Fails if corosync's watchdog service has logged a failure.

@@ -10,6 +10,7 @@ pub mod timing;
 
 mod cmap;
 mod connecting;
+mod grace;
 mod outage;
 mod partition;
 mod quorum;
@@ -38,6 +39,12 @@ crate::common::runner::tests![
     connecting::failed_register_names_uidgid_if_corosync_refuses_the_user,
     connecting::client_libraries_are_mapped_in_neither_instance_nor_supervisor,
     connecting::calls_that_contact_corosync_cause_no_sigchld_in_the_program,
+    grace::programs_that_exit_because_of_a_restart_of_corosync_are_not_reported,
+    grace::period_begins_with_each_restart_and_survives_a_new_cluster_helper,
+    grace::period_begins_if_a_new_cluster_helper_finds_the_keys_missing,
+    grace::mark_failed_is_reported_during_the_period,
+    grace::restart_policy_and_later_registration_get_no_period,
+    grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
     outage::frozen_corosync_delays_no_recovery,
     outage::dead_corosync_delays_no_recovery,
     outage::restarted_corosync_gets_keys_of_running_programs_again,

@@ -140,7 +140,7 @@ pub fn frozen_corosync_leaves_last_quorum_state_in_force() {
 }
 
 /// Waits until the supervisor has a cluster helper, and returns the helper's pid.
-fn cluster_helper(node: &Node, program: &Program) -> i32 {
+pub fn cluster_helper(node: &Node, program: &Program) -> i32 {
     let supervisor = node.namespace.process(program.supervisor);
     eventually("a cluster helper", || {
         let mut children = supervisor.children().into_iter();

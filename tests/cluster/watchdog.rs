@@ -78,7 +78,7 @@ pub fn hang_or_crash_under_quit_and_mark_failed_are_reported() {
         program.send_all(&[REPORT_WARNINGS, "start", failure]);
         program.running.wait_for_exit();
 
-        node.wait_for_log(&format!("resource \"{}\" failed!", program.supervisor));
+        node.wait_for_watchdog_failure(&program);
         // corosync lets the watchdog reset the node only if the key `recovery` is "quit".
         if policy == QUIT {
             node.wait_for_log(RESET_IS_PENDING);

@@ -179,7 +179,7 @@ fn update_quorum(connection: &mut Option<Quorum>, mailbox: &Mailbox) -> Result<(
 /// Drops a failed connection to cmap. The keys are gone too, because they do not outlive corosync.
 fn disconnect(cmap: &mut Option<Cmap>, keys: &mut CmapKeys, mailbox: &Mailbox) {
     *cmap = None;
-    keys.written = None;
+    keys.note_disconnection();
     mailbox.set_published(None);
 }
 

@@ -6,11 +6,13 @@
 
 use std::ffi::CString;
 
+use crate::cluster::grace;
 use crate::cluster::mailbox::Mailbox;
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
 use crate::settings::Rules;
 use crate::signal::Pid;
+use crate::sys::clock;
 use crate::sys::corosync::{Cmap, CorosyncError};
 
 /// One supervisor's keys in cmap, and the values last written to them.
@@ -22,10 +24,13 @@ pub struct CmapKeys {
     /// What the keys currently hold, given that no other process changes them. `None` if keys may
     /// be missing: before the first write, after corosync has exited, and after a write or deletion
     /// that failed halfway.
-    pub written: Option<CmapRecord>,
+    written: Option<CmapRecord>,
     /// `true` if an earlier process with the same pid may have left keys behind. They are deleted
     /// before the first write.
     may_have_stale_keys: bool,
+    /// `true` if the keys were written through an earlier connection, and the helper has yet to
+    /// check whether corosync still has them.
+    may_be_lost: bool,
 }
 
 impl CmapKeys {
@@ -36,7 +41,14 @@ impl CmapKeys {
             written: None,
             // If a previous helper of this supervisor has published a state, the keys are ours.
             may_have_stale_keys: mailbox.report().published.is_none(),
+            may_be_lost: mailbox.has_connected(),
         }
+    }
+
+    /// Records that the connection to cmap has failed, so that all keys are written again.
+    pub fn note_disconnection(&mut self) {
+        self.written = None;
+        self.may_be_lost = true;
     }
 
     /// Writes the record that the supervisor has requested to cmap, and reports through the mailbox
@@ -53,7 +65,7 @@ impl CmapKeys {
         let published_state = mailbox.report().published;
         let written_state = self.written.map(|written| written.state);
         if published_state == Some(requested.state) && written_state == Some(requested.state) {
-            return self.write(cmap, requested);
+            return self.write(cmap, requested, mailbox);
         }
 
         // Withdraw the published state, and only then read the request that is to be written. The
@@ -62,13 +74,25 @@ impl CmapKeys {
         let Some(requested) = mailbox.requested() else {
             return Ok(());
         };
-        self.write(cmap, requested)?;
+        self.write(cmap, requested, mailbox)?;
         mailbox.set_published(Some(requested.state));
         Ok(())
     }
 
     /// Brings cmap in line with `requested`. For [`CmapState::Gone`], that means deleting all keys.
-    fn write(&mut self, cmap: &Cmap, requested: CmapRecord) -> Result<(), CorosyncError> {
+    fn write(
+        &mut self,
+        cmap: &Cmap,
+        requested: CmapRecord,
+        mailbox: &Mailbox,
+    ) -> Result<(), CorosyncError> {
+        // This must precede the deletion of stale keys, which would look like their loss.
+        if self.may_be_lost && requested.state != CmapState::Gone {
+            self.begin_grace_if_lost(cmap, mailbox)?;
+            self.may_be_lost = false;
+        }
+
+        let requested = grace::apply(requested, mailbox.grace_end(), clock::now());
         if self.written == Some(requested) {
             return Ok(());
         }
@@ -85,6 +109,14 @@ impl CmapKeys {
         self.write_changes(cmap, previous, requested)?;
 
         self.written = Some(requested);
+        Ok(())
+    }
+
+    /// Begins a [grace period](grace) if the policy is QUIT and corosync no longer has the keys.
+    fn begin_grace_if_lost(&self, cmap: &Cmap, mailbox: &Mailbox) -> Result<(), CorosyncError> {
+        if self.rules.policy.recovery == Recovery::Quit && !cmap.has_key(&self.key("state"))? {
+            mailbox.set_grace_end(clock::now() + grace::length(self.rules.interval));
+        }
         Ok(())
     }
 

@@ -25,6 +25,7 @@ enum Word {
     Quorum = 9,
     Published = 10,
     Link = 11,
+    GraceEnd = 12,
 }
 
 /// The quorum of this cluster partition, as the cluster helper last reported it.
@@ -132,7 +133,8 @@ impl Mailbox {
     /// Returns `true` if the program has exited and cmap does not show that yet.
     pub fn owes_final_state(&self) -> bool {
         let requested = self.requested().map(|record| record.state);
-        let is_final = matches!(requested, Some(CmapState::Failed | CmapState::Gone));
+        let is_final =
+            requested.is_some_and(|state| state.is_failure() || state == CmapState::Gone);
         is_final && requested != self.report().published
     }
 
@@ -202,6 +204,21 @@ impl Mailbox {
 
     pub fn set_link(&self, link: Link) {
         self.update_report(Word::Link, link.to_word());
+    }
+
+    /// Returns the end of the latest [grace period](super::grace), if there has been one.
+    pub fn grace_end(&self) -> Option<MonotonicTime> {
+        MonotonicTime::from_word(self.word(Word::GraceEnd).load(SeqCst))
+    }
+
+    pub fn set_grace_end(&self, end: MonotonicTime) {
+        self.update_report(Word::GraceEnd, end.as_ns());
+    }
+
+    /// Returns `true` if the first attempt to connect has succeeded. With CMAP, that includes the
+    /// first write of the keys.
+    pub fn has_connected(&self) -> bool {
+        self.connection_result().load(SeqCst) == corosync::OK as u32
     }
 
     /// Stores the result of the first attempt to connect to corosync, and wakes the process that is

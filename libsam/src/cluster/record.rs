@@ -22,11 +22,14 @@ pub enum CmapState {
     /// The instance is waiting for quorum in `sam_start`.
     Waiting = 3,
     /// The program has failed and will not be restarted. If the `recovery` key is "quit", the
-    /// watchdog service stops feeding the watchdog, which resets the machine. If it is "restart",
-    /// the service only logs the failure.
+    /// watchdog service stops feeding the watchdog, which resets the machine, except in the
+    /// [grace period](super::grace). If it is "restart", the service only logs the failure.
     Failed = 4,
     /// The program has exited, and the watchdog service need not act. Its keys are deleted.
     Gone = 5,
+    /// Like `Failed`, after `sam_mark_failed`. The program has asked for this, so the grace period
+    /// does not apply.
+    MarkedFailed = 6,
 }
 
 impl CmapState {
@@ -36,9 +39,14 @@ impl CmapState {
             CmapState::Stopped => Some(c"stopped"),
             CmapState::Running => Some(c"running"),
             CmapState::Waiting => Some(c"waiting for quorum"),
-            CmapState::Failed => Some(c"failed"),
+            CmapState::Failed | CmapState::MarkedFailed => Some(c"failed"),
             CmapState::Gone => None,
         }
+    }
+
+    /// Returns `true` if cmap shows this state as "failed".
+    pub fn is_failure(self) -> bool {
+        matches!(self, CmapState::Failed | CmapState::MarkedFailed)
     }
 
     /// The number of low bits that hold the state in a packed [`CmapRecord`].
@@ -46,8 +54,8 @@ impl CmapState {
 
     /// Returns the state whose number is `word`.
     pub fn from_word(word: u64) -> Option<CmapState> {
-        use CmapState::{Failed, Gone, Running, Stopped, Waiting};
-        [Stopped, Running, Waiting, Failed, Gone]
+        use CmapState::{Failed, Gone, MarkedFailed, Running, Stopped, Waiting};
+        [Stopped, Running, Waiting, Failed, Gone, MarkedFailed]
             .into_iter()
             .find(|&state| state as u64 == word)
     }
@@ -92,6 +100,7 @@ mod tests {
             CmapState::Waiting,
             CmapState::Failed,
             CmapState::Gone,
+            CmapState::MarkedFailed,
         ] {
             // No heartbeat, the earliest possible one, and one that needs more than 32 bits.
             for last_updated in [None, Some(1), Some(123_456_789_012_345)] {

@@ -64,6 +64,8 @@ log_ids! {
     QuorumBack = "quorum-back", "9c01cfc1c57e03c6259c952c25484a98";
     CorosyncLost = "corosync-lost", "8d26aaf06e8d967c22f61fdf104748e4";
     CorosyncBack = "corosync-back", "b082316c1b66d1562d2896d67fb3cf43";
+    /// corosync has lost the program's keys, so its watchdog service ignores the program for a while.
+    WatchdogGrace = "watchdog-grace", "82d77e625a0d4cbbad85b5722d2f2633";
     /// A message could not be sent to the service manager, which may consider the program dead.
     NotifyFailed = "notify-failed", "ad12efbc037f47b2a9e7541319fe69fa";
     /// An environment variable has a value that is not allowed, or an unknown name.

@@ -12,9 +12,9 @@ use std::time::Duration;
 use self::outage_log::OutageLog;
 use super::log_event::LogKind;
 use super::priority;
-use crate::cluster::helper;
 use crate::cluster::mailbox::{ClusterReport, Link, Mailbox, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
+use crate::cluster::{grace, helper};
 use crate::error::ErrorCode::{CS_ERR_BAD_HANDLE, CS_ERR_TIMEOUT};
 use crate::error::{Error, Obstacle, Result};
 use crate::settings::Rules;
@@ -59,6 +59,8 @@ pub struct ClusterHelper {
     pub wake_at: Option<MonotonicTime>,
     backoff: Backoff,
     outage_log: OutageLog,
+    /// The end of the last grace period that the log has announced.
+    logged_grace_end: Option<MonotonicTime>,
 }
 
 /// Checks whether corosync's quorum service can be reached. A child process does this, because
@@ -176,6 +178,7 @@ impl ClusterHelper {
             wake_at,
             backoff: Backoff::default(),
             outage_log: OutageLog::default(),
+            logged_grace_end: None,
         })
     }
 
@@ -270,6 +273,18 @@ impl ClusterHelper {
             None => self.restart(now),
         }
         self.connection_change()
+    }
+
+    /// Returns an event if a grace period has begun since the last call.
+    pub fn new_grace_period(&mut self) -> Option<LogKind> {
+        let end = self.mailbox.grace_end();
+        if end == self.logged_grace_end {
+            return None;
+        }
+
+        self.logged_grace_end = end;
+        let length = grace::length(self.rules.interval);
+        Some(LogKind::WatchdogGrace { length })
     }
 
     /// Starts a new helper, and schedules the next check, which retries if the fork has failed.

@@ -215,6 +215,25 @@ impl Cmap {
         unsafe { call!(on self.0, c"cmap_set_uint64", key.as_ptr() => *const c_char, value => u64) }
     }
 
+    /// Returns `true` if `key` is set, to any value.
+    pub fn has_key(&self, key: &CStr) -> Result<bool, CorosyncError> {
+        // SAFETY: the handle is open, and the key is a C string that is valid during the call.
+        // cmap_get accepts NULL for the value, its size and its type.
+        let result = unsafe {
+            call!(on self.0, c"cmap_get",
+                key.as_ptr() => *const c_char,
+                ptr::null_mut() => *mut c_void,
+                ptr::null_mut() => *mut usize,
+                ptr::null_mut() => *mut c_int)
+        };
+
+        match result {
+            Ok(()) => Ok(true),
+            Err(NOT_EXIST) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns `true` if `key` is set to `expected`, which must be shorter than 64 bytes.
     pub fn has_string(&self, key: &CStr, expected: &CStr) -> Result<bool, CorosyncError> {
         let mut value = [0_u8; 64];

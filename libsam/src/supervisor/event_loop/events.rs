@@ -155,9 +155,10 @@ impl Supervisor {
         }
         events.push_back(Event::Corosync(helper.report()));
 
-        let to_log = helper.check();
+        let connection_change = helper.check();
+        let grace_period = helper.new_grace_period();
         helper.share_priority();
-        if let Some(kind) = to_log {
+        for kind in [grace_period, connection_change].into_iter().flatten() {
             self.log(LogEvent::of_no_instance(kind));
         }
     }

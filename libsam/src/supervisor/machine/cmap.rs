@@ -74,7 +74,7 @@ impl CmapRequests {
         }
 
         // If no time is published, the watchdog service does not check the age of the heartbeat.
-        let shows_heartbeat = state == CmapState::Failed || interval.is_some();
+        let shows_heartbeat = state.is_failure() || interval.is_some();
         let previous = same_state_request.and_then(|requested| requested.last_updated);
         let last_updated = match current.last_updated {
             Some(at) if shows_heartbeat => previous.max(Some(at)),

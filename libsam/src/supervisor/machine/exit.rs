@@ -313,7 +313,9 @@ impl Machine {
             Phase::Stopped | Phase::Finalized => false,
         };
         let failed_under_quit = self.rules.policy.recovery == Recovery::Quit && is_lost;
-        if exit.marked_failed || (failed_under_quit && !has_obeyed) {
+        if exit.marked_failed {
+            CmapState::MarkedFailed
+        } else if failed_under_quit && !has_obeyed {
             CmapState::Failed
         } else {
             CmapState::Gone

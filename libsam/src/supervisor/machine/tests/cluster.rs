@@ -3,7 +3,7 @@
 use super::fixtures::*;
 use crate::cluster::mailbox::QuorumState;
 use crate::cluster::record::CmapState;
-use crate::cluster::record::CmapState::{Failed, Gone, Running, Stopped, Waiting};
+use crate::cluster::record::CmapState::{Failed, Gone, MarkedFailed, Running, Stopped, Waiting};
 use crate::policy::Recovery::{Quit, Restart};
 use crate::settings::{RestartLimit, Rules};
 use crate::shared::control_page::{Phase, View};
@@ -94,18 +94,18 @@ fn heartbeats_after_the_hang_signal_are_not_published() {
 
 #[test]
 fn supervisor_publishes_the_final_state_and_waits_up_to_a_second_for_it() {
-    // The state is Failed after sam_mark_failed, and under QUIT if a started instance exits without
-    // having been asked to.
+    // The program has failed after sam_mark_failed, and under QUIT if a started instance exits
+    // without having been asked to.
     for (recovery, phase, marked_failed, got_sigterm, state) in [
         (Quit, Phase::Registered, false, false, Gone),
         (Quit, Phase::Started, false, false, Failed),
         (Quit, Phase::Started, false, true, Gone),
         (Quit, Phase::Stopped, false, false, Gone),
         (Quit, Phase::Waiting, false, false, Gone),
-        (Quit, Phase::Stopped, true, true, Failed),
+        (Quit, Phase::Stopped, true, true, MarkedFailed),
         (Restart, Phase::Registered, false, false, Gone),
-        (Restart, Phase::Registered, true, false, Failed),
-        (Restart, Phase::Started, true, false, Failed),
+        (Restart, Phase::Registered, true, false, MarkedFailed),
+        (Restart, Phase::Started, true, false, MarkedFailed),
         (Restart, Phase::Started, false, true, Gone),
         (Restart, Phase::Finalized, false, false, Gone),
     ] {
@@ -122,7 +122,7 @@ fn supervisor_publishes_the_final_state_and_waits_up_to_a_second_for_it() {
 
         // Only a failure is published with a time.
         let effects = actions(machine.step(1050, Event::Died(FAILURE), &page));
-        let last_updated = (state == Failed).then_some(1050);
+        let last_updated = (state != Gone).then_some(1050);
         assert_eq!(effects, [publish(state, last_updated)], "{case}");
 
         // The supervisor exits as soon as cmap shows the state.

@@ -630,13 +630,16 @@ impl World {
     /// Checks that `record` shows no false failure and no invented heartbeat, and requests it.
     fn publish(&mut self, record: CmapRecord) {
         let is_healthy = self.stage == Stage::Healthy;
-        if record.state == CmapState::Failed {
+        if record.state.is_failure() {
             let has_obeyed = self.stop_requested && is_healthy;
             let has_crashed_waiting =
                 self.page.phase == Phase::Waiting && self.last_status.signal().is_some();
             let is_lost = self.counts_as_started() || has_crashed_waiting || self.is_late_to_start;
             let has_failed = is_lost && !has_obeyed;
             assert!(has_failed || self.page.marked_failed, "{CMAP}: no failure");
+
+            let is_exempt_from_grace = record.state == CmapState::MarkedFailed;
+            assert_eq!(is_exempt_from_grace, self.page.marked_failed, "{CMAP}");
         }
 
         // The published time of a healthy, running instance must not be after its last sign of
