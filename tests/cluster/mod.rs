@@ -15,6 +15,7 @@ mod outage;
 mod partition;
 mod quorum;
 mod run;
+mod slow_start;
 mod watchdog;
 
 crate::common::runner::tests![
@@ -73,6 +74,8 @@ crate::common::runner::tests![
     run::sam_run_that_waits_for_quorum_starts_no_program_and_can_be_terminated,
     run::sam_run_shows_its_state_in_cmap,
     run::planned_restart_neither_outlasts_quorum_nor_starts_without_it,
+    slow_start::first_callback_comes_an_interval_after_sam_start_has_returned,
+    slow_start::callback_that_fails_after_a_slow_start_is_reported,
     watchdog::programs_that_need_not_send_heartbeats_are_not_reported,
     watchdog::program_that_stops_and_starts_health_checking_is_not_reported,
     watchdog::program_that_recovers_after_its_warning_is_not_reported,

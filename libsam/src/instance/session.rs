@@ -8,7 +8,7 @@ mod adoption;
 mod callback_thread;
 mod rust_calls;
 
-use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use once_cell::race::OnceBox;
@@ -66,6 +66,9 @@ pub struct Session {
     warn_signal: AtomicI32,
     /// The event count on which the callback thread sleeps.
     changes: AtomicU32,
+    /// The time of the last heartbeat of a `sam_start` call that waits for cmap. The callback's
+    /// interval begins anew at that time, because the program could make no progress before.
+    blocked_until_ns: AtomicU64,
     /// The [`fork::generation`] of the process that has the callback thread, which a fork does not
     /// copy.
     thread_generation: AtomicU32,
@@ -502,7 +505,12 @@ impl Session {
 
             // Send a heartbeat even after the last wait, so that the application continues with a
             // full interval. This fails harmlessly if health checking is off.
-            let _ = self.heartbeat();
+            let has_sent = self.heartbeat().is_ok();
+            if has_sent {
+                // Do not notify `changes`, which would resume the heartbeats after a failed check.
+                self.blocked_until_ns
+                    .store(clock::now().as_ns(), Ordering::Relaxed);
+            }
             if is_acked || remaining.is_zero() {
                 return;
             }
