@@ -20,8 +20,8 @@ use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::EventCount;
 
 /// A counter in memory that all instances share with the cluster helper. An instance increments the
-/// counter in `sam_start`, `sam_stop` and `sam_finalize`. That wakes the cluster helper, which
-/// wakes the supervisor.
+/// counter in `sam_start`, `sam_stop` and `sam_finalize`, and a forked process also in
+/// `sam_mark_failed`. That wakes the cluster helper, which wakes the supervisor.
 #[derive(Debug)]
 pub struct Doorbell(SharedPage);
 

@@ -96,7 +96,7 @@ pub fn period_begins_if_a_new_cluster_helper_finds_the_keys_missing() {
 }
 
 pub fn mark_failed_is_reported_during_the_period() {
-    for call in ["mark_failed"] {
+    for call in ["mark_failed", "fork mark_failed"] {
         let mut node = Node::alone();
         let mut program = start_with_heartbeats(&node, QUIT);
         node.restart();

@@ -11,6 +11,7 @@ pub mod timing;
 mod cmap;
 mod connecting;
 mod grace;
+mod marked_failed;
 mod outage;
 mod partition;
 mod quorum;
@@ -46,6 +47,11 @@ crate::common::runner::tests![
     grace::mark_failed_is_reported_during_the_period,
     grace::restart_policy_and_later_registration_get_no_period,
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
+    marked_failed::instance_is_killed_and_reported_in_every_phase,
+    marked_failed::instance_that_has_finalized_is_left_alone,
+    marked_failed::instance_that_was_asked_to_stop_is_left_alone,
+    marked_failed::instance_that_handles_its_hang_signal_is_left_alone,
+    marked_failed::instance_that_dumps_core_is_left_alone,
     outage::frozen_corosync_delays_no_recovery,
     outage::dead_corosync_delays_no_recovery,
     outage::restarted_corosync_gets_keys_of_running_programs_again,

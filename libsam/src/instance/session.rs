@@ -475,12 +475,17 @@ impl Session {
 
     /// Wakes the cluster helper and the callback thread.
     fn announce_phase(&self) {
+        self.ring_doorbell();
+        if self.has_callback_thread() {
+            EventCount(&self.changes).notify();
+        }
+    }
+
+    /// Wakes the cluster helper, if there is one, which wakes the supervisor.
+    fn ring_doorbell(&self) {
         let instance = self.instance.get();
         if let Some(doorbell) = instance.and_then(|instance| instance.doorbell.as_ref()) {
             doorbell.rings().notify();
-        }
-        if self.has_callback_thread() {
-            EventCount(&self.changes).notify();
         }
     }
 
@@ -673,7 +678,7 @@ impl Session {
         }
     }
 
-    /// Marks this instance as failed, and kills it. No restart follows.
+    /// Marks the instance as failed, and kills this process. No restart follows.
     pub fn mark_failed(&self) -> Result<()> {
         let _locked = self.lock()?;
         let control_page = self.control_page_in(&[Registered, Started, Stopped])?;
@@ -682,6 +687,10 @@ impl Session {
         }
 
         control_page.mark_failed();
+        if !self.is_instance() {
+            // The supervisor has to kill the instance, and would not notice this process's death.
+            self.ring_doorbell();
+        }
         signals::send_to_self(Signal::KILL);
         Ok(())
     }

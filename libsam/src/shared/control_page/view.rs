@@ -87,7 +87,7 @@ pub struct View {
     pub unhealthy: Option<MonotonicTime>,
     /// The number of the warning signal, or 0 for no warning.
     pub warn_signal: i32,
-    /// `true` if the instance called `sam_mark_failed`, so that it is not restarted.
+    /// `true` if the instance or a fork of it called `sam_mark_failed`, so that no restart follows.
     pub marked_failed: bool,
     /// `true` while a wrapped program is in [`Condition::Starting`].
     pub starting: bool,

@@ -308,6 +308,11 @@ impl Machine {
         self.state = State::Watching;
         self.watch.ready_at = cx.now + NEW_INSTANCE_AGE;
         self.evaluate(cx);
+
+        // A worker may have called `sam_mark_failed` during the search.
+        if self.must_kill_for_mark(cx.view) {
+            cx.effects.push(Effect::Inspect);
+        }
     }
 }
 

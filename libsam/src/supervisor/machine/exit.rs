@@ -34,7 +34,7 @@ struct Exit {
     phase: Phase,
     /// The reason for which the instance was warned or killed.
     reason: Option<WarnReason>,
-    /// `true` if the instance called `sam_mark_failed`.
+    /// `true` if the instance or a fork of it called `sam_mark_failed`.
     marked_failed: bool,
     /// `true` if the instance exited in response to a termination signal.
     on_request: bool,

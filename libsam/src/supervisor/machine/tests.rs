@@ -19,6 +19,8 @@ mod health;
 #[cfg(test)]
 mod limits;
 #[cfg(test)]
+mod marked_failed;
+#[cfg(test)]
 mod quorum;
 #[cfg(test)]
 mod restart_request;

@@ -168,7 +168,7 @@ fn wrapped(mut rules: Rules) -> Rules {
     rules
 }
 
-fn themes() -> [Theme; 10] {
+fn themes() -> [Theme; 11] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -220,6 +220,12 @@ fn themes() -> [Theme; 10] {
             acts: &[STOPS, DAEMONS],
             rules: vec![plain, no_interval, clustered(plain)],
             depth: 7,
+        },
+        Theme {
+            name: "marked by a worker",
+            acts: &[&[Act::MarkFailedInFork], STOPS, DEBUGGER, DAEMONS],
+            rules: vec![clustered(quit), clustered(no_interval), plain],
+            depth: 6,
         },
         Theme {
             name: "terminal",

@@ -37,6 +37,7 @@ const TERMINATION: &str = "no restart follows a termination signal";
 const REQUEST: &str = "a requested restart follows at once, whatever the limit and the delay";
 const EXIT_STATUS: &str = "the supervisor exits with the status of its last instance";
 const CMAP: &str = "cmap shows only real heartbeats and real failures";
+const MARK: &str = "sam_mark_failed kills the instance at once, unless that is already ending";
 
 const PID: Pid = Pid::from_raw(4711);
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,6 +63,8 @@ pub enum Act {
     Heartbeat(Duration),
     Unhealthy(Duration),
     MarkFailed,
+    /// A forked process calls `sam_mark_failed`, which also wakes the supervisor.
+    MarkFailedInFork,
     /// A wrapper reports that its program has exited before any request for a restart.
     ReportExit,
     /// The instance stores these values on its control page.
@@ -92,6 +95,8 @@ enum Stage {
     /// The instance has called `Instance::end` after a warning.
     ShuttingDown,
     Aborted,
+    /// The log has announced the kill after `sam_mark_failed`.
+    Marked,
     Killed,
 }
 
@@ -108,6 +113,8 @@ pub struct World {
     has_instance: bool,
     is_traced: bool,
     is_dying: bool,
+    /// `true` once the supervisor has acted on `sam_finalize`.
+    has_finalized: bool,
 
     // The rest of the system.
     has_spare: bool,
@@ -200,6 +207,10 @@ impl World {
             Act::Heartbeat(offset) => self.page.heartbeat = Some(self.now + offset),
             Act::Unhealthy(offset) => self.page.unhealthy = Some(self.now + offset),
             Act::MarkFailed => self.page.marked_failed = true,
+            Act::MarkFailedInFork => {
+                self.page.marked_failed = true;
+                self.wake_up(None);
+            }
             Act::ReportExit => self.page.exit_report.precedes_restart_request = true,
             Act::Store(view) => self.page = view,
         }
@@ -218,6 +229,7 @@ impl World {
             | Act::Heartbeat(_)
             | Act::Unhealthy(_)
             | Act::MarkFailed
+            | Act::MarkFailedInFork
             | Act::ReportExit
             | Act::Store(_) => self.program_can_act(),
             _ => true,
@@ -410,7 +422,9 @@ impl World {
             Stage::Healthy => has_new_sign || since != self.stage_since,
             Stage::Warned => has_new_sign || found_debugger || !silence_counts,
             Stage::LostQuorum => !is_started,
-            Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Killed => false,
+            Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Marked | Stage::Killed => {
+                false
+            }
         };
         if resets_deadline {
             self.enter(Stage::Healthy, since);
@@ -454,6 +468,7 @@ impl World {
             Stage::Dying => CORE_GRACE,
             Stage::ShuttingDown => SHUTDOWN_TIME,
             Stage::Aborted => ABORT_GRACE,
+            Stage::Marked => Duration::ZERO,
             Stage::Killed => return None,
         };
         Some(self.stage_since + wait)
@@ -471,6 +486,19 @@ impl World {
     fn lacks_quorum(&self) -> bool {
         self.machine.rules.policy.quorum
             && matches!(self.quorum, QuorumState::No | QuorumState::Gone)
+    }
+
+    /// Returns `true` if `sam_mark_failed` calls for the kill of the running instance.
+    fn is_doomed_by_mark(&self) -> bool {
+        let may_keep_running = matches!(
+            self.stage,
+            Stage::Healthy | Stage::Warned | Stage::LostQuorum
+        );
+        let is_exempt = self.has_finalized
+            || self.page.phase == Phase::Finalized
+            || self.stop_requested
+            || self.is_dying;
+        self.machine.rules.policy.cmap && self.page.marked_failed && may_keep_running && !is_exempt
     }
 
     /// Checks that the supervisor may go to sleep now, and that it will wake up in time.
@@ -492,6 +520,8 @@ impl World {
             );
             return;
         }
+
+        assert!(!self.is_doomed_by_mark(), "{MARK}: it was not killed");
 
         // A running instance must have been warned by now if there is no quorum.
         let watches_silence = matches!(self.stage, Stage::Healthy | Stage::Warned);
@@ -520,6 +550,7 @@ impl World {
         match effect {
             Effect::Launch { id, .. } => events.push_front(self.launch(id)),
             Effect::MakeSpare => events.push_front(self.make_spare()),
+            Effect::ReleaseAll => self.has_finalized = true,
             Effect::DropSpare => self.has_spare = false,
             Effect::FindDaemonizedChild(_) => {
                 events.push_front(Event::Searched(self.daemonized_child));
@@ -719,6 +750,10 @@ impl World {
                     "{QUORUM}: warned while not started"
                 );
                 self.enter(Stage::LostQuorum, self.now);
+            }
+            LogKind::KilledForMark => {
+                assert!(self.is_doomed_by_mark(), "{MARK}: it was killed");
+                self.enter(Stage::Marked, self.now);
             }
             LogKind::Aborted => self.enter(Stage::Aborted, self.now),
             LogKind::EndedAfterWarning { .. } => {
