@@ -300,8 +300,11 @@ cs_error_t sam_data_store(const void *data, size_t size);
 
  The instance is not restarted, regardless of the policy, and the supervisor is also terminated
  by SIGKILL. If the policy includes QUIT, corosync's watchdog service acts on the state "failed"
- and may reset the node; otherwise it only logs the failure. The call does not return when it
- succeeds.
+ and may reset the node, even just after a restart of corosync; otherwise it only logs the
+ failure. The call does not return when it succeeds.
+
+ In a forked process, the call kills both that process and the instance, with the exceptions that
+ sam_mark_failed(3) lists.
 
  Returns:
  - CS_ERR_BAD_HANDLE: the process is not registered, or the session is closed. The call has no

@@ -175,7 +175,11 @@ class Instance:
         return self._in_event_loop(health_check)
 
     def mark_failed(self) -> NoReturn:
-        """Publishes the state "failed" in corosync's cmap, and kills this process. It is not restarted."""
+        """Publishes the state "failed" in corosync's cmap, and kills this process. It is not restarted.
+
+        In a forked process, this also kills the instance, with the exceptions that sam_mark_failed(3) lists. With
+        `recovery="quit"`, the node may be reset, even just after a restart of corosync.
+        """
         causes = {**HEALTH_CHECKING_ERRORS, INVALID_PARAM: "that needs register(cmap=True)"}
         check(libsam.sam_mark_failed(), "mark the program as failed", causes)
 

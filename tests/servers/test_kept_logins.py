@@ -33,7 +33,8 @@ def test_sshd_starts_without_its_directory_and_again_after_its_removal():
     *_, config = servers.sshd(unpacked, folder, port, uid=0)
     command[-1] += f" -e -f {shlex.quote(config)}"
     servers.write("passwd", read("/etc/passwd") + "sshd:x:65533:65534::/run/sshd:/bin/false\n")
-    boot = sh('mount -t tmpfs tmpfs /run && mount --bind passwd /etc/passwd && exec "$@"', SAM_RUN)
+    # sshd refuses a directory that its group can write to.
+    boot = sh('umask 002 && mount -t tmpfs tmpfs /run && mount --bind passwd /etc/passwd && exec "$@"', SAM_RUN)
 
     run = Run(options, command, sam_run=["unshare", "--mount", *boot])
     run.shown(instance=1, state="running")

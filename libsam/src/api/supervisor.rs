@@ -91,7 +91,8 @@ impl Supervisor {
 
     /// Publishes the state of the program in cmap, where corosync's watchdog service reads it.
     ///
-    /// With [`Recovery::Quit`], that service resets the node when the program fails.
+    /// With [`Recovery::Quit`], that service resets the node when the program fails, except in
+    /// the grace period after a restart of corosync, which sam_overview(3) describes.
     pub fn cmap(mut self, on: bool) -> Self {
         self.policy.cmap = on;
         self
