@@ -67,7 +67,7 @@ pub struct Session {
     /// The event count on which the callback thread sleeps.
     changes: AtomicU32,
     /// The time of the last heartbeat of a `sam_start` call that waits for cmap. The callback's
-    /// interval begins anew at that time, because the program could make no progress before.
+    /// interval restarts at that time, because the program could make no progress before.
     blocked_until_ns: AtomicU64,
     /// The [`fork::generation`] of the process that has the callback thread, which a fork does not
     /// copy.
