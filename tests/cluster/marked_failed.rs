@@ -4,7 +4,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGQUIT, SIGTERM, SIGUSR1};
 
 use super::corosync::Node;
 use super::program::{Program, REPORT_WARNINGS};
-use super::timing::observe_for;
+use super::timing::{measures_time, now_ms, observe_for};
 use crate::common::Status::KilledBy;
 use crate::common::constants::{CMAP, QUIT, RESTART};
 use crate::common::host::{Ability, require};
@@ -36,6 +36,7 @@ fn assert_reported_without_kill(node: &Node, program: &Program) {
 }
 
 pub fn instance_is_killed_and_reported_in_every_phase() {
+    measures_time();
     let node = Node::alone();
     let mut programs = Vec::new();
 
@@ -49,10 +50,15 @@ pub fn instance_is_killed_and_reported_in_every_phase() {
         let mut program = node.register(interval_ms, policy | CMAP);
         program.execute_ok(&commands);
 
+        let called_ms = now_ms();
         program.send("fork mark_failed");
 
-        program.expect_exit(KilledBy(SIGKILL));
+        // A supervisor that the call does not wake would notice it too, when it checks its cluster
+        // helper 5 s after sam_register.
         program.wait_for_output(KILL_MESSAGE);
+        let elapsed_ms = now_ms() - called_ms;
+        assert!(elapsed_ms < 2500, "killed after {elapsed_ms} ms");
+        program.expect_exit(KilledBy(SIGKILL));
         programs.push(program);
     }
 
