@@ -95,6 +95,18 @@ pub fn period_begins_if_a_new_cluster_helper_finds_the_keys_missing() {
     node.assert_no_watchdog_failure_follows(INTERVAL_MS);
 }
 
+pub fn supervisor_that_exits_before_the_period_can_begin_says_so() {
+    let mut node = Node::alone();
+    let mut program = start_with_heartbeats(&node, QUIT);
+
+    node.kill();
+    crash(&mut program);
+    node.start();
+
+    program.wait_for_output("restarted, the failure does not reset the node");
+    node.assert_no_watchdog_failure_follows(INTERVAL_MS);
+}
+
 pub fn mark_failed_is_reported_during_the_period() {
     for call in ["mark_failed", "fork mark_failed"] {
         let mut node = Node::alone();

@@ -17,6 +17,7 @@ use crate::cluster::record::{CmapRecord, CmapState};
 use crate::cluster::{grace, helper};
 use crate::error::ErrorCode::{CS_ERR_BAD_HANDLE, CS_ERR_TIMEOUT};
 use crate::error::{Error, Obstacle, Result};
+use crate::policy::Recovery;
 use crate::settings::Rules;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::clock;
@@ -285,6 +286,18 @@ impl ClusterHelper {
         self.logged_grace_end = end;
         let length = grace::length(self.rules.interval);
         Some(LogKind::WatchdogGrace { length })
+    }
+
+    /// Like [`new_grace_period`](Self::new_grace_period), for a supervisor that is about to exit.
+    /// A helper that has yet to publish a failure may begin the period later, and has no log.
+    pub fn grace_period_at_exit(&mut self) -> Option<LogKind> {
+        let requested = self.mailbox.requested().map(|record| record.state);
+        let may_begin_later = self.rules.policy.recovery == Recovery::Quit
+            && requested == Some(CmapState::Failed)
+            && self.mailbox.owes_final_state();
+
+        let new_period = self.new_grace_period();
+        new_period.or(may_begin_later.then_some(LogKind::WatchdogGracePossible))
     }
 
     /// Starts a new helper, and schedules the next check, which retries if the fork has failed.

@@ -346,6 +346,13 @@ impl Supervisor {
         // (pid_namespaces(7)).
         self.children.reap_killed_spare();
 
+        if let Some(helper) = &mut self.helper {
+            let grace_period = helper.grace_period_at_exit();
+            if let Some(kind) = grace_period {
+                self.log(LogEvent::of_no_instance(kind));
+            }
+        }
+
         self.reporter.report(&self.machine, &self.children);
         self.reporter.log.finish();
         if let Some(helper) = self.helper.take() {

@@ -50,7 +50,9 @@ impl EventHistory {
                 }
                 self.born = since_boot;
             }
-            LogKind::GroupEnded { .. } => {}
+            LogKind::GroupEnded { .. }
+            | LogKind::WatchdogGrace { .. }
+            | LogKind::WatchdogGracePossible => {}
             LogKind::Lost { .. } => {
                 self.last = timed_event;
                 self.last_exit = timed_event;
