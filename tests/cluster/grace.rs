@@ -96,15 +96,27 @@ pub fn period_begins_if_a_new_cluster_helper_finds_the_keys_missing() {
 }
 
 pub fn supervisor_that_exits_before_the_period_can_begin_says_so() {
-    let mut node = Node::alone();
-    let mut program = start_with_heartbeats(&node, QUIT);
+    for (policy, command, says_so) in [
+        (QUIT, "raise SEGV", true),
+        (QUIT, "mark_failed", false),
+        (QUIT, "{ stop; exit 1 }", false),
+        (RESTART, "mark_failed", false),
+    ] {
+        let mut node = Node::alone();
+        let mut program = start_with_heartbeats(&node, policy);
 
-    node.kill();
-    crash(&mut program);
-    node.start();
+        node.kill();
+        program.send(command);
+        // Read the log to its end.
+        while program.running.next_line().is_some() {}
 
-    program.wait_for_output("restarted, the failure does not reset the node");
-    node.assert_no_watchdog_failure_follows(INTERVAL_MS);
+        let output = program.output();
+        assert_eq!(
+            output.contains("does not show the failure yet"),
+            says_so,
+            "{output}"
+        );
+    }
 }
 
 pub fn mark_failed_is_reported_during_the_period() {
