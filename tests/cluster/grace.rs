@@ -119,6 +119,35 @@ pub fn supervisor_that_exits_before_the_period_can_begin_says_so() {
     }
 }
 
+pub fn failure_in_a_stall_during_the_period_announces_no_reset() {
+    let mut node = Node::alone();
+    let with_heartbeats = start_with_heartbeats(&node, QUIT);
+    let mut with_callback = node.register(INTERVAL_MS, QUIT | CMAP);
+    with_callback.execute_ok(&["callback", "start"]);
+    let mut programs = [with_heartbeats, with_callback];
+    node.restart();
+    for program in &programs {
+        node.wait_for_state(program, "running");
+    }
+
+    node.freeze();
+    for program in &mut programs {
+        crash(program);
+    }
+    node.thaw();
+
+    for program in &mut programs {
+        node.wait_for_state(program, "failed");
+        // Read the log to its end.
+        while program.running.next_line().is_some() {}
+
+        let output = program.output();
+        assert!(!output.contains("has only stalled"), "{output}");
+        assert_eq!(logged_periods(program), 1);
+    }
+    node.assert_no_watchdog_failure_follows(INTERVAL_MS);
+}
+
 pub fn mark_failed_is_reported_during_the_period() {
     for call in ["mark_failed", "fork mark_failed"] {
         let mut node = Node::alone();

@@ -45,6 +45,7 @@ crate::common::runner::tests![
     grace::period_begins_with_each_restart_and_survives_a_new_cluster_helper,
     grace::period_begins_if_a_new_cluster_helper_finds_the_keys_missing,
     grace::supervisor_that_exits_before_the_period_can_begin_says_so,
+    grace::failure_in_a_stall_during_the_period_announces_no_reset,
     grace::mark_failed_is_reported_during_the_period,
     grace::restart_policy_and_later_registration_get_no_period,
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,

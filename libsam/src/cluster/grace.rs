@@ -22,10 +22,14 @@ pub fn length(interval: Option<Duration>) -> Duration {
     BASE_LENGTH.saturating_add(two_intervals)
 }
 
+/// Returns `true` during a period. `end` is the end of the latest one, if any.
+pub fn is_running(end: Option<MonotonicTime>, now: MonotonicTime) -> bool {
+    end.is_some_and(|end| now < end)
+}
+
 /// Returns what cmap should show for `requested`. `end` is the end of the latest period, if any.
 pub fn apply(requested: CmapRecord, end: Option<MonotonicTime>, now: MonotonicTime) -> CmapRecord {
-    let is_in_period = end.is_some_and(|end| now < end);
-    if !is_in_period || requested.state == CmapState::MarkedFailed {
+    if !is_running(end, now) || requested.state == CmapState::MarkedFailed {
         return requested;
     }
 

@@ -77,7 +77,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 
     loop {
         mailbox.mark_responsive();
-        let state = requested_state(mailbox);
+        let state = mailbox.requested_state();
         let mut failure = None;
         if rules.policy.quorum {
             failure = update_quorum(&mut quorum, mailbox).err();
@@ -132,15 +132,11 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     }
 }
 
-fn requested_state(mailbox: &Mailbox) -> Option<CmapState> {
-    mailbox.requested().map(|record| record.state)
-}
-
 /// Sleeps for `pause`, or until the supervisor requests another state than `state`, for which a
 /// call of the program may be waiting. A new heartbeat is not worth an attempt to connect.
 fn sleep_until_retry(mailbox: &Mailbox, state: Option<CmapState>, pause: Duration) {
     let retry_at = clock::now() + pause;
-    while requested_state(mailbox) == state && clock::now() < retry_at {
+    while mailbox.requested_state() == state && clock::now() < retry_at {
         sleep(mailbox, None, None, retry_at.saturating_since(clock::now()));
     }
 }

@@ -130,9 +130,13 @@ impl Mailbox {
         CmapRecord::from_word(self.word(Word::Requested).load(SeqCst))
     }
 
+    pub fn requested_state(&self) -> Option<CmapState> {
+        self.requested().map(|record| record.state)
+    }
+
     /// Returns `true` if the program has exited and cmap does not show that yet.
     pub fn owes_final_state(&self) -> bool {
-        let requested = self.requested().map(|record| record.state);
+        let requested = self.requested_state();
         let is_final =
             requested.is_some_and(|state| state.is_failure() || state == CmapState::Gone);
         is_final && requested != self.report().published

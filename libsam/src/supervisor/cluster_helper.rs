@@ -27,16 +27,20 @@ use crate::sys::signals::{self, Blocked};
 use crate::sys::wait;
 use crate::time::{Backoff, MonotonicTime};
 
-/// The longest time that `sam_initialize` and `sam_register` wait for corosync. corosync answers
-/// within two seconds even while its membership changes.
+/// The longest time that `sam_initialize` and `sam_register` wait for corosync. A change of
+/// membership can take longer, as with corosync-qdevice, so the calls may fail during one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest time that a failed `sam_register` waits for the program's keys to be removed from
 /// cmap.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A helper that is unresponsive for this long is killed and replaced. A membership change in
-/// corosync takes only a fraction of this time.
+/// A helper that is unresponsive for this long is killed and replaced.
+///
+/// With corosync-qdevice, a change of membership can block the helper for much longer, while the
+/// watchdog service keeps checking. corosync still serves a new connection then, so the next helper
+/// can publish the heartbeat. The interval of 10 s that "Watchdog" in docs/pacemaker.md recommends
+/// therefore depends on this value.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pauses before the supervisor replaces a cluster helper that corosync has blocked, or tries
@@ -291,10 +295,10 @@ impl ClusterHelper {
     /// Like [`new_grace_period`](Self::new_grace_period), for a supervisor that is about to exit.
     /// A helper that has yet to publish a failure may begin the period later, and has no log.
     pub fn grace_period_at_exit(&mut self) -> Option<LogKind> {
-        let requested = self.mailbox.requested().map(|record| record.state);
         let may_begin_later = self.rules.policy.recovery == Recovery::Quit
-            && requested == Some(CmapState::Failed)
-            && self.mailbox.owes_final_state();
+            && self.mailbox.requested_state() == Some(CmapState::Failed)
+            && self.mailbox.owes_final_state()
+            && !grace::is_running(self.mailbox.grace_end(), clock::now());
 
         let new_period = self.new_grace_period();
         new_period.or(may_begin_later.then_some(LogKind::WatchdogGracePossible))
