@@ -182,6 +182,13 @@ impl Agent {
                 if !has_children() {
                     process::exit_as(status);
                 }
+
+                // The agent may have stalled past the time for the filters' SIGTERM.
+                let owes_sigterm = leftovers.owes_sigterm_to_filters();
+                if owes_sigterm {
+                    self.state.allow_time_after_sigterm(now);
+                }
+
                 // A stop request or EXTEND_TIMEOUT_USEC may have moved the deadline.
                 leftovers.kill_deadline = self.state.cleanup_deadline().unwrap_or(now);
                 if now >= leftovers.kill_deadline {
@@ -194,7 +201,12 @@ impl Agent {
                     }
                     process::exit_as(status);
                 }
+
                 leftovers.advance(now, &mut self.log);
+                if owes_sigterm {
+                    // On a busy host, searching /proc for the filters can use up their time.
+                    self.state.allow_time_after_sigterm(self.clock.now());
+                }
             }
         }
     }

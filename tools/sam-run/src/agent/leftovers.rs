@@ -86,6 +86,11 @@ impl Leftovers {
         self.kill_deadline.min(now + POLL_PERIOD)
     }
 
+    /// Returns `true` until [`Self::advance`] has sent SIGTERM to the filters, or has found none.
+    pub fn owes_sigterm_to_filters(&self) -> bool {
+        self.last_writer.is_some()
+    }
+
     /// Sends SIGTERM to the processes whose turn has come.
     pub fn advance(&mut self, now: Time, log: &mut Log) {
         // The children of a hidden process turn up when it exits and the agent inherits them.

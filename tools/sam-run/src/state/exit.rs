@@ -16,6 +16,11 @@ const CLEANUP_TIME: Duration = Duration::from_secs(1);
 /// the 10 s that Docker allows for the whole stop.
 const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
 
+/// The shortest time from the SIGTERM for filters to SIGKILL. That SIGTERM is due at least half of
+/// [`CLEANUP_TIME`] before the kill. This time must be shorter, or a postponed kill would postpone
+/// the SIGTERM too.
+const MIN_TIME_AFTER_SIGTERM: Duration = Duration::from_millis(400);
+
 impl State {
     pub(super) fn on_exit(&mut self, now: Time, status: ExitStatus) {
         let fault = if let Phase::Killed { fault, .. } = self.phase {
@@ -63,6 +68,12 @@ impl State {
         if let Phase::Exited { cleanup_until } = &mut self.phase {
             *cleanup_until = until.max(*cleanup_until);
         }
+    }
+
+    /// Postpones the kill of leftover processes if they could not act on a SIGTERM that is sent
+    /// `now`. `--stop-timeout` remains a hard limit.
+    pub fn allow_time_after_sigterm(&mut self, now: Time) {
+        self.extend_cleanup(now + MIN_TIME_AFTER_SIGTERM);
     }
 
     /// Handles an exit without a stop request, and stops supervision if the exit is final. Returns

@@ -190,6 +190,30 @@ fn extension_before_or_after_the_exit_postpones_the_kill_of_leftovers() {
 }
 
 #[test]
+fn only_a_late_sigterm_postpones_the_kill_of_leftovers() {
+    for (sigterm_ms, kill_ms) in [(550, 1000), (990, 1390), (3000, 3400)] {
+        let mut program = Program::first("--watchdog");
+        program.exits(0, CRASH);
+
+        program.state.allow_time_after_sigterm(ms(sigterm_ms));
+
+        assert_eq!(program.state.cleanup_deadline(), Some(ms(kill_ms)));
+        assert!(program.is_excused(kill_ms - 1));
+    }
+}
+
+#[test]
+fn late_sigterm_does_not_extend_the_stop_timeout() {
+    let mut program = Program::first("--stop-timeout 2s");
+    program.handle(0, TERM);
+    program.exits(0, SUCCESS);
+
+    program.state.allow_time_after_sigterm(ms(1900));
+
+    assert_eq!(program.state.cleanup_deadline(), Some(ms(2000)));
+}
+
+#[test]
 fn extension_for_a_job_does_not_delay_the_restart_after_a_crash() {
     let mut program = Program::first("--watchdog");
     program.notifies(0, Extend(ms(600_000)));
