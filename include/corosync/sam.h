@@ -310,7 +310,8 @@ cs_error_t sam_data_store(const void *data, size_t size);
  - CS_ERR_BAD_HANDLE: the process is not registered, or the session is closed. The call has no
    effect.
  - CS_ERR_INVALID_PARAM: the policy does not include CMAP. The call has no effect.
- - CS_ERR_LIBRARY: the supervisor has died. The call has no effect.
+ - CS_ERR_LIBRARY: the supervisor has died, or the caller was forked by an instance that has
+   ended. The call has no effect.
 
  May be called from any thread and from any signal handler.
  */
