@@ -2,11 +2,10 @@
 
 import os
 import re
-import shutil
 from pathlib import Path
 
 import pytest
-from harness.basics import capture, cleanup, read, require, sh, wait_for
+from harness.basics import capture, cleanup, read, require, require_strace, sh, wait_for
 from harness.paths import SAM_RUN
 from harness.processes import name_of
 from harness.run import Run
@@ -31,7 +30,7 @@ def log_writer():
     pytest.param([*STRACE, *WITHOUT_PROC], True, id="no /proc"),
 ])
 def test_log_writer_closes_inherited_descriptors(launcher, tries_every_number):
-    require(shutil.which("strace"), "strace is not installed")
+    require_strace()
     require(capture(*launcher, "true").returncode == 0, "cannot trace processes or mount file systems")
     inherited = Path("inherited").resolve()
     descriptors = [cleanup.enter_context(inherited.open("w")).fileno() for _ in range(INHERITED)]

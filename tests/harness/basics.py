@@ -1,6 +1,7 @@
 """Waiting, skipping, cleaning up, and running short commands."""
 
 import contextlib
+import shutil
 import subprocess
 import time
 from collections.abc import Callable
@@ -42,3 +43,9 @@ def sh(script: str, *arguments: str) -> list[str]:
 
 def capture(*words: str, **more: Any) -> subprocess.CompletedProcess[str]:
     return subprocess.run(words, capture_output=True, text=True, check=False, **more)
+
+
+def require_strace() -> None:
+    __tracebackhide__ = True
+    require(shutil.which("strace"), "strace is not installed")
+    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")

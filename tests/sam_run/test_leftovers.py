@@ -1,12 +1,11 @@
 """The processes that the program leaves behind get SIGTERM and a moment before they are killed."""
 
 import os
-import shutil
 import time
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
-from harness.basics import capture, read, require, sh, wait_for
+from harness.basics import read, require_strace, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, is_alive, wait_for_end
 from harness.run import IDLE, NOTIFY, SLEEP, Run, public_copy, run_as
@@ -96,8 +95,7 @@ def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:
 
 @pytest.mark.parametrize(("slow_search", "earliest_sigterm_s"), [(1, 1.5), (2, 2)], ids=["for all leftovers", "for filters"])
 def test_filter_gets_sigterm_and_time_after_a_search_that_outlasts_the_deadline(slow_search: int, earliest_sigterm_s: float) -> None:
-    require(shutil.which("strace"), "strace is not installed")
-    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")
+    require_strace()
     delay = f"--inject=/^open:delay_exit=1500ms:when={slow_search}"
     strace = ["strace", "--daemonize", "--follow-forks", "--output=trace", "--trace-path=/proc", delay]
     script = sh('true | sh -c "$1" & wait', "trap '' TERM; echo $$; exec sleep 1000")

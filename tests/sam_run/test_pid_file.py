@@ -1,13 +1,12 @@
 """--pid-file: following a program to the process that the file names, and files that name no such process."""
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 from signal import SIGCONT, SIGHUP, SIGKILL, SIGTERM, SIGUSR2
 
 import pytest
-from harness.basics import capture, cleanup, read, require, sh, wait_for
+from harness.basics import cleanup, read, require_strace, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, is_alive, parent_of, stop, wait_for_end
 from harness.run import IDLE, Run, trapping
@@ -51,8 +50,7 @@ def test_program_in_the_foreground_is_followed_to_its_successor() -> None:
 
 
 def test_daemon_takes_over_while_orphans_keep_exiting() -> None:
-    require(shutil.which("strace"), "strace is not installed")
-    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")
+    require_strace()
     # Each read of the file is slowed down, so that an orphan exits during every one.
     strace = ["strace", "--daemonize", "--follow-forks", "--output=trace", "--trace-path=pid", "--inject=/^open:delay_exit=300ms"]
     script = "while :; do (sleep 0.02 &); sleep 0.02; done & echo $! | tee pid"

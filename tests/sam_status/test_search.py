@@ -4,9 +4,8 @@ import json
 import os
 import re
 import resource
-import shutil
 
-from harness.basics import capture, require, sh, wait_for
+from harness.basics import capture, require, require_strace, sh, wait_for
 from harness.paths import PREFIX, PYTHON, SAM_STATUS
 from harness.run import Run
 
@@ -73,8 +72,7 @@ def test_search_that_is_cut_short_says_so_and_a_pid_is_still_found():
 
 
 def test_only_the_processes_of_a_program_that_is_named_by_pid_are_read():
-    require(shutil.which("strace"), "strace is not installed")
-    require(capture("strace", "-o", "/dev/null", "true").returncode == 0, "cannot trace processes")
+    require_strace()
     wanted, _other = start_programs(f"pair-{os.getpid()}", 2)
 
     result = capture("strace", "-f", "-e", "trace=openat", SAM_STATUS, "--json", str(wanted), str(wanted))
