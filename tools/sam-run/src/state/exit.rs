@@ -20,6 +20,7 @@ const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
 /// [`CLEANUP_TIME`] before the kill. This time must be shorter, or a postponed kill would postpone
 /// the SIGTERM too.
 const MIN_TIME_AFTER_SIGTERM: Duration = Duration::from_millis(400);
+const _: () = assert!(2 * MIN_TIME_AFTER_SIGTERM.as_nanos() < CLEANUP_TIME.as_nanos());
 
 impl State {
     pub(super) fn on_exit(&mut self, now: Time, status: ExitStatus) {
