@@ -1,5 +1,6 @@
 """A call that fails because of a typing mistake says how to write it, and a call that works says nothing."""
 
+import re
 import shlex
 
 import pytest
@@ -48,6 +49,45 @@ def test_other_tools_name_the_mistake(tool, arguments, code, message):
     result = capture(tool, *shlex.split(arguments))
 
     assert result.returncode == code and message in result.stderr
+
+
+@pytest.mark.parametrize(("tool", "arguments", "suggested"), [
+    (SAM_STATUS, "--format json", ["--json"]),
+    (SAM_STATUS, "--format=JSON web", ["--json"]),
+    (SAM_STATUS, "--format '{{json .}}'", ["--json"]),
+    (SAM_STATUS, "web -o json", ["--json"]),
+    (SAM_STATUS, "-ojson", ["--json"]),
+    (SAM_STATUS, "--output json-pretty", ["--json"]),
+    (SAM_STATUS, "--print json", ["--json"]),
+    (SAM_STATUS, "-J", ["--json"]),
+    (SAM_STATUS, "-j", ["--json"]),
+    (SAM_STATUS, "--wid", ["--wide"]),
+    (SAM_STATUS, "--wid json", ["--wide"]),
+    (SAM_STATUS, "-u json", ["--user"]),
+    (SAM_STATUS, "-w", ["--wide", "--watch", "--wait"]),
+    (SAM_STATUS, "-openmetrics", ["--openmetrics"]),
+    (SAM_STATUS, "-o yaml", []),
+    (SAM_STATUS, "--format=yaml json-api", []),
+    (SAM_STATUS, "--all json-api", []),
+    (SAM_STATUS, "--wait -5s", []),
+    (SAM_RESTART, "--force web", []),
+    (SAM_RESTART, "--format json web", []),
+    (SAM_RESTART, "web other", []),
+    (SAM_RESTART, "--nowait web", ["--no-wait"]),
+])
+def test_unknown_option_points_to_the_one_that_is_meant_or_only_to_the_help(tool, arguments, suggested):
+    result = capture(tool, *shlex.split(arguments))
+
+    tips = "".join(re.findall(r"tip: .*", result.stderr))
+    assert re.findall(r"'(.*?)'", tips) == suggested, result.stderr
+    assert result.returncode == 2 and "try '--help'" in result.stderr
+
+
+@pytest.mark.parametrize("tool", [SAM_STATUS, SAM_RESTART])
+def test_name_that_begins_with_a_dash_is_still_accepted_after_two_dashes(tool):
+    result = capture(tool, "--", "--format")
+
+    assert result.returncode == 3 and "--json" not in result.stderr
 
 
 def test_metrics_of_a_missing_program_succeed_without_a_tip():
