@@ -2,6 +2,7 @@
 //! `settings/variables.rs` reads them from the `SAM_*` environment variables.
 
 mod choices;
+pub mod missing_unit;
 pub mod on_demand;
 pub mod values;
 mod variables;

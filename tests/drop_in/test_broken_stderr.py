@@ -6,8 +6,10 @@ import subprocess
 from signal import SIGPIPE, SIGXFSZ
 
 import pytest
-from harness.basics import PATIENCE, capture, cleanup
+from harness.basics import PATIENCE, capture, cleanup, read, sh, wait_for
 from harness.paths import PREFIX, SAM_RUN
+from harness.run import Run
+from harness.terminal import Terminal
 
 CS_OK = 1
 CS_ERR_INVALID_PARAM = 7
@@ -45,14 +47,44 @@ def run_with_broken_stderr(failure, words, variables):
     return result.returncode, result.stdout
 
 
-@pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])
-def test_only_the_programs_own_write_raises_a_signal(failure):
+def build_program():
     compiled = capture("cc", "-xc", "-", f"-I{PREFIX}/include", f"-L{PREFIX}/lib", "-lsam", f"-Wl,-rpath,{PREFIX}/lib",
                        "-o", "program", input=PROGRAM)
     assert compiled.returncode == 0, compiled.stderr
 
-    for variables, code in [({"SAM_RESTART_DELY": "1s"}, CS_OK), ({"SAM_RESTART_DELAY": "soon"}, CS_ERR_INVALID_PARAM)]:
+
+@pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])
+def test_only_the_programs_own_write_raises_a_signal(failure):
+    build_program()
+
+    for variables, code in [
+        ({"SAM_RESTART_DELY": "1s"}, CS_OK),
+        ({"SAM_START_TIMEOUT": "900"}, CS_OK),
+        ({"SAM_RESTART_DELAY": "soon"}, CS_ERR_INVALID_PARAM),
+    ]:
         assert run_with_broken_stderr(failure, ["./program"], variables) == (-failure, f"{code}\n")
+
+
+@pytest.mark.parametrize("redirection", ["2>&-", "2>/dev/full", "2<>pipe"])
+def test_warning_does_not_hold_up_a_program_whose_stderr_is_closed_or_full(redirection):
+    build_program()
+    os.mkfifo("pipe")
+    pipe = os.open("pipe", os.O_RDWR | os.O_NONBLOCK)
+    cleanup.callback(os.close, pipe)
+    os.write(pipe, bytes(1 << 22))
+
+    run = Run(None, sh(f"exec ./program {redirection}"), {"SAM_START_TIMEOUT": "900"})
+
+    run.says(str(CS_OK))
+
+
+def test_warning_does_not_stop_a_background_job_under_tostop():
+    build_program()
+    terminal = Terminal()
+
+    terminal.type("stty tostop; SAM_START_TIMEOUT=900 ./program >result &\n", "add a unit")
+
+    wait_for("the result of sam_initialize", lambda: read("result") == f"{CS_OK}\n")
 
 
 @pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])

@@ -136,6 +136,17 @@ def test_supervisor_gives_up_with_the_status_of_the_last_instance(arguments, env
     run.ends(7)
 
 
+@pytest.mark.parametrize(("env", "warnings"), [({}, 0), ({"SAM_CORE_GRACE": "30"}, 1)])
+def test_only_a_variable_can_lack_its_unit(env, warnings):
+    run = run_python("""
+        with sam.register(None, core_grace=0.03, hang_grace=30, restart_limit=(1, 60)):
+            sys.exit(7)
+    """, env)
+
+    run.ends(7, "restarted")
+    assert run.log().count("add a unit") == warnings
+
+
 def test_instances_inherit_memory_but_not_buffered_output_or_random_numbers():
     run = run_python("""
         import random

@@ -167,7 +167,7 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
     let directory = Scratch::new("huge");
     let settings = [
         ("SAM_HANG_SIGNAL", "ABRT"),
-        ("SAM_HANG_GRACE", "500"),
+        ("SAM_HANG_GRACE", "500ms"),
         ("SAM_CORE_GRACE", "1500"),
     ];
 

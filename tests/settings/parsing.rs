@@ -114,6 +114,34 @@ pub fn misspelt_variable_is_named_in_the_log() {
     assert!(line.contains("did you mean SAM_RESTART_LIMIT?"), "{line}");
 }
 
+pub fn timeout_without_a_unit_gets_one_warning_despite_restarts() {
+    for variable in ["SAM_START_TIMEOUT", "SAM_HANG_GRACE", "SAM_CORE_GRACE"] {
+        // The long interval lets an instance that starts late survive its warning.
+        let settings = [(variable, "999"), ("SAM_WARN_SIGNAL", "0")];
+        let program = supervised(60_000, &["exit 3", "exit 3", "stop"]).envs(&settings);
+
+        let outcome = program.expect_instances(3);
+
+        let [line] = outcome.logged("setting").try_into().expect("one line");
+        let meaning = format!("{variable} 999 means 999ms");
+        assert!(line.contains(&meaning), "{line}");
+        assert!(line.contains("add a unit"), "{line}");
+    }
+}
+
+pub fn unambiguous_time_gets_no_warning() {
+    let program = supervised(0, &["stop"]).envs(&[
+        ("SAM_START_TIMEOUT", "0"),
+        ("SAM_HANG_GRACE", "1000"),
+        ("SAM_CORE_GRACE", "30ms"),
+        ("SAM_RESTART_DELAY", "100"),
+    ]);
+
+    let outcome = program.expect_instances(1);
+
+    assert!(!outcome.log_events().contains(&"setting"), "{outcome}");
+}
+
 /// Builds a program that exits with the return code of `sam_initialize`.
 fn build_initializer(directory: &Scratch) -> PathBuf {
     const SOURCE: &str = "#include <corosync/sam.h>\n\

@@ -18,7 +18,9 @@ use crate::error::{Error, Result};
 use crate::instance::take_over::take_over;
 use crate::log::{Log, LogId, Priority};
 use crate::policy::Policy;
-use crate::settings::{HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, UnknownVariable};
+use crate::settings::{
+    HEARTBEATS_PER_INTERVAL, LogTarget, Rules, Settings, UnknownVariable, missing_unit,
+};
 use crate::shared::control_page::{InstanceSide, Phase, StartAnswer};
 use crate::shared::data_store::DataStore;
 use crate::signal::Signal;
@@ -136,6 +138,15 @@ fn log_unknown_variables(target: LogTarget) {
     }
 }
 
+/// Warns about each timeout variable that was probably meant in seconds.
+fn log_missing_units(target: LogTarget) {
+    for warning in missing_unit::warnings(program::variable) {
+        // Under `stty tostop`, SIGTTOU would stop a background job that writes to its terminal.
+        let _blocked = signals::Blocked::all();
+        Log::of_program(target).write_message(Priority::Warning, LogId::Setting, &warning);
+    }
+}
+
 /// Opens the session of this process, for either interface.
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
@@ -145,6 +156,12 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
     log_unknown_variables(rules.settings.log);
     if rules.policy.quorum {
         cluster_helper::probe()?;
+    }
+
+    // This follows the probe, which a program may repeat until corosync is up. A wrapper has
+    // printed its own warnings.
+    if rules.settings.wrapper.is_none() {
+        log_missing_units(rules.settings.log);
     }
 
     let warn_signal = AtomicI32::new(rules.settings.warn_signal.unwrap_or(libc::SIGTERM));

@@ -101,6 +101,11 @@ impl Program {
         }
     }
 
+    /// Returns what has been read from standard error so far.
+    pub fn log(&self) -> &str {
+        &self.log
+    }
+
     /// Waits for the name that sam-status shows.
     pub fn name(&mut self) -> String {
         while self.supervisor.try_wait().unwrap().is_none() {

@@ -170,6 +170,7 @@ fn defaults() -> Result<()> {
     let alive = supervisor()
         .name("shop")
         .restart_limit(1, 600 * INTERVAL)
+        .core_grace(Duration::from_millis(30))
         .warn_signal(Signal::USR1)
         .register()?
         .start()?;

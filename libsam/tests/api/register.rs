@@ -11,6 +11,7 @@ trials![
     error_returned_from_main_is_a_readable_message,
     register_works_after_a_failure_and_after_a_thread_has_exited,
     environment_overrides_defaults_of_the_program,
+    only_a_variable_can_lack_its_unit,
 ];
 
 fn error_returned_from_main_is_a_readable_message() {
@@ -75,6 +76,16 @@ fn environment_overrides_defaults_of_the_program() {
         let mut program = Program::start("defaults", variables);
         assert_eq!(program.name(), name);
         assert_eq!(program.finish(instances, &[]).signal(), Some(signal));
+    }
+}
+
+fn only_a_variable_can_lack_its_unit() {
+    for (variables, warnings) in [(&[("SAM_CORE_GRACE", "60")][..], 1), (&[], 0)] {
+        let mut program = Program::start("defaults", variables);
+
+        program.wait_for_log("instance 2");
+
+        assert_eq!(program.log().matches("add a unit").count(), warnings);
     }
 }
 
