@@ -1,4 +1,4 @@
-"""The message for a program that exists but cannot be executed names the real cause."""
+"""The message for a program that cannot be executed names the real cause."""
 
 import os
 import re
@@ -54,3 +54,70 @@ def test_fault_of_the_script_itself_is_not_blamed_on_its_interpreter() -> None:
     Path("script").write_text("#!missing\n")
     Run("", ["./script"]).ends(126, "cannot execute ./script: Permission denied")
     Run("", ["./other"]).ends(127, "cannot execute ./other: No such file or directory")
+
+
+@pytest.mark.parametrize(("command", "code", "tip"), [
+    (["STAGE=live", "./server"], 127, "put env before it"),
+    (["STAGE=", "./server"], 127, "put env before it"),
+    (["DATA=/srv/data", "./server"], 127, "put env before it"),
+    (["OPTIONS=-a -b", "./server"], 127, "put env before it"),
+    (["KEY=" + "x" * 300 + "/x", "./server"], 126, "put env before it"),
+    (["exec", "./server"], 127, "pass the whole line to sh -c"),
+    (["export", "STAGE=live"], 127, "pass the whole line to sh -c"),
+    ([".", "./settings"], 126, "pass the whole line to sh -c"),
+    (["source", "./settings"], 127, "pass the whole line to bash -c"),
+    (["~/server"], 127, "only a shell expands ~"),
+    (["$HOME/server"], 127, "only a shell expands variables"),
+    (["my-server"], 127, 'write "./my-server"'),
+    (["my server"], 127, 'write "./my server"'),
+])
+def test_line_for_a_shell_gets_a_tip(command, code, tip):
+    executable("my-server", b"#!/bin/sh\n")
+    executable("my server", b"#!/bin/sh\n")
+
+    run = Run("", command)
+
+    run.ends(code, tip)
+    assert run.log().count("Tip:") == 1 and "without quotes" not in run.log()
+
+
+@pytest.mark.parametrize(("program", "code"), [
+    ("missing", 127),
+    ("./missing", 127),
+    ("data", 127),
+    ("directory", 127),
+    ("STAGE=live ./server", 127),
+    ("not=executable", 126),
+    ("no=interpreter", 127),
+])
+def test_other_failure_gets_no_tip(program, code):
+    Path("data").touch()
+    Path("directory").mkdir()
+    Path("directory/not=executable").touch()
+    executable("directory/no=interpreter", b"#!missing\n")
+
+    run = Run("", [program], {"PATH": f"{os.getcwd()}/directory"})
+
+    run.ends(code, f"cannot execute {program}: ")
+    assert "Tip" not in run.log()
+
+
+@pytest.mark.parametrize("program", ["STAGE=live", "exec", "~/server"])
+def test_program_with_the_name_of_shell_syntax_runs(program):
+    Path("~").mkdir()
+    executable(program, b"#!/bin/sh\necho ran\n")
+
+    run = Run("--restart never", [program], {"PATH": os.getcwd()})
+
+    run.says("ran")
+    run.ends(0)
+    assert "Tip" not in run.log()
+
+
+def test_typing_mistake_takes_precedence_over_a_file_in_the_working_directory():
+    executable("my-server", b"#!/bin/sh\n")
+
+    run = Run("-name my-server", ["true"])
+
+    run.ends(127, "write --name")
+    assert "./my-server" not in run.log()

@@ -100,6 +100,18 @@ def test_ignored_or_misread_setting_gets_a_warning_and_the_program_still_runs(op
     run.ends(0, f"sam-run: warning: {warning}")
 
 
+@pytest.mark.parametrize(("variable", "warning"), [
+    ("SAM_CORE_GRACE", "60 means 60ms"),
+    ("SAM_HANG_GRACE", "60 means 60ms"),
+    ("SAM_START_TIMEOUT", "is ignored"),
+])
+def test_time_without_a_unit_gets_only_one_warning(variable, warning):
+    run = Run("--restart never --watchdog --hang-signal ABRT", ["true"], {variable: "60"})
+
+    run.ends(0, f"sam-run: warning: {variable} {warning}")
+    assert run.log().count(variable) == 1
+
+
 @pytest.mark.parametrize("before", [[], ["env", "A=b", "nice", "-n", "1"]], ids=["first", "nested"])
 @pytest.mark.parametrize(("wrapper", "name"), [("sudo", "server"), ("sudo-rs", "sudo-rs"), ("runuser", "server")])
 def test_wrapper_that_mishandles_signals_gets_a_warning_and_still_runs(before, wrapper, name):

@@ -5,6 +5,7 @@ pub mod exit_code;
 mod host;
 pub mod options;
 pub mod program_name;
+pub mod shell_syntax;
 pub mod url;
 pub mod usage_hints;
 pub mod values;

@@ -40,7 +40,8 @@ use libsam::engine::{self, wrapper};
 use crate::cli::exit_code::FAILED;
 use crate::cli::options::{Options, Restart};
 use crate::cli::usage_hints::{
-    StrayWord, append_typing_tip, find_stray_word, with_tip, with_typing_tip, with_visible_words,
+    StrayWord, append_tip, find_stray_word, typing_tip, with_tip, with_typing_tip,
+    with_visible_words,
 };
 use crate::cli::warnings::warnings;
 use crate::setup::Setup;
@@ -64,7 +65,7 @@ pub fn start(arguments: &[OsString]) -> i32 {
 
     // `supervise` returns only if it fails.
     let Err(error) = validate(&options, &matches, arguments)
-        .map_err(|message| append_typing_tip(message, arguments, None))
+        .map_err(|message| append_tip(message, typing_tip(arguments, None)))
         .and_then(|()| supervise(options, arguments));
     log::print(escape(&error));
     FAILED

@@ -1,9 +1,9 @@
-//! Explains why execve(2) has failed for a file that exists.
+//! Explains why execve(2) has failed, where the error alone would mislead.
 //!
 //! The kernel reports a missing interpreter with the same ENOENT as a missing program, and one that
 //! is not executable with the same EACCES.
 
-use std::ffi::{CStr, OsStr};
+use std::ffi::{CStr, OsStr, OsString};
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
@@ -12,6 +12,8 @@ use std::{env, io};
 
 use libsam::engine::text::quote;
 use nix::unistd::{AccessFlags, access};
+
+use crate::cli::shell_syntax;
 
 /// How much of a file is searched for its interpreter. Linkers put that at the beginning.
 const HEAD_BYTES: u64 = 4096;
@@ -56,15 +58,43 @@ pub fn explain(program: &OsStr, error: &io::Error) -> Option<String> {
     None
 }
 
-/// Returns the file that execvp(3) has tried for `program`.
-fn locate(program: &OsStr) -> Option<PathBuf> {
+/// Returns a tip if there is no program with the name that `command` begins with, and something
+/// else is probably meant.
+///
+/// The error does not tell whether the program is missing. It is EACCES if a directory in PATH
+/// cannot be searched, and ENAMETOOLONG for the assignment of a long value.
+pub fn missing_program_tip(command: &[OsString]) -> Option<String> {
+    let program = command.first()?;
+    if candidates(program).iter().any(|file| file.is_file()) {
+        return None;
+    }
+
+    // A name with a slash has been tried already, so this finds only one without.
+    if is_executable(Path::new(program)) {
+        return Some(format!(
+            "the working directory is not in PATH: write {}",
+            quote(Path::new(".").join(program))
+        ));
+    }
+    shell_syntax::tip(command)
+}
+
+/// Returns the paths at which execvp(3) looks for `program`.
+fn candidates(program: &OsStr) -> Vec<PathBuf> {
     if program.as_bytes().contains(&b'/') {
-        return Some(program.into());
+        return vec![program.into()];
     }
 
     let search_path = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
     env::split_paths(&search_path)
         .map(|directory| directory.join(program))
+        .collect()
+}
+
+/// Returns the file that execvp(3) has tried for `program`.
+fn locate(program: &OsStr) -> Option<PathBuf> {
+    candidates(program)
+        .into_iter()
         .find(|file| is_executable(file) || dangling_target(file).is_some())
 }
 

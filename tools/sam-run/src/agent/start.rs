@@ -13,7 +13,7 @@ use nix::unistd::{Pid, getpid, getppid};
 
 use super::exec_error;
 use crate::cli::exit_code::{FAILED, exec_failure_code};
-use crate::cli::usage_hints::append_typing_tip;
+use crate::cli::usage_hints::{append_tip, typing_tip};
 use crate::log::{self, Log};
 use crate::setup::Setup;
 use crate::state::Rules;
@@ -47,28 +47,34 @@ impl StartError {
     }
 
     fn exec_failed(setup: &Setup, rules: &Rules, error: &io::Error) -> StartError {
-        let program = &setup.options.command[0];
+        let command = &setup.options.command;
+        let program = &command[0];
         let name = program.to_string_lossy();
         let explanation = exec_error::explain(program, error);
         let is_missing = explanation.is_none() && error.kind() == io::ErrorKind::NotFound;
 
+        // A command line that has worked once has no mistake.
+        let mut typing_mistake = None;
+        let mut other_meaning = None;
+        if rules.is_first {
+            typing_mistake = typing_tip(&setup.arguments, is_missing.then_some(&name));
+        }
+        if rules.is_first && explanation.is_none() {
+            other_meaning = exec_error::missing_program_tip(command);
+        }
+
         let cause = match explanation {
             Some(cause) => cause,
-            None if is_missing && name.trim().contains(' ') => format!(
+            None if is_missing && other_meaning.is_none() && name.trim().contains(' ') => format!(
                 "{error}. Write a program and its arguments without quotes around them, or after \
                  sh -c"
             ),
             None => error.to_string(),
         };
-        let mut message = format!("cannot execute {name}: {cause}");
-
-        // A command line that has worked once has no typing mistake.
-        if rules.is_first {
-            message = append_typing_tip(message, &setup.arguments, is_missing.then_some(&name));
-        }
+        let message = format!("cannot execute {name}: {cause}");
         StartError {
             code: exec_failure_code(error),
-            message,
+            message: append_tip(message, typing_mistake.or(other_meaning)),
         }
     }
 

@@ -71,15 +71,17 @@ pub fn with_typing_tip(mut error: clap::Error, arguments: &[OsString]) -> clap::
     error
 }
 
-/// Like [`with_typing_tip`], for a message of sam-run itself about the word `refused`.
-pub fn append_typing_tip(message: String, arguments: &[OsString], refused: Option<&str>) -> String {
-    match typing_tip(arguments, refused) {
+/// Returns a message of sam-run itself, followed by `tip` if there is one.
+pub fn append_tip(message: String, tip: Option<String>) -> String {
+    match tip {
         Some(tip) => format!("{message}. Tip: {tip}"),
         None => message,
     }
 }
 
-fn typing_tip(arguments: &[OsString], refused: Option<&str>) -> Option<String> {
+/// Returns a tip about a typing mistake in `arguments`, which is the whole command line. `refused`
+/// is the word that the error is about.
+pub fn typing_tip(arguments: &[OsString], refused: Option<&str>) -> Option<String> {
     let mut syntax = Syntax {
         runs_program: true,
         ..Syntax::default()

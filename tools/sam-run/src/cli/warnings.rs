@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use libsam::engine::settings::values::{self as setting, restart_delay, switch, time_or_ms};
-use libsam::engine::settings::{Notify, Settings, variable_names};
+use libsam::engine::settings::{Notify, Settings, missing_unit, variable_names};
 use libsam::engine::signal::Signal;
 use libsam::engine::text::quote;
 use libsam::engine::wrapper::LeftoverPolicy;
@@ -15,6 +15,7 @@ use libsam::engine::wrapper::LeftoverPolicy;
 use super::host;
 use super::options::{Options, Restart};
 use super::program_name::executables_in;
+use super::shell_syntax::has_shell_variable;
 use super::usage_hints::option_variables;
 use super::values::{Address, format_time};
 
@@ -214,11 +215,7 @@ impl Review<'_> {
             } else {
                 format!("{}ms..{}ms", first.as_millis(), last.as_millis())
             };
-            self.warn(format!(
-                "{name} {} means {meaning}, because a plain number is in milliseconds: add a \
-                 unit, such as ms or s",
-                text.trim()
-            ));
+            self.warn(missing_unit::warning(name, text.trim(), &meaning));
         }
     }
 
@@ -285,10 +282,14 @@ impl Review<'_> {
             if self.settings.standby == Some(true) {
                 self.no_effect(&["SAM_STANDBY"], reason);
             }
-            // With --cmap, those codes keep an exit from being published as a failure.
-            if !options.cmap {
-                self.no_effect(&["--no-restart-on"], reason);
-            }
+
+            let reason = if options.cmap {
+                "with --restart never: under --cmap, such an exit still counts as a failure, and \
+                 can reset the node"
+            } else {
+                reason
+            };
+            self.no_effect(&["--no-restart-on"], reason);
             return;
         }
 
@@ -394,12 +395,6 @@ fn is_blank(name: &OsString) -> bool {
     setting::name(name.as_encoded_bytes()).is_empty()
 }
 
-/// Returns `true` if `text` contains `${NAME}` or `$NAME`, with a name in capitals.
-fn has_shell_variable(text: &str) -> bool {
-    let mut after_dollars = text.split('$').skip(1);
-    after_dollars.any(|rest| rest.starts_with(|c: char| c == '{' || c.is_ascii_uppercase()))
-}
-
 /// Returns `true` if `text`, which was parsed as `first..last`, has a plain number that was read as
 /// milliseconds and would be valid as seconds too.
 fn may_mean_seconds(text: &str, first: Duration, last: Duration) -> bool {
@@ -461,7 +456,9 @@ mod tests {
             "--restart-delay 100..5s",
             "--restart-delay 1..5000ms",
             "--no-restart-on 0,78,128,255",
-            "--restart never --cmap --no-restart-on 0",
+            "--restart never --cmap",
+            "--cmap --no-restart-on 78",
+            "--restart on-failure --cmap --no-restart-on 78",
             "--quorum --warn-signal USR1",
             "--pid-file /run/x.pid --start-timeout 5s",
             "--ready --start-timeout 5s --check true --check-start 1s",
@@ -579,6 +576,17 @@ mod tests {
             ("--listen 80 --socket-mode 600", "without a Unix socket"),
             ("--non-blocking", "without --listen"),
         ]);
+    }
+
+    #[test]
+    fn no_restart_on_is_said_to_reset_the_node_only_with_cmap() {
+        let danger = "still counts as a failure, and can reset the node";
+
+        assert_warns(&[("--cmap --restart never --no-restart-on 78", danger)]);
+        assert_eq!(
+            warnings_about("--restart never --no-restart-on 78"),
+            ["--no-restart-on has no effect with --restart never"]
+        );
     }
 
     #[test]
