@@ -12,9 +12,30 @@ use crate::common::host::{Ability, require, require_programs};
 use crate::common::runner::allow_lateness;
 use crate::common::shell::{assert_contains, files, read};
 
-/// Builds the program that the guides call `./daemon`, and enters its directory.
-const BUILD_DAEMON: &str =
-    "cc examples/daemon.c $(pkg-config --cflags --libs libsam) -o ~/daemon; cd\n";
+/// Returns the quick start's command that builds its C example, for other `sources` and `~/PROGRAM`.
+fn build_command(sources: &str, program: &str) -> String {
+    let commands = readme_commands("C");
+    let command = lines_starting_with("cc ", &commands)[0];
+
+    command
+        .replace("examples/visitors.c", sources)
+        .replace("~/visitors", &format!("~/{program}"))
+}
+
+/// Returns commands that build the program that the guides call `./daemon`, and enter its directory.
+fn build_daemon() -> String {
+    build_command("examples/daemon.c", "daemon") + "; cd\n"
+}
+
+/// Returns a shell function `cc` that links with corosync's libsam, even if libsam-rs is installed
+/// in its place.
+fn compiler_for_corosync_libsam() -> String {
+    let options: String = corosync_libsam_options()
+        .iter()
+        .map(|option| format!(" '{option}'"))
+        .collect();
+    format!(r#"cc() {{ command cc{options} "$@"; }}"#)
+}
 
 fn commands_in(guide: &str) -> String {
     blocks(&read(guide), "sh").concat()
@@ -46,7 +67,7 @@ fn reader_of_the_first_example() -> Reader {
 
 fn first_example_survives_a_crash_and_a_hang() {
     const SCRIPT: &str = r#"
-        cd; cc -Wall -Wextra -Werror first.c $(pkg-config --cflags --libs libsam) -o first
+        cd
         SAM_LOG=stderr ./first &
         sam-status --wait 10s first
         for signal in SEGV STOP; do
@@ -59,8 +80,9 @@ fn first_example_survives_a_crash_and_a_hang() {
             sam-status --wait 10s first
         done
         kill $!"#;
+    let script = build_command("-Wall -Wextra -Werror ~/first.c", "first") + SCRIPT;
 
-    let printed = reader_of_the_first_example().paste_after_quick_start("first", SCRIPT);
+    let printed = reader_of_the_first_example().paste_after_quick_start("first", &script);
 
     assert_contains(
         &printed,
@@ -101,8 +123,8 @@ fn first_example_keeps_its_count_after_a_stall_even_if_it_shuts_down_on_sigterm(
     let reader = reader_of_the_first_example();
     fs::write(reader.home.path("work.c"), WORK).unwrap();
 
-    let script = "cd; cc first.c work.c $(pkg-config --cflags --libs libsam) -o first; ./first";
-    let printed = reader.paste_after_quick_start("first", script);
+    let script = build_command("~/first.c ~/work.c", "first") + "; cd; ./first";
+    let printed = reader.paste_after_quick_start("first", &script);
 
     let counts = lines_starting_with("jobs: ", &printed);
     assert_eq!(counts, ["jobs: 0", "jobs: 1", "jobs: 1", "jobs: 2"]);
@@ -114,17 +136,40 @@ fn existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library() {
     allow_lateness(Duration::from_millis(500));
     let commands = readme_commands("An existing libsam program");
 
-    // The search path of the quick start would hide a preload that does not work, and so would
-    // a program that is linked with an installed libsam-rs.
-    let options: String = corosync_libsam_options()
-        .iter()
-        .map(|option| format!(" '{option}'"))
-        .collect();
-    let compiler = format!(r#"cc() {{ command cc{options} "$@"; }}"#);
-    let script = format!("unset LD_LIBRARY_PATH\n{compiler}\n{commands}");
-    let printed = Reader::new().paste_after_quick_start("daemon", &script);
+    let compiler = compiler_for_corosync_libsam();
+    let reader = Reader::new();
+
+    let script = format!("{compiler}\n{commands}ldd ~/daemon >~/libraries");
+    let printed = reader.paste_after_quick_start("daemon", &script);
 
     assert_contains(&printed, &["instance 2 works", "instance 3 works"]);
+    // Only LD_PRELOAD can have switched the program.
+    let libraries = read(reader.home.path("libraries"));
+    assert_contains(&libraries, &["libsam.so.4 => /"]);
+    assert!(!libraries.contains("/libsam/lib/"), "{libraries}");
+}
+
+fn commands_of_the_first_table_switch_a_program() {
+    // sam-status lists only programs that run on libsam-rs.
+    const CHECK: &str = "sam-status --wait 10s daemon; kill $!; wait";
+    require(&[Ability::CorosyncLibsam]);
+    require_programs(&["pkg-config"]);
+    let readme = read("README.md").replace("/opt/libsam", "$HOME/libsam");
+    let command = |start| readme.split('`').find(|span| span.starts_with(start));
+    let preload = command("LD_PRELOAD=").unwrap();
+    let relink = command("cc daemon.c").unwrap();
+    let compiler = compiler_for_corosync_libsam();
+
+    let script = format!(
+        "cp examples/daemon.c ~; cd; unset PKG_CONFIG_PATH
+        ({compiler}; cc daemon.c -lsam -o daemon)
+        {preload} & {CHECK}
+        {relink}
+        ./daemon & {CHECK}"
+    );
+    let printed = Reader::new().paste_after_quick_start("daemon", &script);
+
+    assert_eq!(lines_starting_with("PROGRAM", &printed).len(), 2);
 }
 
 fn c_server_survives_a_crash_and_a_hang() {
@@ -210,7 +255,7 @@ fn commands_of_the_operations_guide_work() {
         .replace("/var/lib/prometheus/node-exporter", "~")
         .replace("./daemon", "./daemon 3");
 
-    let script = format!("{BUILD_DAEMON}{commands}{WAIT_FOR_DAEMON}");
+    let script = format!("{}{commands}{WAIT_FOR_DAEMON}", build_daemon());
     let printed = reader.paste_after_quick_start("daemon", &script);
 
     assert_contains(&printed, &["daemon needs attention", "instance 2 is done"]);
@@ -229,7 +274,7 @@ fn commands_of_the_troubleshooting_guide_work() {
         .replace("ulimit -c unlimited", "ulimit -c 0")
         .replace("./daemon", "./daemon 3");
 
-    let script = format!("{BUILD_DAEMON}{START_DAEMON}{commands}kill $!");
+    let script = format!("{}{START_DAEMON}{commands}kill $!", build_daemon());
     let printed = Reader::new().paste_after_quick_start("daemon", &script);
 
     assert_contains(&printed, &["PROGRAM", "instance 2 is done"]);
@@ -239,6 +284,7 @@ crate::common::runner::tests![
     first_example_survives_a_crash_and_a_hang,
     first_example_keeps_its_count_after_a_stall_even_if_it_shuts_down_on_sigterm,
     existing_program_survives_a_crash_and_a_hang_with_the_preloaded_library,
+    commands_of_the_first_table_switch_a_program,
     c_server_survives_a_crash_and_a_hang,
     rust_server_survives_a_crash_and_a_hang,
     other_program_survives_a_crash_and_a_hang,
