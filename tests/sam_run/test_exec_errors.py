@@ -57,11 +57,13 @@ def test_fault_of_the_script_itself_is_not_blamed_on_its_interpreter() -> None:
 
 
 @pytest.mark.parametrize(("command", "code", "tip"), [
-    (["STAGE=live", "./server"], 127, "put env before it"),
-    (["STAGE=", "./server"], 127, "put env before it"),
-    (["DATA=/srv/data", "./server"], 127, "put env before it"),
-    (["OPTIONS=-a -b", "./server"], 127, "put env before it"),
-    (["KEY=" + "x" * 300 + "/x", "./server"], 126, "put env before it"),
+    (["STAGE=live", "./server"], 127, "write -- env NAME=VALUE PROGRAM"),
+    (["STAGE=", "./server"], 127, "write -- env NAME=VALUE PROGRAM"),
+    (["DATA=/srv/data", "./server"], 127, "write -- env NAME=VALUE PROGRAM"),
+    (["OPTIONS=-a -b", "./server"], 127, "write -- env NAME=VALUE PROGRAM"),
+    (["KEY=" + "x" * 300 + "/x", "./server"], 126, "write -- env NAME=VALUE PROGRAM"),
+    (["SAM_LOG=stderr", "./server"], 127, "write env NAME=VALUE sam-run"),
+    (["DATA=~/data", "./server"], 127, "write -- sh -c 'NAME=VALUE exec PROGRAM'"),
     (["exec", "./server"], 127, "pass the whole line to sh -c"),
     (["export", "STAGE=live"], 127, "pass the whole line to sh -c"),
     ([".", "./settings"], 126, "pass the whole line to sh -c"),

@@ -69,6 +69,7 @@ def test_other_tools_name_the_mistake(tool, arguments, code, message):
     (SAM_STATUS, "-o yaml", []),
     (SAM_STATUS, "--format=yaml json-api", []),
     (SAM_STATUS, "--all json-api", []),
+    (SAM_STATUS, "--unit=json-api", []),
     (SAM_STATUS, "--wait -5s", []),
     (SAM_RESTART, "--force web", []),
     (SAM_RESTART, "--format json web", []),

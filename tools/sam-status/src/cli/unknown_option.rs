@@ -109,11 +109,16 @@ impl UnknownOption {
     /// Returns `true` for the likes of `--as-json`, `--print json`, `-o json-pretty` and the `-J`
     /// of util-linux.
     fn asks_for_json(&self, is_format_option: bool) -> bool {
-        let mentions_json = |word: &str| word.to_ascii_lowercase().contains("json");
+        let attached_value = self.word[self.name.len()..].trim_start_matches('=');
+        let value = match attached_value {
+            "" => self.next_word.to_ascii_lowercase(),
+            value => value.to_ascii_lowercase(),
+        };
+        let name = self.name.to_ascii_lowercase();
 
         self.word == "-J"
-            || mentions_json(&self.word)
-            || self.next_word.eq_ignore_ascii_case("json")
-            || (is_format_option && self.word == self.name && mentions_json(&self.next_word))
+            || (name.contains("json") && !name.starts_with("--no"))
+            || value == "json"
+            || (is_format_option && value.contains("json"))
     }
 }
