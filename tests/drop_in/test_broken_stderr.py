@@ -78,11 +78,12 @@ def test_warning_does_not_hold_up_a_program_whose_stderr_is_closed_or_full(redir
     run.says(str(CS_OK))
 
 
-def test_warning_does_not_stop_a_background_job_under_tostop():
+@pytest.mark.parametrize("variable", ["SAM_START_TIMEOUT", "SAM_START_TIMOUT"])
+def test_warning_does_not_stop_a_background_job_under_tostop(variable):
     build_program()
     terminal = Terminal()
 
-    terminal.type("stty tostop; SAM_START_TIMEOUT=900 ./program >result &\n", "add a unit")
+    terminal.type(f"stty tostop; SAM_LOG=stderr {variable}=900 ./program >result &\n", "sam[")
 
     wait_for("the result of sam_initialize", lambda: read("result") == f"{CS_OK}\n")
 
