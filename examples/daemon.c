@@ -1,7 +1,8 @@
 /*
  * The smallest supervised daemon: it is restarted when it dies, or is silent for two seconds.
  *
- *     cc $(pkg-config --cflags libsam) daemon.c $(pkg-config --libs libsam) -o daemon && ./daemon
+ *     cc daemon.c $(pkg-config --cflags --libs libsam) -Wl,-rpath,$(pkg-config --variable=libdir libsam) -o daemon
+ *     ./daemon
  *
  * Then crash it with `kill -KILL $(sam-status --pid daemon)`, or make it hang with -STOP. SIGTERM to the supervisor, the
  * process that you started, terminates both.

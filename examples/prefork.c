@@ -1,7 +1,7 @@
 /*
  * A server with a master and worker processes, which shows the remedies of docs/adapting.md.
  *
- *     cc prefork.c $(pkg-config --cflags --libs libsam) -o prefork
+ *     cc prefork.c $(pkg-config --cflags --libs libsam) -Wl,-rpath,$(pkg-config --variable=libdir libsam) -o prefork
  *     echo hello >greeting
  *     ./prefork 7000 greeting prefork.log &
  *     { echo ping >&0; cat; } <>/dev/tcp/127.0.0.1/7000

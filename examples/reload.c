@@ -1,7 +1,7 @@
 /*
  * A daemon that reloads its configuration on SIGHUP, and does not lose the reload when it crashes.
  *
- *     cc reload.c $(pkg-config --cflags --libs libsam) -o reload
+ *     cc reload.c $(pkg-config --cflags --libs libsam) -Wl,-rpath,$(pkg-config --variable=libdir libsam) -o reload
  *     echo allow >reload.conf
  *     ./reload reload.conf &
  *

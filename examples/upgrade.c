@@ -1,7 +1,7 @@
 /*
  * A server that keeps a locked pid file, drops its privileges, and upgrades itself without refusing a client.
  *
- *     cc upgrade.c $(pkg-config --cflags --libs libsam) -o upgrade
+ *     cc upgrade.c $(pkg-config --cflags --libs libsam) -Wl,-rpath,$(pkg-config --variable=libdir libsam) -o upgrade
  *     ./upgrade upgrade.pid 7000 &
  *     kill -HUP $(cat upgrade.pid)       # executes ./upgrade again, which may be a new version
  *     kill $(cat upgrade.pid)
