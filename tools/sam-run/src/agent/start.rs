@@ -54,14 +54,16 @@ impl StartError {
         let is_missing = explanation.is_none() && error.kind() == io::ErrorKind::NotFound;
 
         // A command line that has worked once has no mistake.
-        let mut typing_mistake = None;
-        let mut other_meaning = None;
-        if rules.is_first {
-            typing_mistake = typing_tip(&setup.arguments, is_missing.then_some(&name));
-        }
-        if rules.is_first && explanation.is_none() {
-            other_meaning = exec_error::missing_program_tip(command);
-        }
+        let typing_mistake = if rules.is_first {
+            typing_tip(&setup.arguments, is_missing.then_some(&name))
+        } else {
+            None
+        };
+        let other_meaning = if rules.is_first && explanation.is_none() {
+            exec_error::missing_program_tip(command)
+        } else {
+            None
+        };
 
         let cause = match explanation {
             Some(cause) => cause,

@@ -88,10 +88,12 @@ impl UnknownOption {
         }
 
         let is_format_option = FORMAT_OPTIONS.contains(&self.name.as_str());
-        let by_spelling = match similar {
-            _ if is_format_option => Vec::new(),
-            Some(option) => vec![option],
-            None => select(&|option| self.is_initial_of(option)),
+        let by_spelling = if is_format_option {
+            Vec::new()
+        } else if let Some(option) = similar {
+            vec![option]
+        } else {
+            select(&|option| self.is_initial_of(option))
         };
         if by_spelling.is_empty() && self.asks_for_json(is_format_option) {
             return select(&|option| option == "--json");
