@@ -3,25 +3,27 @@
 import os
 import resource
 import subprocess
-from signal import SIGPIPE, SIGXFSZ
+from pathlib import Path
+from signal import SIGPIPE, SIGTTOU, SIGXFSZ
 
 import pytest
-from harness.basics import PATIENCE, capture, cleanup, read, sh, wait_for
+from harness.basics import PATIENCE, capture, cleanup, read, sh
 from harness.paths import PREFIX, SAM_RUN
 from harness.run import Run
 from harness.terminal import Terminal
 
 CS_OK = 1
 CS_ERR_INVALID_PARAM = 7
+CS_ERR_NOT_SUPPORTED = 19
 
-# Prints the result of sam_initialize, and then writes to standard error itself.
+# Prints the result of sam_initialize, and then writes to standard error itself. With an argument, it asks for QUORUM.
 PROGRAM = r"""
 #include <corosync/sam.h>
 #include <stdio.h>
 
-int main(void)
+int main(int argc, char **argv)
 {
-    printf("%d\n", (int)sam_initialize(0, SAM_RECOVERY_POLICY_QUIT));
+    printf("%d\n", (int)sam_initialize(0, argc > 1 ? SAM_RECOVERY_POLICY_QUORUM_QUIT : SAM_RECOVERY_POLICY_QUIT));
     fflush(stdout);
     return fputs("own line\n", stderr);
 }
@@ -78,14 +80,23 @@ def test_warning_does_not_hold_up_a_program_whose_stderr_is_closed_or_full(redir
     run.says(str(CS_OK))
 
 
-@pytest.mark.parametrize("variable", ["SAM_START_TIMEOUT", "SAM_START_TIMOUT"])
-def test_warning_does_not_stop_a_background_job_under_tostop(variable):
+@pytest.mark.parametrize(("command", "code"), [
+    ("SAM_START_TIMEOUT=900 ./program", CS_OK),
+    ("SAM_START_TIMOUT=900 ./program", CS_OK),
+    ("SAM_START_TIMEOUT=soon ./program", CS_ERR_INVALID_PARAM),
+    ("SAM_LOG=off SAM_START_TIMEOUT=soon ./program", CS_ERR_INVALID_PARAM),
+    ("LD_LIBRARY_PATH=. ./program quorum", CS_ERR_NOT_SUPPORTED),
+])
+def test_only_the_programs_own_write_stops_a_background_job_under_tostop(command, code):
     build_program()
+    # This file cannot be loaded, so QUORUM fails even if the host runs corosync.
+    Path("libquorum.so.5").touch()
     terminal = Terminal()
 
-    terminal.type(f"stty tostop; SAM_LOG=stderr {variable}=900 ./program >result &\n", "sam[")
+    terminal.type(f"stty tostop; SAM_LOG=stderr {command} >result & wait $!; echo status $?\n", "sam[")
 
-    wait_for("the result of sam_initialize", lambda: read("result") == f"{CS_OK}\n")
+    terminal.see(f"status {128 + SIGTTOU}")
+    assert read("result") == f"{code}\n"
 
 
 @pytest.mark.parametrize("failure", [SIGPIPE, SIGXFSZ])

@@ -134,21 +134,15 @@ fn log_unknown_variables(target: LogTarget) {
             Some(_) => Priority::Warning,
             None => Priority::Notice,
         };
-        log_setting(target, priority, &unknown.to_string());
+        Log::of_program(target).write_message(priority, LogId::Setting, &unknown.to_string());
     }
 }
 
 /// Warns about each timeout variable that was probably meant in seconds.
 fn log_missing_units(target: LogTarget) {
     for warning in missing_unit::warnings(program::variable) {
-        log_setting(target, Priority::Warning, &warning);
+        Log::of_program(target).write_message(Priority::Warning, LogId::Setting, &warning);
     }
-}
-
-fn log_setting(target: LogTarget, priority: Priority, text: &str) {
-    // Under `stty tostop`, SIGTTOU would stop a background job that writes to its terminal.
-    let _blocked = signals::Blocked::all();
-    Log::of_program(target).write_message(priority, LogId::Setting, &text);
 }
 
 /// Opens the session of this process, for either interface.

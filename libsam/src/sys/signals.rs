@@ -35,7 +35,7 @@ impl Blocked {
     }
 
     /// Blocks `signals` in addition to those that are blocked already.
-    fn also(signals: SigSet) -> nix::Result<Blocked> {
+    pub(super) fn also(signals: SigSet) -> nix::Result<Blocked> {
         Ok(Blocked {
             before: signals.thread_swap_mask(SigmaskHow::SIG_BLOCK)?,
             _thread: PhantomData,

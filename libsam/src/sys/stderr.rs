@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::SIGTTOU;
 use nix::sys::socket::{MsgFlags, recv};
 
 use super::fork::HelperNeeds;
@@ -89,12 +90,15 @@ pub fn write_lines(lines: &OwnedFd, timeout: PollTimeout) {
     }
 }
 
-/// Writes a line to standard error, and gives up if it accepts no data within `timeout`. A failure
-/// raises no signal.
+/// Writes a line to standard error, and gives up if it accepts no data within `timeout`. The write
+/// raises no signal, even if it fails.
 ///
 /// # Errors
 /// `EAGAIN` on a timeout, or the error of write(2). Part of the line may have been written.
 pub fn write(line: &[u8], timeout: PollTimeout) -> io::Result<()> {
+    // Under `stty tostop`, a background job is stopped when it writes to its terminal, unless it
+    // blocks or ignores SIGTTOU.
+    let _blocked = signals::Blocked::also(SIGTTOU.into()).ok();
     signals::without_write_signals(|| Ok(write_all(line, timeout)?))
 }
 
