@@ -33,7 +33,7 @@ pub fn warning(name: &str, value: &str, meaning: &str) -> String {
 
 fn plain_number(value: &[u8]) -> Option<u64> {
     let text = String::from_utf8_lossy(value);
-    values::parse(&text, "expected a number", |text| text.parse().ok()).ok()
+    values::parse(&text, "expected a number", values::number).ok()
 }
 
 #[cfg(test)]
@@ -55,6 +55,11 @@ mod tests {
                 assert!(warning.contains("add a unit"), "{warning}");
             }
         }
+    }
+
+    #[test]
+    fn number_with_a_sign_is_not_a_plain_number() {
+        assert_eq!(warnings_about("SAM_START_TIMEOUT", "+30"), [""; 0]);
     }
 
     #[test]

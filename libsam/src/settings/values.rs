@@ -208,7 +208,7 @@ fn whole_milliseconds(time: Duration) -> Duration {
 }
 
 /// Parses a number that consists only of digits. `str::parse` would also accept a sign.
-fn number(text: &str) -> Option<u64> {
+pub(super) fn number(text: &str) -> Option<u64> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         text.parse().ok()
     } else {
