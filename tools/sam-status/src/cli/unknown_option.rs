@@ -3,7 +3,9 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, CommandFactory, Error};
+use clap::{CommandFactory, Error};
+
+use super::long_options;
 
 /// The options with which other tools select their output format. They are not misspellings of
 /// ours, even if they resemble one.
@@ -31,11 +33,7 @@ pub fn with_suggestion<T: CommandFactory>(mut error: Error, arguments: &[OsStrin
     let Some(unknown) = name.and_then(|name| UnknownOption::find(name, arguments)) else {
         return error;
     };
-    let options: Vec<String> = T::command()
-        .get_arguments()
-        .filter_map(Arg::get_long)
-        .map(|long| format!("--{long}"))
-        .collect();
+    let options = long_options::<T>(|_| true);
     let similar = error.remove(ContextKind::SuggestedArg);
 
     let meant = unknown.meant(&options, similar.map(|option| option.to_string()));
