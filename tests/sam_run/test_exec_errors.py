@@ -6,7 +6,9 @@ import shutil
 from pathlib import Path
 
 import pytest
-from harness.run import Run
+from harness.paths import SAM_RUN
+from harness.run import Run, public_copy
+from harness.servers import NOBODY
 
 
 def executable(path: str, contents: bytes) -> None:
@@ -64,6 +66,10 @@ def test_fault_of_the_script_itself_is_not_blamed_on_its_interpreter() -> None:
     (["KEY=" + "x" * 300 + "/x", "./server"], 126, "write -- env NAME=VALUE PROGRAM"),
     (["SAM_LOG=stderr", "./server"], 127, "write env NAME=VALUE sam-run"),
     (["DATA=~/data", "./server"], 127, "write -- sh -c 'NAME=VALUE exec PROGRAM'"),
+    (["WORKERS=$(nproc)", "./server"], 127, "write -- sh -c 'NAME=VALUE exec PROGRAM'"),
+    (["interval=5s", "./server"], 127, "write --interval=VALUE"),
+    (["stop-timeout=3s", "./server"], 127, "write --stop-timeout=VALUE"),
+    (["check=test -e x"], 127, "write --check=VALUE"),
     (["exec", "./server"], 127, "pass the whole line to sh -c"),
     (["export", "STAGE=live"], 127, "pass the whole line to sh -c"),
     ([".", "./settings"], 126, "pass the whole line to sh -c"),
@@ -83,12 +89,26 @@ def test_line_for_a_shell_gets_a_tip(command, code, tip):
     assert run.log().count("Tip:") == 1 and "without quotes" not in run.log()
 
 
+@pytest.mark.parametrize("command", [["sleep 5"], ["STAGE=live ./server"], ["./server --port", "80"]])
+def test_line_in_quotes_gets_a_tip(command):
+    Run("", command).ends(127, "Tip: write a program and its arguments without quotes")
+
+
+def test_line_in_quotes_gets_a_tip_although_a_directory_in_path_cannot_be_searched():
+    sam_run = public_copy(SAM_RUN)
+    private = Path(sam_run).with_name("private")
+    private.mkdir(mode=0o700)
+
+    run = Run("", ["sleep 5"], {"LD_LIBRARY_PATH": ""}, [*NOBODY, "env", f"PATH={private}:/usr/bin", sam_run])
+
+    run.ends(126, "Permission denied", "Tip: write a program and its arguments without quotes")
+
+
 @pytest.mark.parametrize(("program", "code"), [
     ("missing", 127),
     ("./missing", 127),
     ("data", 127),
     ("directory", 127),
-    ("STAGE=live ./server", 127),
     ("not=executable", 126),
     ("no=interpreter", 127),
 ])
@@ -104,7 +124,7 @@ def test_other_failure_gets_no_tip(program, code):
     assert "Tip" not in run.log()
 
 
-@pytest.mark.parametrize("program", ["STAGE=live", "exec", "~/server"])
+@pytest.mark.parametrize("program", ["STAGE=live", "interval=5s", "my server", "exec", "~/server"])
 def test_program_with_the_name_of_shell_syntax_runs(program):
     Path("~").mkdir()
     executable(program, b"#!/bin/sh\necho ran\n")

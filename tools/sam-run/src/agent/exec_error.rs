@@ -14,6 +14,7 @@ use libsam::engine::text::quote;
 use nix::unistd::{AccessFlags, access};
 
 use crate::cli::shell_syntax;
+use crate::cli::usage_hints::missing_dashes_tip;
 
 /// How much of a file is searched for its interpreter. Linkers put that at the beginning.
 const HEAD_BYTES: u64 = 4096;
@@ -76,7 +77,7 @@ pub fn missing_program_tip(command: &[OsString]) -> Option<String> {
             quote(Path::new(".").join(program))
         ));
     }
-    shell_syntax::tip(command)
+    missing_dashes_tip(command).or_else(|| shell_syntax::tip(command))
 }
 
 /// Returns the paths at which execvp(3) looks for `program`.

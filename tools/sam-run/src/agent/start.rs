@@ -65,14 +65,7 @@ impl StartError {
             None
         };
 
-        let cause = match explanation {
-            Some(cause) => cause,
-            None if is_missing && other_meaning.is_none() && name.trim().contains(' ') => format!(
-                "{error}. Write a program and its arguments without quotes around them, or after \
-                 sh -c"
-            ),
-            None => error.to_string(),
-        };
+        let cause = explanation.unwrap_or_else(|| error.to_string());
         let message = format!("cannot execute {name}: {cause}");
         StartError {
             code: exec_failure_code(error),

@@ -2,9 +2,9 @@
 //!
 //! A program may have any name, so ask for a tip only after it was not found.
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 
-use libsam::engine::settings::variable_names;
 use libsam::engine::text::quote;
 
 /// The built-in commands and reserved words of sh(1) that can begin a line, and usually have no
@@ -20,39 +20,40 @@ const BASH_WORDS: [&str; 10] = [
     "[[", "builtin", "declare", "function", "let", "pushd", "shopt", "source", "time", "typeset",
 ];
 
+const LINE_IN_QUOTES: &str =
+    "write a program and its arguments without quotes around them, or after sh -c";
+
 /// Returns a tip if the first word of `command` has a meaning only for a shell.
 pub fn tip(command: &[OsString]) -> Option<String> {
-    let (program, arguments) = command.split_first()?;
-    let program = program.to_string_lossy();
+    let words: Vec<_> = command.iter().map(|word| word.to_string_lossy()).collect();
+    let program: &str = words.first()?;
 
-    // A line in quotes, which at most options follow, needs `sh -c`, as the error says already.
-    let precedes_program = arguments
-        .first()
-        .is_some_and(|word| !word.as_encoded_bytes().starts_with(b"-"));
-    if program.trim().contains(' ') && !precedes_program {
-        return None;
-    }
+    // At most options follow a line in quotes, whereas a program follows `OPTIONS='-a -b'`.
+    let has_space = program.trim().contains(' ');
+    let precedes_program = words.get(1).is_some_and(|word| !word.starts_with('-'));
 
-    if let Some((name, value)) = assignment(&program) {
-        Some(assignment_tip(name, value))
-    } else if SHELL_WORDS.contains(&&*program) || program.starts_with(['(', '`']) {
+    if has_space && !precedes_program {
+        Some(LINE_IN_QUOTES.to_owned())
+    } else if assignment(program).is_some() {
+        Some(assignment_tip(&words))
+    } else if SHELL_WORDS.contains(&program) || program.starts_with(['(', '`']) {
         Some(format!(
             "only a shell knows {}: pass the whole line to sh -c, as in \
              sh -c 'cd /srv/app && exec ./server'",
-            quote(&*program)
+            quote(program)
         ))
-    } else if BASH_WORDS.contains(&&*program) {
+    } else if BASH_WORDS.contains(&program) {
         Some(format!(
             "only a shell knows {}: pass the whole line to bash -c, as in \
              bash -c 'source ./settings && exec ./server'",
-            quote(&*program)
+            quote(program)
         ))
     } else if program.starts_with('~') {
         Some("only a shell expands ~: write the full path".to_owned())
-    } else if program.starts_with('$') || has_shell_variable(&program) {
+    } else if program.starts_with('$') || has_shell_variable(program) {
         Some("only a shell expands variables: write the full path".to_owned())
     } else {
-        None
+        has_space.then(|| LINE_IN_QUOTES.to_owned())
     }
 }
 
@@ -70,14 +71,18 @@ fn assignment(word: &str) -> Option<(&str, &str)> {
     is_valid_name.then_some((name, value))
 }
 
-fn assignment_tip(name: &str, value: &str) -> String {
-    let remedy = if variable_names().any(|known| known == name) {
-        // Only the program would see the variable after `--`.
-        "this one is for sam-run itself, so write env NAME=VALUE sam-run"
-    } else if value.starts_with('~') || has_shell_variable(value) {
-        "env would not expand the value, so write -- sh -c 'NAME=VALUE exec PROGRAM'"
-    } else {
-        "write -- env NAME=VALUE PROGRAM"
+/// Returns a tip that suits all of the assignments with which `words` begins.
+fn assignment_tip(words: &[Cow<str>]) -> String {
+    let assignments = || words.iter().map_while(|word| assignment(word));
+    // Only the program would see a variable after `--`.
+    let is_for_sam_run = assignments().any(|(name, _)| name.starts_with("SAM_"));
+    let needs_shell = assignments().any(|(_, value)| value.contains(['$', '`', '~']));
+
+    let remedy = match (is_for_sam_run, needs_shell) {
+        (false, false) => "write -- env NAME=VALUE PROGRAM",
+        (false, true) => "to expand the value, write -- sh -c 'NAME=VALUE exec PROGRAM'",
+        (true, false) => "for a SAM_ variable, write env NAME=VALUE sam-run",
+        (true, true) => "for a SAM_ variable, write sh -c 'NAME=VALUE exec sam-run ...'",
     };
     format!("only a shell sets a variable in this way: {remedy}")
 }
@@ -98,7 +103,17 @@ mod tests {
             ("_home2=/srv,--,./server", "write -- env"),
             ("DIR=~/x,./server", "write -- sh -c"),
             ("PATH=$PATH:/x,./server", "write -- sh -c"),
+            ("PATH=/bin:~/bin,./server", "write -- sh -c"),
+            ("PORT=$port,./server", "write -- sh -c"),
+            ("WORKERS=$(nproc --all),./server", "write -- sh -c"),
+            ("WORKERS=`nproc`,./server", "write -- sh -c"),
+            ("STAGE=live,PORT=$port,./server", "write -- sh -c"),
+            ("STAGE=live,./server,PORT=$port", "write -- env"),
+            ("FILES=*.log,./server", "write -- env"),
             ("SAM_LOG=stderr,./server", "env NAME=VALUE sam-run"),
+            ("STAGE=live,SAM_LOG=off,./server", "env NAME=VALUE sam-run"),
+            ("SAM_INTERVAL=5s,./server", "env NAME=VALUE sam-run"),
+            ("SAM_NAME=$USER,./server", "sh -c 'NAME=VALUE exec sam-run"),
             ("OPTIONS=-a -b,./server", "write -- env"),
             ("STAGE=", "write -- env"),
             ("cd,/srv/app", "to sh -c"),
@@ -107,6 +122,9 @@ mod tests {
             ("~www/server", "expands ~"),
             ("$command", "expands variables"),
             ("/srv/${APP}/server", "expands variables"),
+            ("STAGE=live ./server", "without quotes"),
+            ("STAGE=live ./server,--port,80", "without quotes"),
+            ("./server --port,80", "without quotes"),
         ] {
             let tip = tip_for(line).unwrap_or_default();
 
@@ -115,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn name_of_a_file_or_line_in_quotes_gets_no_tip() {
+    fn name_of_a_file_gets_no_tip() {
         for line in [
             "server,STAGE=live,cd,~",
             "./a=b",
@@ -126,8 +144,6 @@ mod tests {
             "execute",
             "server~",
             "a$1",
-            "STAGE=live ./server",
-            "STAGE=live ./server,--port,80",
             "",
         ] {
             assert_eq!(tip_for(line), None, "{line}");

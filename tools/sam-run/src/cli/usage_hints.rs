@@ -151,6 +151,31 @@ fn intended_option(unknown: &str) -> Option<&'static str> {
         .map(|&(option, _)| option)
 }
 
+/// Returns a tip if one of the `NAME=VALUE` words with which `command` begins is an option of
+/// sam-run without its dashes.
+pub fn missing_dashes_tip(command: &[OsString]) -> Option<String> {
+    let options = Options::command();
+    let option = command
+        .iter()
+        .map_while(|word| word.to_str()?.split_once('='))
+        .find_map(|(name, _)| {
+            let long = name.replace('_', "-");
+            options
+                .get_arguments()
+                .find(|option| option.get_long() == Some(&long))
+        })?;
+
+    let long = option.get_long()?;
+    let value = if option.get_action().takes_values() {
+        "=VALUE"
+    } else {
+        " without a value"
+    };
+    Some(format!(
+        "{long} is an option of sam-run: write --{long}{value}, before the program and any --"
+    ))
+}
+
 /// Returns the variables that a user may expect to exist, such as SAM_INTERVAL, each with the option
 /// that it resembles.
 pub fn option_variables() -> Vec<(String, String)> {
@@ -261,6 +286,38 @@ mod tests {
             let text = with_tip(error).to_string();
 
             assert!(text.contains(&format!("exists: '{meant}'")), "{text}");
+        }
+    }
+
+    fn missing_dashes(line: &str) -> Option<String> {
+        missing_dashes_tip(&line.split(' ').map(OsString::from).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn option_without_its_dashes_is_named() {
+        for (line, remedy) in [
+            ("interval=5s server", "write --interval=VALUE,"),
+            ("stop-timeout=3s -- server", "write --stop-timeout=VALUE,"),
+            ("stop_timeout=3s server", "write --stop-timeout=VALUE,"),
+            ("STAGE=live restart=never server", "write --restart=VALUE,"),
+            ("ready=true server", "write --ready without a value,"),
+        ] {
+            let tip = missing_dashes(line).unwrap_or_default();
+
+            assert!(tip.contains(remedy), "{line}: {tip}");
+        }
+    }
+
+    #[test]
+    fn variable_or_argument_is_not_taken_for_an_option() {
+        for line in [
+            "NAME=web server",
+            "port=80 server",
+            "server name=web",
+            "restart",
+            "=x",
+        ] {
+            assert_eq!(missing_dashes(line), None, "{line}");
         }
     }
 
