@@ -21,7 +21,7 @@ const BASH_WORDS: [&str; 10] = [
 ];
 
 const LINE_IN_QUOTES: &str =
-    "write a program and its arguments without quotes around them, or after sh -c";
+    "if this is a program with arguments, write them without quotes around them, or after sh -c";
 
 /// Returns a tip if the first word of `command` has a meaning only for a shell.
 pub fn tip(command: &[OsString]) -> Option<String> {
@@ -79,8 +79,8 @@ fn assignment_tip(words: &[Cow<str>]) -> String {
     let needs_shell = assignments().any(|(_, value)| value.contains(['$', '`', '~']));
 
     let remedy = match (is_for_sam_run, needs_shell) {
-        (false, false) => "write -- env NAME=VALUE PROGRAM",
-        (false, true) => "to expand the value, write -- sh -c 'NAME=VALUE exec PROGRAM'",
+        (false, false) => "after all options, write -- env NAME=VALUE PROGRAM",
+        (false, true) => "after all options, write -- sh -c 'NAME=VALUE exec PROGRAM'",
         (true, false) => "for a SAM_ variable, write env NAME=VALUE sam-run",
         (true, true) => "for a SAM_ variable, write sh -c 'NAME=VALUE exec sam-run ...'",
     };
@@ -109,6 +109,7 @@ mod tests {
             ("WORKERS=`nproc`,./server", "write -- sh -c"),
             ("STAGE=live,PORT=$port,./server", "write -- sh -c"),
             ("STAGE=live,./server,PORT=$port", "write -- env"),
+            ("STAGE=live,--interval=5s,./server", "after all options"),
             ("FILES=*.log,./server", "write -- env"),
             ("SAM_LOG=stderr,./server", "env NAME=VALUE sam-run"),
             ("STAGE=live,SAM_LOG=off,./server", "env NAME=VALUE sam-run"),

@@ -166,13 +166,13 @@ pub fn missing_dashes_tip(command: &[OsString]) -> Option<String> {
         })?;
 
     let long = option.get_long()?;
-    let value = if option.get_action().takes_values() {
+    let rest = if option.get_action().takes_values() {
         "=VALUE"
     } else {
-        " without a value"
+        " to turn it on, or leave it out"
     };
     Some(format!(
-        "{long} is an option of sam-run: write --{long}{value}, before the program and any --"
+        "{long} is an option of sam-run: before the program and any --, write --{long}{rest}"
     ))
 }
 
@@ -296,11 +296,11 @@ mod tests {
     #[test]
     fn option_without_its_dashes_is_named() {
         for (line, remedy) in [
-            ("interval=5s server", "write --interval=VALUE,"),
-            ("stop-timeout=3s -- server", "write --stop-timeout=VALUE,"),
-            ("stop_timeout=3s server", "write --stop-timeout=VALUE,"),
-            ("STAGE=live restart=never server", "write --restart=VALUE,"),
-            ("ready=true server", "write --ready without a value,"),
+            ("interval=5s server", "write --interval=VALUE"),
+            ("stop-timeout=3s -- server", "write --stop-timeout=VALUE"),
+            ("stop_timeout=3s server", "write --stop-timeout=VALUE"),
+            ("STAGE=live restart=never server", "write --restart=VALUE"),
+            ("ready=false server", "--ready to turn it on, or leave"),
         ] {
             let tip = missing_dashes(line).unwrap_or_default();
 
