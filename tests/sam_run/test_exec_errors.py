@@ -91,7 +91,7 @@ def test_line_for_a_shell_gets_a_tip(command, code, tip):
 
 @pytest.mark.parametrize("command", [["sleep 5"], ["STAGE=live ./server"], ["./server --port", "80"]])
 def test_line_in_quotes_gets_a_tip(command):
-    Run("", command).ends(127, "write them without quotes")
+    Run("", command).ends(127, "write it without quotes")
 
 
 def test_line_in_quotes_gets_a_tip_although_a_directory_in_path_cannot_be_searched():
@@ -101,7 +101,7 @@ def test_line_in_quotes_gets_a_tip_although_a_directory_in_path_cannot_be_search
 
     run = Run("", ["sleep 5"], {"LD_LIBRARY_PATH": ""}, [*NOBODY, "env", f"PATH={private}:/usr/bin", sam_run])
 
-    run.ends(126, "Permission denied", "write them without quotes")
+    run.ends(126, "Permission denied", "write it without quotes")
 
 
 @pytest.mark.parametrize(("program", "code"), [

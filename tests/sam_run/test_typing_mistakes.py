@@ -33,7 +33,7 @@ def test_sam_run_names_the_mistake(options, code, message):
     run = Run(options, ["true"])
 
     run.ends(code, message)
-    assert "similar argument" not in run.log() and "without quotes around" not in run.log()
+    assert "similar argument" not in run.log() and "without quotes" not in run.log()
 
 
 @pytest.mark.parametrize(("tool", "arguments", "code", "message"), [

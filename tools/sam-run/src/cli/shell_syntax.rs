@@ -21,7 +21,7 @@ const BASH_WORDS: [&str; 10] = [
 ];
 
 const LINE_IN_QUOTES: &str =
-    "if this is a program with arguments, write them without quotes around them, or after sh -c";
+    "if this is a program with arguments, write it without quotes, or as one argument of sh -c";
 
 /// Returns a tip if the first word of `command` has a meaning only for a shell.
 pub fn tip(command: &[OsString]) -> Option<String> {
@@ -30,7 +30,9 @@ pub fn tip(command: &[OsString]) -> Option<String> {
 
     // At most options follow a line in quotes, whereas a program follows `OPTIONS='-a -b'`.
     let has_space = program.trim().contains(' ');
-    let precedes_program = words.get(1).is_some_and(|word| !word.starts_with('-'));
+    let precedes_program = words
+        .get(1)
+        .is_some_and(|word| word == "--" || !word.starts_with('-'));
 
     if has_space && !precedes_program {
         Some(LINE_IN_QUOTES.to_owned())
@@ -79,10 +81,10 @@ fn assignment_tip(words: &[Cow<str>]) -> String {
     let needs_shell = assignments().any(|(_, value)| value.contains(['$', '`', '~']));
 
     let remedy = match (is_for_sam_run, needs_shell) {
-        (false, false) => "after all options, write -- env NAME=VALUE PROGRAM",
-        (false, true) => "after all options, write -- sh -c 'NAME=VALUE exec PROGRAM'",
+        (false, false) => "write -- env NAME=VALUE PROGRAM after all options",
+        (false, true) => "to expand it, write -- sh -c 'NAME=VALUE exec PROGRAM' after all options",
         (true, false) => "for a SAM_ variable, write env NAME=VALUE sam-run",
-        (true, true) => "for a SAM_ variable, write sh -c 'NAME=VALUE exec sam-run ...'",
+        (true, true) => "to expand a SAM_ variable, write sh -c 'NAME=VALUE exec sam-run ...'",
     };
     format!("only a shell sets a variable in this way: {remedy}")
 }
@@ -116,6 +118,7 @@ mod tests {
             ("SAM_INTERVAL=5s,./server", "env NAME=VALUE sam-run"),
             ("SAM_NAME=$USER,./server", "sh -c 'NAME=VALUE exec sam-run"),
             ("OPTIONS=-a -b,./server", "write -- env"),
+            ("OPTIONS=-a -b,--,./server", "write -- env"),
             ("STAGE=", "write -- env"),
             ("cd,/srv/app", "to sh -c"),
             ("(cd,/srv/app", "to sh -c"),
