@@ -20,8 +20,8 @@ const BASH_WORDS: [&str; 10] = [
     "[[", "builtin", "declare", "function", "let", "pushd", "shopt", "source", "time", "typeset",
 ];
 
-const LINE_IN_QUOTES: &str =
-    "if this is a program with arguments, write it without quotes, or as one argument of sh -c";
+const LINE_IN_QUOTES: &str = "if this is a program with arguments, write it without quotes, or pass \
+                              the whole line to sh -c, with exec before the program";
 
 /// Returns a tip if the first word of `command` has a meaning only for a shell.
 pub fn tip(command: &[OsString]) -> Option<String> {
@@ -84,7 +84,7 @@ fn assignment_tip(words: &[Cow<str>]) -> String {
         (false, false) => "write -- env NAME=VALUE PROGRAM after all options",
         (false, true) => "to expand it, write -- sh -c 'NAME=VALUE exec PROGRAM' after all options",
         (true, false) => "for a SAM_ variable, write env NAME=VALUE sam-run",
-        (true, true) => "to expand a SAM_ variable, write sh -c 'NAME=VALUE exec sam-run ...'",
+        (true, true) => "to expand the values, write sh -c 'NAME=VALUE exec sam-run ...'",
     };
     format!("only a shell sets a variable in this way: {remedy}")
 }
