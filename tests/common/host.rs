@@ -71,6 +71,8 @@ pub enum Ability {
     CorosyncClients,
     /// Measuring the cost of the library. `make try` builds it without optimisation.
     Optimised,
+    /// Reaping a process with a real-time thread on the same CPU, at a higher priority.
+    RealTimeReaping,
 }
 
 /// The programs that only some tests need, each with its Debian package.
@@ -160,7 +162,18 @@ fn probe_uncached(ability: Ability) -> ProbeResult {
         Ability::CorosyncLibsam => probe_corosync_libsam(),
         Ability::CorosyncClients => probe_corosync_clients(),
         Ability::Optimised => probe_optimised(),
+        Ability::RealTimeReaping => probe_real_time_reaping(),
     }
+}
+
+/// Goes by the kernel's version, because a failed attempt occupies a CPU and survives SIGKILL. See
+/// "Kernel" in docs/requirements.md.
+fn probe_real_time_reaping() -> ProbeResult {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    if release.starts_with("6.18.") {
+        return Err("Linux 6.18 can spin forever in waitid(2) at a real-time priority".into());
+    }
+    Ok(())
 }
 
 fn probe_other_user() -> ProbeResult {

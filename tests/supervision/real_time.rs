@@ -2,7 +2,7 @@
 //! an instance that spins on the same CPU would starve it.
 
 use crate::common::Status::Exit;
-use crate::common::host::NOBODY;
+use crate::common::host::{Ability, NOBODY};
 use crate::common::rows::{Row, row};
 
 pub fn rows() -> Vec<Row> {
@@ -35,6 +35,7 @@ fn spinning_instances() -> Vec<Row> {
         // P: the thread has its priority. S: the instance has called sam_start. The supervisor's
         // priority is one above the thread's 20, and instance 2 has an ordinary one.
         row("a thread that got a real-time priority in the instance spins")
+            .needs(Ability::RealTimeReaping)
             .script("one_processor; initialize 500; register")
             .instance(
                 1,
