@@ -167,11 +167,13 @@ fn probe_uncached(ability: Ability) -> ProbeResult {
 }
 
 /// Goes by the kernel's version, because a failed attempt occupies a CPU and survives SIGKILL. See
-/// "Kernel" in docs/requirements.md.
+/// "Kernel" in docs/requirements.md. The first affected version after 6.1 is not known.
 fn probe_real_time_reaping() -> ProbeResult {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    if release.starts_with("6.18.") {
-        return Err("Linux 6.18 can spin forever in waitid(2) at a real-time priority".into());
+    let may_be_affected =
+        release.starts_with("6.") && !release.starts_with("6.0.") && !release.starts_with("6.1.");
+    if may_be_affected {
+        return Err("this kernel may spin forever in waitid(2) at a real-time priority".into());
     }
     Ok(())
 }
