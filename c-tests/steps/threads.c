@@ -42,6 +42,19 @@ static void after_fork(void)
 /* Sets a statement that the handlers of fork(3) execute with the lock. */
 BRIEF(atfork, "<statement>", (at_fork = at, pthread_atfork(before_fork, after_fork, after_fork)))
 
+static const char *at_fork_in_parent;
+
+static void after_fork_in_parent(void)
+{
+	execute(at_fork_in_parent, CS_OK);
+}
+
+COMMAND(atfork_parent, "<statement>")
+{
+	at_fork_in_parent = at;
+	pthread_atfork(NULL, after_fork_in_parent, NULL);
+}
+
 static __thread const char *at_next_fork;
 
 static void before_next_fork(void)
