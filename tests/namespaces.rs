@@ -200,6 +200,22 @@ fn program_in_a_time_namespace_is_supervised_as_usual() {
     assert_eq!(outcome.logged("recovered").len(), 1, "{outcome}");
 }
 
+/// The failed call returns -1, which to kill(2) means every process in the namespace.
+fn failure_of_getpid_signals_no_other_process() {
+    // The shell prints how the bystander has died. A SIGTERM would have come before its SIGKILL.
+    const WITH_BYSTANDER: &str = r#"sleep 1000 & "$@"; kill -KILL $!; wait $!; echo bystander $?"#;
+    require(&[Ability::Container]);
+    let mut wrapper = unshare(CONTAINER);
+    wrapper.extend(["sh", "-c", WITH_BYSTANDER, "sh"]);
+    let program = Program::steps(&["without_getpid; initialize 0 quit; register"]);
+
+    let outcome = program.wrapped_by(&wrapper).run();
+
+    assert_eq!(outcome.logged("started").len(), 1, "{outcome}");
+    let last_line = outcome.stdout_lines().pop();
+    assert_eq!(last_line, Some("bystander 137"), "{outcome}");
+}
+
 fn oom_score_adj(pid: impl Display) -> String {
     Process::of(pid).read("oom_score_adj").trim().to_owned()
 }
@@ -241,5 +257,6 @@ crate::common::runner::tests![
     outer_proc_is_not_trusted_if_the_supervisor_has_the_same_pid_there,
     program_whose_children_are_in_a_new_namespace_is_refused_with_a_reason,
     program_in_a_time_namespace_is_supervised_as_usual,
+    failure_of_getpid_signals_no_other_process,
     supervisor_is_killed_last_when_memory_runs_out_unless_a_score_was_chosen,
 ];

@@ -33,17 +33,27 @@ COMMAND(seccomp, "")
 	install(filter, sizeof(filter) / sizeof(filter[0]));
 }
 
-/* without_pidfd: makes pidfd_open fail from now on, as it does on old kernels and under some filters. */
-COMMAND(without_pidfd, "")
+/* Makes a system call fail with this errno from now on. */
+static void deny(unsigned call, unsigned error)
 {
 	struct sock_filter filter[] = {
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_pidfd_open, 0, 1),
-		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, call, 0, 1),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | error),
 		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
 	};
 
 	install(filter, sizeof(filter) / sizeof(filter[0]));
+}
+
+/* without_pidfd: makes pidfd_open fail from now on, as it does on old kernels and under some filters. */
+BRIEF(without_pidfd, "", deny(SYS_pidfd_open, ENOSYS))
+
+/* without_getpid: makes getpid return -1. To kill(2) that means every process, so this is only for a new PID namespace. */
+COMMAND(without_getpid, "")
+{
+	EXPECT(getppid() == 1 && getpid() < 10);
+	deny(SYS_getpid, EPERM);
 }
 
 /* unshare pid|time: puts the children of this process into a new namespace. */

@@ -12,7 +12,7 @@ import pytest
 from harness.basics import read, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.processes import descendants, is_alive, is_pending, parent_of, wait_for_end
-from harness.run import IDLE
+from harness.run import IDLE, sam_run_in_pid_namespace
 from harness.servers import write
 from harness.terminal import Terminal
 
@@ -44,6 +44,26 @@ def test_shell_stops_and_continues_the_program_as_a_job(options: str) -> None:
     everyone = descendants(shell.run.pid)
     os.kill(everyone[0], SIGKILL)
     wait_for_end(*everyone)
+
+
+# Runs a command in process group 1, beside a process in another group, and prints what first happens to either.
+IN_GROUP_1 = """import os, subprocess, sys
+os.setpgrp()
+children = subprocess.Popen(["sleep", "1000"], preexec_fn=os.setpgrp), subprocess.Popen(sys.argv[1:])
+change = os.waitid(os.P_ALL, 0, os.WEXITED | os.WSTOPPED)
+print("change:", "exit" if change.si_code == os.CLD_EXITED else "signal", change.si_status, "end")
+"""
+
+
+def test_program_that_suspends_itself_stops_no_other_process_if_the_job_is_group_1() -> None:
+    # To killpg(3), group 1 means every process.
+    *unshare, sam_run = sam_run_in_pid_namespace("--fork", "--kill-child")
+    program = sh("kill -TSTP $$; exit 7")
+
+    terminal = Terminal([*unshare, PYTHON, "-c", IN_GROUP_1, sam_run, "--restart", "never", "--", *program])
+
+    terminal.see("change: ")
+    assert terminal.see(" end") == "exit 7"
 
 
 def test_each_instance_finds_the_modes_of_the_terminal_as_the_first_one_did() -> None:

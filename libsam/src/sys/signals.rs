@@ -319,8 +319,14 @@ fn concerns_only_supervisor(signal: Signal, code: i32) -> bool {
 /// Sends a signal to a pid. Prefer a `ProcessHandle`, because the pid may have been reused.
 ///
 /// # Errors
-/// The errors of kill(2).
+/// The errors of kill(2), and `ESRCH` for a pid of 0 or less.
 pub fn kill(process: Pid, signal: Signal) -> nix::Result<()> {
+    // To kill(2), these mean a process group or every process. getpid(2) and getppid(2) return such
+    // a number if a seccomp filter makes them fail.
+    if process.as_raw() <= 0 {
+        return Err(Errno::ESRCH);
+    }
+
     // SAFETY: the call takes no pointers.
     Errno::result(unsafe { libc::kill(process.as_raw(), signal.number()) }).map(drop)
 }

@@ -14,11 +14,11 @@ use libsam::engine::control_page::InstanceSide;
 use libsam::engine::error::Error;
 use libsam::engine::process::{ExitStatus, ProcessHandle, exit_now, is_alive};
 use libsam::engine::session::Session;
-use libsam::engine::signal::Signal;
+use libsam::engine::signal::{Signal, kill};
 use libsam::engine::time;
 use libsam::engine::wrapper::{self, ExitReport, KILL_TIMEOUT, LeftoverPolicy};
 use nix::sys::prctl;
-use nix::sys::signal::{SIGCHLD, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SigSet, kill};
+use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet};
 use nix::sys::signalfd::{SignalFd, siginfo};
 use nix::unistd::{ForkResult, Pid, getpid, getppid};
 
@@ -385,7 +385,7 @@ impl Guard {
     fn wake_supervisor(&self) {
         // If the supervisor is dead or in another PID namespace, its pid may name another process.
         if getppid() == self.setup.supervisor {
-            let _ = kill(self.setup.supervisor, SIGCHLD);
+            let _ = kill(self.setup.supervisor, Signal::CHLD);
         }
     }
 
@@ -393,7 +393,7 @@ impl Guard {
     fn keep_leftovers(&mut self) {
         if is_alive(self.agent) {
             // A living child of the same user accepts the signal.
-            let _ = kill(self.agent, SIGKILL);
+            let _ = kill(self.agent, Signal::KILL);
             time::poll_until(KILL_TIMEOUT, || !is_alive(self.agent));
             // Its last request may name another main process.
             self.serve_requests();

@@ -1,17 +1,18 @@
 //! Job control. A shell waits for the supervisor, so the supervisor has to stop and continue
 //! together with the program.
 
-use libsam::engine::signal::Signal;
-use nix::sys::signal::{SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, kill, killpg};
-use nix::unistd::{getpgrp, getppid};
+use libsam::engine::signal::{Signal, kill};
+use nix::sys::signal::{SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU};
+use nix::unistd::getppid;
 
 use crate::state::Event;
+use crate::sys::process;
 
 use super::Agent;
 
 /// Continues the program's process group, of which the agent is a member.
 pub fn continue_group() {
-    let _ = killpg(getpgrp(), SIGCONT);
+    process::signal_own_group(SIGCONT);
 }
 
 impl Agent {
@@ -90,7 +91,7 @@ impl Agent {
     fn stop_guard(&self) {
         // If the guard has died, its pid may belong to an unrelated process.
         if getppid() == self.link.guard {
-            let _ = kill(self.link.guard, SIGSTOP);
+            let _ = kill(self.link.guard, Signal::STOP);
         }
     }
 }

@@ -12,7 +12,7 @@ use libsam::engine::orphans;
 use libsam::engine::process::{ProcessHandle, exists};
 use libsam::engine::procfs::{children, shows_our_pids};
 use libsam::engine::signal::Signal;
-use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM, killpg};
+use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM};
 use nix::unistd::{Pid, getpgrp, getpid};
 
 use crate::log::Log;
@@ -75,8 +75,8 @@ impl Leftovers {
         } else {
             // Without /proc, only the program's process group can be reached. The agent is a member
             // of that group, but has blocked both signals.
-            let _ = killpg(getpgrp(), SIGTERM);
-            let _ = killpg(getpgrp(), SIGCONT);
+            process::signal_own_group(SIGTERM);
+            process::signal_own_group(SIGCONT);
         }
         leftovers
     }
@@ -193,7 +193,7 @@ pub fn kill(guard: Pid) {
     if group != guard {
         let has_left_group = process::join_group(guard).is_ok();
         if has_left_group {
-            let _ = killpg(group, SIGKILL);
+            let _ = process::signal_group(group, SIGKILL);
         }
     }
 

@@ -12,7 +12,7 @@ use libsam::engine::priority;
 use libsam::engine::process::{ExitStatus, is_alive};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::prctl;
-use nix::sys::signal::{SIGCHLD, SIGKILL, SIGTERM, killpg};
+use nix::sys::signal::{SIGCHLD, SIGKILL, SIGTERM};
 use nix::unistd::{Pid, pipe2};
 
 use crate::cli::exit_code::exec_failure_code;
@@ -70,7 +70,7 @@ fn try_run(
 
     // Kill the process group before reaping the command, while its id cannot have been reused.
     // Without /proc, this is the only way to reach the command's descendants.
-    let _ = killpg(command, SIGKILL);
+    let _ = process::signal_group(command, SIGKILL);
     let status = process::reap(command).unwrap_or(ExitStatus::Unknown);
     process::kill_descendants();
 

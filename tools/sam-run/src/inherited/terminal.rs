@@ -12,6 +12,8 @@ use nix::sys::signal::{Signal, killpg};
 use nix::sys::termios::{SetArg, tcgetattr, tcsetattr};
 use nix::unistd::{Pid, getpgrp, getsid, tcgetpgrp, tcsetpgrp};
 
+use crate::sys::process;
+
 /// The controlling terminal, if there is one.
 ///
 /// Callers that change the terminal must have blocked all signals. The kernel would otherwise stop
@@ -102,7 +104,7 @@ impl Terminal {
             return false;
         }
 
-        killpg(self.job, signal).is_ok()
+        process::signal_group(self.job, signal).is_ok()
     }
 
     /// Returns `true` if `received` reports that the terminal has hung up.

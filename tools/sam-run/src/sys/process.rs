@@ -10,7 +10,7 @@ use libsam::engine::wrapper::KILL_TIMEOUT;
 use libsam::engine::{orphans, time};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
-use nix::sys::signal::SigSet;
+use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::time::TimeSpec;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
@@ -48,6 +48,24 @@ pub fn create_group() -> nix::Result<()> {
 /// Moves the calling process into the process group `group`.
 pub fn join_group(group: Pid) -> nix::Result<()> {
     setpgid(getpid(), group)
+}
+
+/// Sends a signal to the process group `group`, and to no other process.
+///
+/// # Errors
+/// The errors of killpg(3), and `ESRCH` for a group of 1 or less. To that function, 1 means every
+/// process, and 0 means the caller's group.
+pub fn signal_group(group: Pid, signal: Signal) -> nix::Result<()> {
+    if group.as_raw() <= 1 {
+        return Err(Errno::ESRCH);
+    }
+    killpg(group, signal)
+}
+
+/// Sends a signal to the caller's process group, whatever its id.
+pub fn signal_own_group(signal: Signal) {
+    // The caller is a member, so only a seccomp filter can make this fail.
+    let _ = killpg(Pid::from_raw(0), signal);
 }
 
 /// Returns `true` if `pid` is a child of this process that has not been reaped.
