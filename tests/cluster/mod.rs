@@ -60,6 +60,7 @@ crate::common::runner::tests![
     outage::restarted_corosync_gets_keys_of_running_programs_again,
     outage::frozen_corosync_leaves_last_quorum_state_in_force,
     outage::blocked_or_killed_cluster_helper_is_restarted,
+    outage::blocked_cluster_helper_is_restarted_if_another_thread_takes_sigchld,
     outage::long_freeze_is_logged_once_and_so_is_its_end,
     outage::cluster_helper_keeps_the_client_libraries_loaded_during_an_outage,
     outage::exit_while_corosync_is_frozen_is_published_after_thaw,

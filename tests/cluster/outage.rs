@@ -1,7 +1,7 @@
 //! Supervision continues while corosync is frozen or dead. Once corosync is back, the keys and the
 //! quorum state are correct again.
 
-use nix::sys::signal::Signal::{SIGKILL, SIGSEGV};
+use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGSTOP, SIGTERM};
 
 use super::corosync::{Node, PROGRAM_KEYS};
 use super::program::{Program, REPORT_WARNINGS};
@@ -177,6 +177,30 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     node.wait_for_state(&program, "running");
     assert_ne!(cluster_helper(&node, &program), killed_helper);
     assert!(!program.output().contains("cannot be reached"));
+}
+
+/// Without an interval, the supervisor has no timer that would make up for a lost SIGCHLD.
+pub fn blocked_cluster_helper_is_restarted_if_another_thread_takes_sigchld() {
+    // Which thread gets the signal is a matter of chance.
+    const PROGRAMS: usize = 6;
+    let node = Node::alone();
+    let mut programs = Vec::new();
+    for _ in 0..PROGRAMS {
+        let mut program = Program::steps(&node.namespace, &[]);
+        program.execute("thread sleep");
+        let mut program = program.register(0, QUIT | QUORUM);
+        program.execute_ok(&["start"]);
+
+        let helper = cluster_helper(&node, &program);
+        node.namespace.signal(helper, SIGSTOP);
+        programs.push(program);
+    }
+
+    node.lose_quorum();
+
+    for program in &mut programs {
+        program.expect_exit(KilledBy(SIGTERM));
+    }
 }
 
 pub fn long_freeze_is_logged_once_and_so_is_its_end() {

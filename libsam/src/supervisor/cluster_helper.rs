@@ -233,6 +233,12 @@ impl ClusterHelper {
         self.mailbox.report()
     }
 
+    /// Returns `true` if [`check`](Self::check) has killed the helper, and has yet to learn of its
+    /// exit.
+    pub fn is_being_killed(&self) -> bool {
+        self.wake_at.is_none()
+    }
+
     /// Schedules a new cluster helper if `pid` is the current one. Call this for each child that
     /// exits.
     pub fn note_exit(&mut self, pid: Pid, status: ExitStatus) {
@@ -240,8 +246,7 @@ impl ClusterHelper {
             return;
         }
 
-        let was_killed_by_us = self.wake_at.is_none();
-        let pauses = if was_killed_by_us {
+        let pauses = if self.is_being_killed() {
             RETRY_PAUSES
         } else {
             self.outage_log.note_helper_failure(obstacle_after(status));

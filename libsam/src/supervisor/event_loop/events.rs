@@ -25,7 +25,7 @@ const NO_POLL_PAUSE: Duration = Duration::from_millis(10);
 
 /// How often to check an instance whose pidfd cannot be polled. The kernel may have refused the
 /// pidfd, another thread may have reaped the instance first (and consumed the SIGCHLD), or a
-/// debugger may be holding the zombie.
+/// debugger may be holding the zombie. The same goes for a killed cluster helper, which has no pidfd.
 const NO_PIDFD_PAUSE: Duration = Duration::from_millis(250);
 
 /// How often to look at the control page while a signal is held back. `sam_start` does not wake the
@@ -40,10 +40,13 @@ impl Supervisor {
             .takes_signals_from(&instance.control_page.view())
     }
 
-    /// Returns `true` if there is an instance whose exit may not wake the supervisor.
+    /// Returns `true` if there is an instance or a killed cluster helper whose exit may not wake the
+    /// supervisor.
     pub(super) fn lacks_pidfd(&self) -> bool {
         let instance = self.children.living();
+        let helper = self.helper.as_ref();
         instance.is_some_and(|instance| instance.exit_notifier().is_none())
+            || helper.is_some_and(ClusterHelper::is_being_killed)
     }
 
     /// Returns the time until the next deadline, or `None` if there is none.
