@@ -12,12 +12,6 @@ use crate::common::wait_until;
 
 const KILL_MESSAGE: &str = "was marked as failed (sam_mark_failed), sent SIGKILL";
 
-/// How long a supervisor that has woken up may take to kill the instance.
-const KILL_LIMIT_MS: u64 = 2500;
-
-/// How often an idle supervisor wakes up to check its cluster helper.
-const HELPER_CHECK_MS: u64 = 5000;
-
 /// Forks a worker that executes `statement` on SIGUSR1, and returns its pid.
 fn fork_worker(program: &mut Program, statement: &str) -> i32 {
     program.send(&format!(
@@ -46,17 +40,21 @@ pub fn instance_is_killed_and_reported_in_every_phase() {
     let node = Node::alone();
     let mut programs = Vec::new();
 
-    for (interval_ms, policy, commands) in [
-        (2000, QUIT, vec!["start", "beat"]),
-        (2000, RESTART, vec!["callback", "start"]),
-        (2000, RESTART, vec!["start", "stop"]),
-        (0, RESTART, vec!["start"]),
-        (0, QUIT, vec![]),
+    for (interval_ms, policy, before_register, commands) in [
+        (2000, QUIT, None, vec!["start", "beat"]),
+        (2000, RESTART, None, vec!["callback", "start"]),
+        (2000, RESTART, None, vec!["start", "stop"]),
+        (0, RESTART, None, vec!["start"]),
+        (0, QUIT, None, vec![]),
+        // The handler keeps the supervisor from its event loop while the instance already runs.
+        (0, QUIT, Some("atfork_parent sleep 1000"), vec![]),
     ] {
-        let mut program = node.register(interval_ms, policy | CMAP);
+        let mut program = Program::steps(&node.namespace, &[]);
+        if let Some(statement) = before_register {
+            program.execute(statement);
+        }
+        let mut program = program.register(interval_ms, policy | CMAP);
         program.execute_ok(&commands);
-        // A supervisor that is still starting can miss the wake-up, see BUGS in sam_mark_failed(3).
-        program.execute("settle");
 
         let called_ms = now_ms();
         program.send("fork mark_failed");
@@ -65,7 +63,7 @@ pub fn instance_is_killed_and_reported_in_every_phase() {
         // helper 5 s after sam_register.
         program.wait_for_output(KILL_MESSAGE);
         let elapsed_ms = now_ms() - called_ms;
-        assert!(elapsed_ms < KILL_LIMIT_MS, "killed after {elapsed_ms} ms");
+        assert!(elapsed_ms < 2500, "killed after {elapsed_ms} ms");
         program.expect_exit(KilledBy(SIGKILL));
         programs.push(program);
     }
@@ -73,27 +71,6 @@ pub fn instance_is_killed_and_reported_in_every_phase() {
     for program in &programs {
         node.wait_for_watchdog_failure(program);
     }
-}
-
-pub fn call_while_the_supervisor_is_starting_is_not_lost() {
-    measures_time();
-    let node = Node::alone();
-    let mut program = Program::steps(&node.namespace, &[]);
-    // The handler keeps the supervisor from its event loop while the instance already runs.
-    program.execute("atfork_parent sleep 1000");
-    let mut program = program.register(0, QUIT | CMAP);
-
-    let called_ms = now_ms();
-    program.send("fork mark_failed");
-
-    program.wait_for_output(KILL_MESSAGE);
-    let elapsed_ms = now_ms() - called_ms;
-    assert!(
-        elapsed_ms < HELPER_CHECK_MS + KILL_LIMIT_MS,
-        "killed after {elapsed_ms} ms"
-    );
-    program.expect_exit(KilledBy(SIGKILL));
-    node.wait_for_watchdog_failure(&program);
 }
 
 pub fn instance_that_has_finalized_is_left_alone() {

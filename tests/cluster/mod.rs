@@ -50,7 +50,6 @@ crate::common::runner::tests![
     grace::restart_policy_and_later_registration_get_no_period,
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
     marked_failed::instance_is_killed_and_reported_in_every_phase,
-    marked_failed::call_while_the_supervisor_is_starting_is_not_lost,
     marked_failed::instance_that_has_finalized_is_left_alone,
     marked_failed::instance_that_was_asked_to_stop_is_left_alone,
     marked_failed::instance_that_handles_its_hang_signal_is_left_alone,

@@ -165,8 +165,9 @@ impl Supervisor {
         let Some(helper) = &self.helper else { return };
         helper.mailbox.request(record);
 
-        // If cmap already shows the record, the helper will not wake the supervisor.
-        events.push_back(Event::Corosync(helper.report()));
+        // If cmap already shows the record, the helper will not wake the supervisor. The notifier is
+        // not reset here, because it may also announce a call of `sam_mark_failed`.
+        events.push_back(Event::Corosync(helper.mailbox.report()));
     }
 
     /// Closes the control page of the exited instance `id`. With SAM_KILL_GROUP=1, kills its
