@@ -43,6 +43,10 @@ impl Agent {
         }
 
         let has_exited = self.main.has_unhandled_exit();
+        if has_exited {
+            self.main.wait_for_tracer(self.setup.options.interval());
+        }
+
         // The kernel forgets the name and the session of a process when it is reaped.
         let name = procfs::name_of(self.main.pid());
         let has_left_session = process::has_left_session(self.main.pid());
