@@ -23,6 +23,7 @@ pub mod priority;
 pub mod proc;
 pub mod process;
 pub mod program;
+pub mod reap;
 pub mod robust_futex;
 #[cfg(not(loom))]
 pub mod shared_page;

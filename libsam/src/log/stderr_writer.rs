@@ -13,7 +13,7 @@ use nix::poll::PollTimeout;
 
 use crate::signal::{Pid, Signal};
 use crate::sys::stream_socket::Stream;
-use crate::sys::{clock, process, signals, stderr, wait};
+use crate::sys::{clock, reap, signals, stderr, wait};
 
 /// How long an exiting supervisor waits for the writer. Lines that have not been written by then
 /// are lost.
@@ -73,7 +73,7 @@ impl StderrWriter {
     pub fn kill(&mut self) {
         if let Some(pid) = self.take_running_writer() {
             let _ = signals::kill(pid, Signal::KILL);
-            process::reap_until(pid, clock::now() + KILL_TIMEOUT);
+            reap::wait_until(pid, clock::now() + KILL_TIMEOUT);
         }
     }
 
@@ -87,7 +87,7 @@ impl StderrWriter {
         // The writer exits when it reaches end of file.
         drop(sender);
         if let Some(pid) = self.take_running_writer() {
-            process::reap_until(pid, clock::now() + FLUSH_TIMEOUT);
+            reap::wait_until(pid, clock::now() + FLUSH_TIMEOUT);
         } else {
             stderr::write_lines(&receiver, PollTimeout::ZERO);
         }

@@ -15,7 +15,7 @@ use crate::shared::control_page::{InstanceSide, SupervisorSide, View};
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::sys::process::{self, ChildSignal, OomScore, ProcessHandle, Subreaper};
 use crate::sys::robust_futex::RobustList;
-use crate::sys::{clock, proc, signals, wait};
+use crate::sys::{clock, proc, reap, signals, wait};
 
 /// The longest wait for a killed spare to exit. That takes a few milliseconds, unless the spare is
 /// stuck in the kernel.
@@ -174,7 +174,7 @@ impl Children {
 
     pub fn reap_killed_spare(&mut self) {
         if let Some(pid) = self.killed_spare.take() {
-            process::reap_until(pid, clock::now() + SPARE_EXIT_TIMEOUT);
+            reap::wait_until(pid, clock::now() + SPARE_EXIT_TIMEOUT);
         }
     }
 

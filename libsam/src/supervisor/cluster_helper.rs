@@ -24,7 +24,7 @@ use crate::sys::clock;
 use crate::sys::corosync::{CorosyncError, LIBCMAP, LIBQUORUM, MISSING, TIMEOUT};
 use crate::sys::process::{self, ChildSignal, HelperNeeds};
 use crate::sys::signals::{self, Blocked};
-use crate::sys::wait;
+use crate::sys::{reap, wait};
 use crate::time::{Backoff, MonotonicTime};
 
 /// The longest time that `sam_initialize` and `sam_register` wait for corosync. A change of
@@ -145,7 +145,7 @@ fn kill_and_reap(pid: Pid) {
     if wait::is_alive(pid) {
         let _ = signals::kill(pid, Signal::KILL);
     }
-    wait::reap(pid);
+    reap::wait_for(pid);
 }
 
 impl ClusterHelper {

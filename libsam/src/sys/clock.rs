@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::sys::time::TimeSpec;
 
+use crate::signal::Pid;
 use crate::time::MonotonicTime;
 
 /// Reads `CLOCK_MONOTONIC`. On most machines this needs no system call, see vdso(7).
@@ -34,7 +35,16 @@ pub fn thread_cpu_time() -> Duration {
     Duration::from_nanos(read(libc::CLOCK_THREAD_CPUTIME_ID))
 }
 
-/// Returns the time of `clock` in nanoseconds.
+/// Returns the CPU time that all threads of `process` have used, or `None` if that is unknown.
+pub fn process_cpu_time(process: Pid) -> Option<Duration> {
+    // This is the kernel's encoding of the clock. clock_getcpuclockid(3) would also call
+    // clock_getres(2), which a seccomp filter may not allow.
+    const CPUCLOCK_SCHED: libc::clockid_t = 2;
+    let ns = read((!process.as_raw() << 3) | CPUCLOCK_SCHED);
+    (ns > 0).then(|| Duration::from_nanos(ns))
+}
+
+/// Returns the time of `clock` in nanoseconds, or 0 if it cannot be read.
 #[inline]
 fn read(clock: libc::clockid_t) -> u64 {
     let mut time = libc::timespec {

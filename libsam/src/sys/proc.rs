@@ -62,7 +62,7 @@ pub fn read(process: Pid, name: &str) -> String {
 
 /// Returns the contents of a file, or an empty string if it cannot be read. The name of a process
 /// need not be UTF-8.
-fn read_text(path: &str) -> String {
+pub(super) fn read_text(path: &str) -> String {
     let text = fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&text).into_owned()
 }

@@ -15,14 +15,12 @@ use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::prctl;
 use nix::sys::signal::Signal::SIGCHLD;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, sigaction};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::write;
 
 use super::fork::fork_for_helper;
 pub use super::fork::{HelperNeeds, fork, own_pid, parent};
 use super::{clock, priority, proc, signals, wait};
 use crate::signal::{ExitStatus, Pid, Signal};
-use crate::time::MonotonicTime;
 
 /// Forks a helper process called `name`, which runs `body` and exits without running exit handlers.
 /// Its exit code is 1 if `body` panics, and 0 otherwise. All descriptors except those in `kept` are
@@ -113,33 +111,6 @@ impl ProcessHandle {
             Err(_) => signals::kill(self.pid, signal),
         }
     }
-}
-
-/// Waits for `child` to exit, and reaps it. Returns `false` if it has not exited by `deadline`.
-pub fn reap_until(child: Pid, deadline: MonotonicTime) -> bool {
-    /// How often to check if there is no free descriptor for a pidfd.
-    const POLL_PERIOD: Duration = Duration::from_millis(1);
-
-    let pidfd = pidfd(child).ok();
-
-    // An error also ends the loop, because it means that another thread has reaped the child.
-    while waitpid(child, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
-        let remaining = deadline.saturating_since(clock::now());
-        if remaining.is_zero() {
-            return false;
-        }
-
-        // Sleep until the pidfd reports the exit. Without one, ppoll(2) is a short sleep.
-        let timeout = match pidfd {
-            Some(_) => remaining,
-            None => remaining.min(POLL_PERIOD),
-        };
-        let mut fd = pidfd
-            .as_ref()
-            .map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN));
-        let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(timeout)), None);
-    }
-    true
 }
 
 /// A guard that keeps SIGCHLD at its default disposition. If the application ignored SIGCHLD, the

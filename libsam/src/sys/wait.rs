@@ -1,9 +1,11 @@
-//! The state of this process's children, see wait(2).
+//! The state of this process's children, see wait(2). Only [`reap`](super::reap) may reap them.
 
 use nix::errno::Errno;
-use nix::sys::wait::waitpid;
 
 use crate::signal::{ExitStatus, Pid, Signal};
+
+/// The options with which waitid(2) reports an exit without blocking or reaping.
+const PEEK_AT_EXIT: i32 = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildChange {
@@ -12,23 +14,17 @@ pub enum ChildChange {
     Stopped(Signal),
 }
 
-/// Returns the pid, the real user id and the change of the next child that has exited or stopped,
-/// or `None` if there is no such child. A child that has exited is reaped.
-pub fn next_change() -> Option<(Pid, u32, ChildChange)> {
-    decode(&try_wait(libc::P_ALL, 0, libc::WSTOPPED).ok()?)
-}
-
 /// Returns the exit status of `child` if it has exited, without reaping it.
 pub fn exit_status(child: Pid) -> Option<ExitStatus> {
-    let info = try_wait(libc::P_PID, child.as_raw() as libc::id_t, libc::WNOWAIT).ok()?;
+    let info = waitid(libc::P_PID, child.as_raw() as libc::id_t, PEEK_AT_EXIT).ok()?;
     match decode(&info)? {
         (_, _, ChildChange::Exited(status)) => Some(status),
         (_, _, ChildChange::Stopped(_)) => None,
     }
 }
 
-/// Interprets a result of [`try_wait`].
-fn decode(info: &libc::siginfo_t) -> Option<(Pid, u32, ChildChange)> {
+/// Interprets a result of [`waitid`].
+pub(super) fn decode(info: &libc::siginfo_t) -> Option<(Pid, u32, ChildChange)> {
     // SAFETY: waitid(2) has filled in these fields, or has left them 0.
     let (pid, user, status, code) =
         unsafe { (info.si_pid(), info.si_uid(), info.si_status(), info.si_code) };
@@ -55,18 +51,20 @@ fn decode(info: &libc::siginfo_t) -> Option<(Pid, u32, ChildChange)> {
 /// # Errors
 /// `ECHILD` if no child matches.
 fn has_exited(id_type: libc::idtype_t, id: libc::id_t) -> nix::Result<bool> {
-    let info = try_wait(id_type, id, libc::WNOWAIT)?;
+    let info = waitid(id_type, id, PEEK_AT_EXIT)?;
 
     // `si_signo` is SIGCHLD if a child has exited, and stays 0 otherwise.
     Ok(info.si_signo != 0)
 }
 
-/// Calls waitid(2) without blocking. The result is all zeros if no child has changed state.
+/// Calls waitid(2). The result is all zeros if no child has changed state.
 ///
 /// nix's wrapper is not used because it fails for a child that was killed by a real-time signal.
-fn try_wait(id_type: libc::idtype_t, id: libc::id_t, options: i32) -> nix::Result<libc::siginfo_t> {
-    let options = options | libc::WEXITED | libc::WNOHANG;
-
+pub(super) fn waitid(
+    id_type: libc::idtype_t,
+    id: libc::id_t,
+    options: i32,
+) -> nix::Result<libc::siginfo_t> {
     // SAFETY: all zeros is a valid `siginfo_t`, and `info` is valid for writes during the call.
     unsafe {
         let mut info = std::mem::zeroed();
@@ -100,9 +98,4 @@ pub fn is_alive(child: Pid) -> bool {
 /// reaped it.
 pub fn is_reaped_by_another(child: Pid) -> bool {
     has_exited(libc::P_PID, child.as_raw() as libc::id_t) == Err(Errno::ECHILD)
-}
-
-/// Waits for `child` to exit, without a timeout, and reaps it.
-pub fn reap(child: Pid) {
-    while waitpid(child, None) == Err(Errno::EINTR) {}
 }

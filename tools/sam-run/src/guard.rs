@@ -15,8 +15,8 @@ use libsam::engine::error::Error;
 use libsam::engine::process::{ExitStatus, ProcessHandle, exit_now, is_alive};
 use libsam::engine::session::Session;
 use libsam::engine::signal::{Signal, kill};
-use libsam::engine::time;
 use libsam::engine::wrapper::{self, ExitReport, KILL_TIMEOUT, LeftoverPolicy};
+use libsam::engine::{reap, time};
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet};
 use nix::sys::signalfd::{SignalFd, siginfo};
@@ -77,6 +77,10 @@ struct Guard {
 pub fn run(setup: &'static Setup, session: &'static Session, instance: u32) -> ! {
     // So that `killall sam-run` reaches only the supervisor.
     let _ = prctl::set_name(wrapper::GUARD_NAME);
+
+    if let Some(interval) = setup.options.interval() {
+        reap::limit_pause(interval);
+    }
 
     let rules = Rules::new(
         &setup.options,

@@ -1,7 +1,6 @@
 //! Sleeps until something happens, and turns what the kernel reports into events.
 
 use std::collections::VecDeque;
-use std::iter;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -15,8 +14,8 @@ use crate::supervisor::cluster_helper::ClusterHelper;
 use crate::supervisor::log_event::LogEvent;
 use crate::supervisor::machine::Event;
 use crate::supervisor::{group_signals, upgrade};
-use crate::sys::clock;
 use crate::sys::wait::{self, ChildChange};
+use crate::sys::{clock, reap};
 use crate::time::MonotonicTime;
 use crate::wrapper::LeftoverPolicy;
 
@@ -170,7 +169,7 @@ impl Supervisor {
     /// notices if another thread of the application has reaped one of those two.
     fn collect_children(&mut self, events: &mut VecDeque<Event>) {
         let mut count = 0;
-        for (pid, user, change) in iter::from_fn(wait::next_change).take(BATCH) {
+        for (pid, user, change) in reap::changes().take(BATCH) {
             count += 1;
             let event = self.handle_child_change(pid, user, change);
             if matches!(event, Some(Event::Died(status)) if status.signal() == Some(Signal::HUP)) {

@@ -6,7 +6,7 @@
 use crate::signal::{Pid, Signal};
 use crate::sys::proc::is_zombie;
 use crate::sys::process::ProcessHandle;
-use crate::sys::{clock, heap, proc, process, signals, wait};
+use crate::sys::{clock, heap, proc, process, reap, signals, wait};
 use crate::time::MonotonicTime;
 use crate::wrapper::KILL_TIMEOUT;
 
@@ -44,7 +44,7 @@ pub fn kill_all_children(exempt: &mut Vec<Pid>) -> (usize, usize) {
         let signalled = heap::gather(victims.iter().map(send_kill));
 
         for (pid, was_signalled) in victims.into_iter().zip(signalled) {
-            if was_signalled && process::reap_until(pid, deadline) {
+            if was_signalled && reap::wait_until(pid, deadline) {
                 killed += 1;
                 dying.descendants.retain(|&other| other != pid);
                 continue;

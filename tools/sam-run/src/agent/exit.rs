@@ -5,9 +5,9 @@ use std::mem;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, next_change};
-use libsam::engine::time;
+use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children};
 use libsam::engine::wrapper::{DAEMON_GRACE, LeftoverPolicy};
+use libsam::engine::{reap, time};
 use nix::unistd::Pid;
 
 use super::Agent;
@@ -51,8 +51,13 @@ impl Agent {
         let name = procfs::name_of(self.main.pid());
         let has_left_session = process::has_left_session(self.main.pid());
 
+        // WATCHDOG_USEC may have changed since the last reap.
+        if let Some(interval) = self.state.shortest_interval() {
+            reap::limit_pause(interval);
+        }
+
         let mut main_status = None;
-        while let Some((pid, uid, change)) = next_change() {
+        for (pid, uid, change) in reap::changes() {
             let is_main = pid == self.main.pid() && self.main.status.is_none();
             match change {
                 ChildChange::Exited(status) if is_main => {

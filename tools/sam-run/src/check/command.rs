@@ -8,8 +8,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use libsam::engine::fd::open_dev_null;
-use libsam::engine::priority;
 use libsam::engine::process::{ExitStatus, is_alive};
+use libsam::engine::{priority, reap};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGKILL, SIGTERM};
@@ -66,6 +66,11 @@ fn try_run(
         while let Ok(Some(info)) = signalfd.read_signal() {
             is_aborted |= info.ssi_signo == SIGTERM as u32;
         }
+    }
+
+    if is_aborted {
+        // The result no longer counts, so the killed threads may take their time.
+        reap::set_deadline(None);
     }
 
     // Kill the process group before reaping the command, while its id cannot have been reused.

@@ -187,4 +187,11 @@ impl State {
         let deadline = silent_since.checked_add(watchdog_interval)?;
         Some(deadline.max(self.health.extended_until))
     }
+
+    /// Returns the interval, or the program's WATCHDOG_USEC if that is shorter.
+    pub fn shortest_interval(&self) -> Option<Duration> {
+        let interval = self.rules.interval?;
+        let watchdog_interval = self.watchdog_interval.filter(|_| self.rules.watchdog);
+        Some(watchdog_interval.unwrap_or(interval).min(interval))
+    }
 }

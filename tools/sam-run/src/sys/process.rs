@@ -3,11 +3,9 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-use libsam::engine::process::{
-    ChildChange, ExitStatus, die_of, exists, exit_now, has_children, next_change,
-};
+use libsam::engine::process::{ChildChange, ExitStatus, die_of, exists, exit_now, has_children};
 use libsam::engine::wrapper::KILL_TIMEOUT;
-use libsam::engine::{orphans, time};
+use libsam::engine::{orphans, reap, time};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::{SigSet, Signal, killpg};
@@ -107,13 +105,13 @@ pub fn kill_descendants() -> Vec<Pid> {
 
 /// Reaps all children that have exited.
 pub fn reap_all() {
-    while next_change().is_some() {}
+    reap::changes().for_each(drop);
 }
 
 /// Reaps children that have exited until it finds `child`, and returns its exit status. Returns
 /// `None` if `child` has not exited.
 pub fn reap(child: Pid) -> Option<ExitStatus> {
-    while let Some((pid, _, change)) = next_change() {
+    for (pid, _, change) in reap::changes() {
         match change {
             ChildChange::Exited(status) if pid == child => return Some(status),
             _ => {}
