@@ -6,7 +6,7 @@ import re
 import select
 import time
 from pathlib import Path
-from signal import SIGINT, SIGKILL, SIGTERM, SIGUSR1, SIGUSR2
+from signal import SIGCONT, SIGINT, SIGKILL, SIGTERM, SIGUSR1, SIGUSR2
 
 import pytest
 from harness.basics import PATIENCE, capture, cleanup, read, require, sh, wait_for
@@ -57,12 +57,26 @@ class Instance:
             assert restart(self.run, "--no-wait").returncode == 0
         elif how == "stop":
             os.kill(self.supervisor, SIGTERM)
+        elif "+" in how:
+            self.kill_together([getattr(self, name) for name in how.split("+")])
         else:
-            # Stop the victims first, so that none can react to the death of another.
-            victims = [getattr(self, name) for name in how.split("+")]
-            for victim in victims:
-                stop(victim)
-            send(SIGKILL, reversed(victims))
+            os.kill(getattr(self, how), SIGKILL)
+
+    def kill_together(self, victims):
+        """Kills the victims so that the survivor cannot leave the cleanup to one that is about to die."""
+        # The guard would exit as soon as the agent is dead. It is not stopped otherwise, because the supervisor's death
+        # sends a stopped guard SIGHUP and SIGCONT (_exit(2)), and the agent would pass SIGHUP on to the program.
+        if self.agent in victims:
+            stop(self.guard)
+
+        # The agent would wait only briefly for a supervisor that outlives the guard.
+        for pid in [self.agent, self.supervisor, self.guard]:
+            if pid in victims:
+                os.kill(pid, SIGKILL)
+                wait_for_end(pid)
+
+        if self.guard not in victims:
+            send(SIGCONT, [self.guard])
 
     def assert_only_jobs_survive(self):
         wait_for_end(self.main, self.agent, self.guard)
