@@ -41,14 +41,48 @@ COMMAND(memory, "<mib>")
 	NEED(now_ms() - began_ms >= 4, "make a fork slow");
 }
 
-/* Maps 1 TiB of address space, which a core dump visits page by page, with almost no memory behind it. */
-COMMAND(space, "")
+/* Maps address space, which a core dump visits page by page, with almost no memory behind it. */
+static void map_space(size_t size)
 {
-	size_t size = (size_t)1 << (sizeof(size_t) > 4 ? 40 : 31);
 	char *space = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 
 	NEED(space != MAP_FAILED, "map the address space");
 	space[0] = space[size - 1] = 1;
+}
+
+/* Returns the system CPU time of a child that dumps core with this much more address space. */
+static long long dump_time_ms(size_t size)
+{
+	struct rusage usage;
+	pid_t child = fork();
+
+	EXPECT(child >= 0);
+	if (child == 0) {
+		map_space(size);
+		abort();
+	}
+
+	EXPECT(wait4(child, NULL, 0, &usage) == child);
+	return usage.ru_stime.tv_sec * 1000LL + usage.ru_stime.tv_usec / 1000;
+}
+
+/* Maps as much address space as a core dump visits in about 12 s of CPU time. The dump has to end by itself, because
+ * Linux 6.12 visits all remaining pages even after SIGKILL. */
+COMMAND(space, "")
+{
+	const unsigned long long limit = 1ULL << (sizeof(size_t) > 4 ? 40 : 31), wanted_ms = 12000, sample_ms = 300;
+	unsigned long long size;
+
+	for (size = 1 << 30; size < limit; size *= 2) {
+		unsigned long long measured_ms = (unsigned long long)dump_time_ms((size_t)size);
+
+		if (measured_ms >= sample_ms) {
+			size = size * wanted_ms / measured_ms;
+			break;
+		}
+	}
+
+	map_space((size_t)(size < limit ? size : limit));
 }
 
 /* Uses 1 MiB of the stack. */

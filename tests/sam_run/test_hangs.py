@@ -106,14 +106,33 @@ def test_processes_that_a_check_leaves_behind_end_with_it(check: str) -> None:
     wait_for_end(*map(int, read("pids").split()[:3]))
 
 
+def mapping_space(size: int) -> str:
+    """Returns code that maps address space, which a core dump visits page by page, with almost no memory behind it."""
+    return ("import mmap, os, resource, signal, time\n"
+            "resource.setrlimit(resource.RLIMIT_CORE, (-1, -1))\n"
+            f"space = mmap.mmap(-1, {size}, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x4000)  # MAP_NORESERVE\n"
+            "space[0] = space[-1] = 1\n")
+
+
+def space_dumped_in(seconds: float) -> int:
+    """Returns the size of the address space that a core dump visits in about this much CPU time, up to 1 TiB."""
+    size, limit, sample_seconds = 1 << 30, 1 << 40, 0.3
+    while size < limit:
+        before = os.times().children_system
+        capture(PYTHON, "-c", f"{mapping_space(size)}os.abort()")
+        measured = os.times().children_system - before
+        if measured >= sample_seconds:
+            return min(int(size * seconds / measured), limit)
+        size *= 2
+    return limit
+
+
 def test_time_of_a_core_dump_is_no_silence() -> None:
     require(not read("/proc/sys/kernel/core_pattern").startswith("|"), "core files go to a program")
-    # 1 TiB of address space, which a core dump visits page by page, with almost no memory behind it.
+    # The dump has to end by itself, because Linux 6.12 visits all remaining pages even after SIGKILL.
+    size = space_dumped_in(seconds=12)
     # The interval begins with READY=1, because on a busy host Python takes longer than that to start.
-    crash = ("import mmap, os, resource, signal, time\n"
-             "resource.setrlimit(resource.RLIMIT_CORE, (-1, -1))\n"
-             "space = mmap.mmap(-1, 1 << 40, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x4000)  # MAP_NORESERVE\n"
-             "space[0] = space[-1] = 1\n"
+    crash = (f"{mapping_space(size)}"
              "print(time.monotonic(), flush=True)\n"
              f"{NOTIFY}"
              "os.kill(os.getpid(), signal.SIGSEGV)\n")

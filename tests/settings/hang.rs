@@ -176,9 +176,10 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
     let after_crash = vec!["dying", "killed", "lost"];
     let after_hang = vec!["warned", "diagnosis", "killed", "dying", "killed", "lost"];
 
+    // `space` itself can take longer than the interval.
     let cases = [
-        ("space; raise SEGV", "SIGSEGV", after_crash),
-        ("space; hang", "SIGABRT", after_hang),
+        ("stop; space; start; raise SEGV", "SIGSEGV", after_crash),
+        ("stop; space; start; hang", "SIGABRT", after_hang),
     ];
     for (script, fatal_signal, events) in cases {
         let program = supervised(1000, &[script, "stop"]).envs(&settings);
