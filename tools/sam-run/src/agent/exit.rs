@@ -3,9 +3,9 @@
 
 use std::mem;
 use std::os::fd::AsFd;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children};
+use libsam::engine::process::{ChildChange, ExitStatus, exit_now, has_children, is_alive};
 use libsam::engine::wrapper::{DAEMON_GRACE, LeftoverPolicy};
 use libsam::engine::{reap, time};
 use nix::unistd::Pid;
@@ -18,7 +18,7 @@ use crate::channel::protocol::Request;
 use crate::cli::exit_code;
 use crate::named::Named;
 use crate::pid_file::PidFile;
-use crate::state::{Effect, Event, Time};
+use crate::state::{Effect, Event, Hold, Time};
 use crate::sys::{process, procfs};
 use crate::teardown;
 
@@ -27,6 +27,11 @@ const BIND_FAILURE_TIME: Duration = Duration::from_secs(10);
 
 /// The longest wait for the exit of a supervisor that may have been killed.
 const SUPERVISOR_EXIT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The longest wait for a tracer to pass on an exit status. A debugger that waits for its user
+/// never does.
+const TRACER_TIMEOUT: Duration = Duration::from_millis(500);
+const TRACER_POLL: Duration = Duration::from_millis(5);
 
 const LISTEN_HINT: &str = "program failed at its start. If its address is in use: --listen has \
                            opened the port, and the program must take the socket from descriptor \
@@ -44,7 +49,7 @@ impl Agent {
 
         let has_exited = self.main.has_unhandled_exit();
         if has_exited {
-            self.main.wait_for_tracer(self.setup.options.interval());
+            self.wait_for_tracer();
         }
 
         // The kernel forgets the name and the session of a process when it is reaped.
@@ -85,6 +90,19 @@ impl Agent {
                 self.main.pid()
             ));
             self.main_exited(ExitStatus::Exited(1), None);
+        }
+    }
+
+    /// Waits a moment if the main process, which must have exited, is a child that cannot be reaped
+    /// yet. The status of a traced process goes to its tracer first, see ptrace(2).
+    fn wait_for_tracer(&mut self) {
+        let deadline = Instant::now() + TRACER_TIMEOUT;
+        while is_alive(self.main.pid()) && Instant::now() < deadline {
+            // The wait must lead neither to a warning nor, after one, to the kill of the guard.
+            self.handle(Event::Held(Some(Hold::Exiting)));
+            self.carry_out(Effect::Postpone);
+
+            process::wait_for_input([], Some(TRACER_POLL));
         }
     }
 

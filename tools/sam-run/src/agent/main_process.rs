@@ -10,7 +10,6 @@ use libsam::engine::process::{ExitStatus, ProcessHandle, is_alive};
 use libsam::engine::procfs::{children, inspect};
 use libsam::engine::settings::Settings;
 use libsam::engine::signal::{Signal, SignalSet};
-use libsam::engine::time;
 use nix::errno::Errno;
 use nix::unistd::{Pid, getpgid, getpgrp, getpid, getuid};
 
@@ -24,10 +23,6 @@ use crate::sys::procfs::{self, Origin, Status};
 
 /// How often the agent looks for an exit that neither a pidfd nor SIGCHLD announces.
 const EXIT_POLL: Duration = Duration::from_millis(100);
-
-/// The longest wait for a tracer to pass on an exit status. A debugger that waits for its user
-/// never does.
-const TRACER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The reason for which a notification is ignored.
 #[derive(Debug, Clone, Copy)]
@@ -149,16 +144,6 @@ impl MainProcess {
             Some(pidfd) => process::has_exited(pidfd),
             None => procfs::has_exited(self.pid()),
         }
-    }
-
-    /// Waits a moment if the process, which must have exited, is a child that cannot be reaped yet.
-    /// The status of a traced process goes to its tracer first, see ptrace(2).
-    ///
-    /// The agent relays nothing meanwhile, so the wait has to end before the supervisor could kill
-    /// it for its silence. That takes at least `interval`.
-    pub fn wait_for_tracer(&self, interval: Option<Duration>) {
-        let timeout = interval.map_or(TRACER_TIMEOUT, |interval| TRACER_TIMEOUT.min(interval / 2));
-        time::poll_until(timeout, || !is_alive(self.pid()));
     }
 
     pub fn is_running(&self) -> bool {
