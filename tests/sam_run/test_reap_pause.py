@@ -45,12 +45,11 @@ def program(code):
     return [PYTHON, "-c", f"{PRELUDE}{code}\nos._exit(7)"]
 
 
-def start(launcher, options, command):
-    """Starts `command` under sam-run, or by itself if `options` is None."""
+def start(launcher, options, command, log="off"):
+    """Starts `command` under sam-run, or by itself if `options` is None. Without pidfds, a log would add a sleep."""
     if options is not None:
         command = [SAM_RUN, "--restart", "never", *shlex.split(options), "--", *command]
-    # Without pidfds, the wait for the log writer would sleep too.
-    return Run(None, [*launcher, *command], {"LD_PRELOAD": build_preload("count_sleeps"), "SAM_LOG": "off"})
+    return Run(None, [*launcher, *command], {"LD_PRELOAD": build_preload("count_sleeps"), "SAM_LOG": log})
 
 
 def count_sleeps(supervisor, launcher, code, options=""):
@@ -122,6 +121,24 @@ def test_pause_of_sam_run_ends_after_an_eighth_of_the_interval(interval, message
     sleeps = count_sleeps("sam-run", ONE_CPU + REAL_TIME, code, f"--ready --watchdog --interval {interval}")
 
     assert 1 <= sleeps <= 10
+
+
+def test_mainpid_counts_if_the_launcher_exits_during_the_pause_for_an_orphan():
+    # The pipe reaches its end when the orphan exits.
+    code = f"""server = os.fork() or time.sleep(1000)
+reader, writer = os.pipe()
+if os.fork() == 0:
+    os.fork() or have_thread()
+    os._exit(0)
+os.close(writer)
+import socket, sys; sys.argv.append(f"MAINPID={{server}}")
+os.read(reader, 1)
+time.sleep(0.005)
+{NOTIFY}"""
+
+    run = start(ONE_CPU + REAL_TIME, "", program(code), log="stderr")
+
+    run.logged("is the main process")
 
 
 def finished_pauses_of_checks(code):

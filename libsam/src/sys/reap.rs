@@ -9,9 +9,8 @@
 //! priority instead, because it might starve, or lack the privilege to raise it again.
 //!
 //! The program's seccomp filter may kill for a system call that the supervisor has never needed, so
-//! under a filter this module makes only calls that the supervisor makes anyway.
+//! under a filter this module uses no other system calls than the rest of the supervisor.
 
-use std::iter;
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -33,7 +32,11 @@ use crate::time::{self, MonotonicTime};
 const SLEEPS_PER_PAUSE: u32 = 20;
 const SLEEP: Duration = Duration::from_millis(1);
 
-/// One pause serves all children that have exited by its end, provided that they are reaped no
+/// Beside a busy thread of the reaper's priority, each sleep can last a whole time slice. This limit
+/// keeps the pause well below `MAX_DAEMON_AGE`, and signals from being forwarded seconds late.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+
+/// One pause serves a burst of exits, which lasts while there are zombies and the reaps are no
 /// further apart than this.
 const BURST_GAP: Duration = Duration::from_millis(1);
 
@@ -41,12 +44,12 @@ const BURST_GAP: Duration = Duration::from_millis(1);
 static BURST_END_NS: AtomicU64 = AtomicU64::new(0);
 
 /// The arguments of [`limit_pause`] and [`set_deadline`]. Forked processes inherit them.
-static MAX_PAUSE_NS: AtomicU64 = AtomicU64::new(u64::MAX);
+static LIMIT_NS: AtomicU64 = AtomicU64::new(u64::MAX);
 static DEADLINE_NS: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// Limits each pause to an eighth of `interval`, for a process that relays heartbeats.
 pub fn limit_pause(interval: Duration) {
-    MAX_PAUSE_NS.store(time::ns(interval / 8), Relaxed);
+    LIMIT_NS.store(time::ns(interval / 8), Relaxed);
 }
 
 /// Limits each pause to a quarter of the time that is left until `deadline`, if there is one.
@@ -56,27 +59,39 @@ pub fn set_deadline(deadline: Option<MonotonicTime>) {
 
 /// Returns the pid, the real user id and the change of each child that has exited or stopped. A
 /// child that has exited is reaped when the iterator reaches it.
-pub fn changes() -> impl Iterator<Item = (Pid, u32, ChildChange)> {
-    let is_real_time = is_real_time();
-    iter::from_fn(move || {
-        if is_real_time {
-            next_change_with_pause()
-        } else {
-            wait::decode(&wait::waitid(P_ALL, 0, WEXITED | WSTOPPED | WNOHANG).ok()?)
-        }
-    })
+pub fn changes() -> Changes {
+    Changes {
+        is_real_time: is_real_time(),
+        has_just_paused: false,
+    }
 }
 
-fn next_change_with_pause() -> Option<(Pid, u32, ChildChange)> {
-    // The result of this peek stands even if another thread reaps the child during the pause.
-    let info = wait::waitid(P_ALL, 0, WEXITED | WSTOPPED | WNOHANG | WNOWAIT).ok()?;
-    let (child, user, change) = wait::decode(&info)?;
+/// The iterator that [`changes`] returns.
+#[derive(Debug)]
+pub struct Changes {
+    is_real_time: bool,
+    /// `true` if a pause has preceded the last change, so that other processes have run.
+    pub has_just_paused: bool,
+}
 
-    match change {
-        ChildChange::Exited(_) => reap_with_pause(child),
-        ChildChange::Stopped(_) => consume(child, WSTOPPED),
+impl Iterator for Changes {
+    type Item = (Pid, u32, ChildChange);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let options = WEXITED | WSTOPPED | WNOHANG;
+        if !self.is_real_time {
+            return wait::decode(&wait::waitid(P_ALL, 0, options).ok()?);
+        }
+
+        // The result of this peek stands even if another thread reaps the child during the pause.
+        self.has_just_paused = false;
+        let (child, user, change) = wait::decode(&wait::waitid(P_ALL, 0, options | WNOWAIT).ok()?)?;
+        match change {
+            ChildChange::Exited(_) => self.has_just_paused = reap_with_pause(child),
+            ChildChange::Stopped(_) => consume(child, WSTOPPED),
+        }
+        Some((child, user, change))
     }
-    Some((child, user, change))
 }
 
 /// Waits for `child` to exit, without a timeout, and reaps it.
@@ -128,8 +143,8 @@ fn try_reap(child: Pid) -> bool {
     true
 }
 
-/// Reaps `zombie` in a real-time thread, after a pause if it needs one.
-fn reap_with_pause(zombie: Pid) {
+/// Reaps `zombie` in a real-time thread, after a pause if it needs one. Returns `true` if it did.
+fn reap_with_pause(zombie: Pid) -> bool {
     let is_in_burst = clock::now().as_ns() < BURST_END_NS.load(Relaxed);
     let needs_pause = !is_in_burst && has_one_cpu() && may_have_had_threads(zombie);
     if needs_pause {
@@ -141,6 +156,8 @@ fn reap_with_pause(zombie: Pid) {
     let burst_goes_on = (needs_pause || is_in_burst) && wait::has_zombie();
     let burst_end = burst_goes_on.then(|| clock::now() + BURST_GAP);
     BURST_END_NS.store(burst_end.map_or(0, MonotonicTime::as_ns), Relaxed);
+
+    needs_pause
 }
 
 /// Collects the exit or the stop of `child` that a peek has reported, and no other change.
@@ -153,7 +170,8 @@ fn consume(child: Pid, kind: i32) {
 fn pause() {
     let start = clock::now();
     let until_deadline = MonotonicTime::from_ns(DEADLINE_NS.load(Relaxed)).saturating_since(start);
-    let end = start + Duration::from_nanos(MAX_PAUSE_NS.load(Relaxed)).min(until_deadline / 4);
+    let limit = Duration::from_nanos(LIMIT_NS.load(Relaxed));
+    let end = start + MAX_PAUSE.min(limit).min(until_deadline / 4);
 
     for _ in 0..SLEEPS_PER_PAUSE {
         let remaining = end.saturating_since(clock::now());
@@ -181,7 +199,8 @@ fn has_one_cpu() -> bool {
     // Unlike the system call, /proc also lists the CPUs that could be added to a virtual machine.
     let status = proc::read_text("/proc/thread-self/status");
     let online = proc::read_text("/sys/devices/system/cpu/online");
-    proc::values_of(&status, "Cpus_allowed_list").all(is_one_cpu) || is_one_cpu(&online)
+    let allowed = proc::values_of(&status, "Cpus_allowed_list").next();
+    allowed.is_none_or(is_one_cpu) || is_one_cpu(&online)
 }
 
 /// Returns `true` if `list`, in the "List format" of cpuset(7), names a single CPU.

@@ -62,7 +62,8 @@ impl Agent {
         }
 
         let mut main_status = None;
-        for (pid, uid, change) in reap::changes() {
+        let mut changes = reap::changes();
+        while let Some((pid, uid, change)) = changes.next() {
             let is_main = pid == self.main.pid() && self.main.status.is_none();
             match change {
                 ChildChange::Exited(status) if is_main => {
@@ -73,6 +74,12 @@ impl Agent {
                 ChildChange::Exited(status) => self.other_child_exited(pid, status),
                 ChildChange::Stopped(signal) if is_main => self.main_stopped(signal),
                 ChildChange::Stopped(_) => {}
+            }
+
+            // During the pause for another child, the main process may have sent a heartbeat that
+            // is now due, or MAINPID= before its own exit.
+            if changes.has_just_paused && !has_exited && main_status.is_none() {
+                self.read_notifications();
             }
         }
 
