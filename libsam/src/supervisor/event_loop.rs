@@ -136,7 +136,7 @@ impl Supervisor {
             // one by unblocking it. Where that matters, the supervisor also collects after a
             // timeout.
             let was_woken = self.wait();
-            let may_miss_exit = !is_only_thread || self.lacks_pidfd();
+            let may_miss_exit = !is_only_thread || self.polls_for_exit();
             if was_woken || self.has_more_to_reap || may_miss_exit {
                 self.collect(&mut events);
             }

@@ -41,7 +41,7 @@ impl Supervisor {
 
     /// Returns `true` if there is an instance or a killed cluster helper whose exit may not wake the
     /// supervisor.
-    pub(super) fn lacks_pidfd(&self) -> bool {
+    pub(super) fn polls_for_exit(&self) -> bool {
         let instance = self.children.living();
         let helper = self.helper.as_ref();
         instance.is_some_and(|instance| instance.exit_notifier().is_none())
@@ -62,7 +62,7 @@ impl Supervisor {
             self.machine.wake_at(),
             self.helper.as_ref().and_then(|helper| helper.wake_at),
             self.reporter.due(now),
-            self.lacks_pidfd().then_some(now + NO_PIDFD_PAUSE),
+            self.polls_for_exit().then_some(now + NO_PIDFD_PAUSE),
             takes_signals_from.filter(|&from| from > now),
             self.holds_signal.then_some(now + HELD_SIGNAL_PAUSE),
         ];

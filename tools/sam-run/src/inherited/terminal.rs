@@ -104,6 +104,7 @@ impl Terminal {
             return false;
         }
 
+        // This fails for group 1, which no signal can reach from outside by its id.
         process::signal_group(self.job, signal).is_ok()
     }
 
