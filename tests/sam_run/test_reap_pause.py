@@ -16,7 +16,8 @@ from harness.processes import is_alive
 from harness.run import NOTIFY, Run
 
 SLEEPS_PER_PAUSE = 20
-REAL_TIME = ["chrt", "--fifo", "10"]
+# The variable makes the supervisor outrank the programs of other tests under a seccomp filter too.
+REAL_TIME = ["env", "SAM_PRIORITY=11", "chrt", "--fifo", "10"]
 ONE_CPU = ["taskset", "--cpu-list", str(min(os.sched_getaffinity(0)))]
 
 PRELUDE = """import ctypes, os, pathlib, threading, time
@@ -26,7 +27,7 @@ def have_thread():
         time.sleep(0.01)
     time.sleep(0.1)
 def register():
-    sam, no_interval, quit = ctypes.CDLL("libsam.so.4"), 0, 1
+    sam, no_interval, quit = ctypes.PyDLL("libsam.so.4"), 0, 1
     assert sam.sam_initialize(no_interval, quit) == sam.sam_register(None) == 1
 """
 
@@ -98,14 +99,10 @@ for worker in workers:
 
 
 def test_status_is_kept_if_another_thread_reaps_the_instance_during_the_pause():
-    code = """def reap():
-    while True:
-        time.sleep(0.002)
-        try:
-            os.waitpid(-1, os.WNOHANG)
-        except ChildProcessError:
-            pass
-threading.Thread(target=reap, daemon=True).start()
+    # Without a child, the thread could not begin to wait.
+    code = """os.posix_spawnp("sleep", ["sleep", "1000"], {})
+threading.Thread(target=os.wait).start()
+time.sleep(0.1)
 register()
 have_thread()"""
 
