@@ -120,6 +120,22 @@ def test_pause_of_sam_run_ends_after_an_eighth_of_the_interval(interval, message
     assert 1 <= sleeps <= 10
 
 
+def test_exit_just_before_the_deadline_is_not_taken_for_a_hang():
+    code = f"""have_thread()
+import socket, sys; sys.argv.append("READY=1\\nWATCHDOG=1")
+deadline = time.monotonic() + 1
+{NOTIFY}time.sleep(deadline - 0.015 - time.monotonic())
+os._exit(0)"""
+
+    def is_warned():
+        run = start(ONE_CPU + REAL_TIME, "--ready --watchdog --interval 1s", program(code), log="stderr")
+        run.logged("the supervisor ends")
+        return "silent" in run.log()
+
+    # A stall of the host can make the program miss its deadline.
+    assert not all(is_warned() for _ in range(5))
+
+
 def test_mainpid_counts_if_the_launcher_exits_during_the_pause_for_an_orphan():
     # The pipe reaches its end when the orphan exits.
     code = f"""server = os.fork() or time.sleep(1000)

@@ -61,7 +61,7 @@ pub fn set_deadline(deadline: Option<MonotonicTime>) {
 /// child that has exited is reaped when the iterator reaches it.
 pub fn changes() -> Changes {
     Changes {
-        is_real_time: is_real_time(),
+        may_pause: is_real_time(),
         has_just_paused: false,
     }
 }
@@ -69,7 +69,8 @@ pub fn changes() -> Changes {
 /// The iterator that [`changes`] returns.
 #[derive(Debug)]
 pub struct Changes {
-    is_real_time: bool,
+    /// `false` if children are reaped at once, because the caller has no real-time priority.
+    pub may_pause: bool,
     /// `true` if a pause has preceded the last change, so that other processes have run.
     pub has_just_paused: bool,
 }
@@ -79,7 +80,7 @@ impl Iterator for Changes {
 
     fn next(&mut self) -> Option<Self::Item> {
         let options = WEXITED | WSTOPPED | WNOHANG;
-        if !self.is_real_time {
+        if !self.may_pause {
             return wait::decode(&wait::waitid(P_ALL, 0, options).ok()?);
         }
 

@@ -61,8 +61,12 @@ impl Agent {
             reap::limit_pause(interval);
         }
 
-        let mut main_status = None;
         let mut changes = reap::changes();
+        if has_exited && changes.may_pause {
+            self.hold_off_supervisor();
+        }
+
+        let mut main_status = None;
         while let Some((pid, uid, change)) = changes.next() {
             let is_main = pid == self.main.pid() && self.main.status.is_none();
             match change {
@@ -105,12 +109,16 @@ impl Agent {
     fn wait_for_tracer(&mut self) {
         let deadline = Instant::now() + TRACER_TIMEOUT;
         while is_alive(self.main.pid()) && Instant::now() < deadline {
-            // The wait must lead neither to a warning nor, after one, to the kill of the guard.
-            self.handle(Event::Held(Some(Hold::Exiting)));
-            self.carry_out(Effect::Postpone);
-
+            self.hold_off_supervisor();
             process::wait_for_input([], Some(TRACER_POLL));
         }
+    }
+
+    /// Keeps a wait for the status of the main process from leading to a warning or, after one, to
+    /// the kill of the guard.
+    fn hold_off_supervisor(&mut self) {
+        self.handle(Event::Held(Some(Hold::Exiting)));
+        self.carry_out(Effect::Postpone);
     }
 
     /// Handles the exit of a child other than the main process.
