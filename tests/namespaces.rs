@@ -207,13 +207,15 @@ fn failure_of_getpid_signals_no_other_process() {
     require(&[Ability::Container]);
     let mut wrapper = unshare(CONTAINER);
     wrapper.extend(["sh", "-c", WITH_BYSTANDER, "sh"]);
-    let program = Program::steps(&["without_getpid; initialize 0 quit; register"]);
+    // The instance cannot check its pid, and so exits at once. The handler shows that there was one.
+    let script = "atfork_parent say forked; without_getpid; initialize 0 quit; register";
+    let program = Program::steps(&[script]).envs(&[("SAM_LOG", "off")]);
 
     let outcome = program.wrapped_by(&wrapper).run();
 
-    assert_eq!(outcome.logged("started").len(), 1, "{outcome}");
-    let last_line = outcome.stdout_lines().pop();
-    assert_eq!(last_line, Some("bystander 137"), "{outcome}");
+    let lines = outcome.stdout_lines();
+    assert!(lines.contains(&"forked"), "{outcome}");
+    assert_eq!(lines.last(), Some(&"bystander 137"), "{outcome}");
 }
 
 fn oom_score_adj(pid: impl Display) -> String {
