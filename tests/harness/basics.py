@@ -45,6 +45,12 @@ def capture(*words: str, **more: Any) -> subprocess.CompletedProcess[str]:
     return subprocess.run(words, capture_output=True, text=True, check=False, **more)
 
 
+def require_real_time() -> None:
+    """Skips the test unless a program may have priority 10, and its supervisor one more."""
+    __tracebackhide__ = True
+    require(capture("chrt", "--fifo", "11", "true").returncode == 0, "no privilege for real-time priorities")
+
+
 def require_strace() -> None:
     __tracebackhide__ = True
     require(shutil.which("strace"), "strace is not installed")

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from harness.basics import capture, read, require, sh, wait_for
+from harness.basics import read, require, require_real_time, sh, wait_for
 from harness.paths import SAM_RUN
 from harness.run import Run
 
@@ -12,7 +12,7 @@ REAL_TIME = ["chrt", "--rr", "10"]
 
 @pytest.fixture(autouse=True)
 def may_raise_priority():
-    require(capture("chrt", "--fifo", "11", "true").returncode == 0, "no privilege for real-time priorities")
+    require_real_time()
     require("Seccomp:\t0" in read("/proc/self/status"), "the tests run under a seccomp filter")
 
 

@@ -9,7 +9,7 @@ import shlex
 from collections import Counter
 
 import pytest
-from harness.basics import capture, read, require, wait_for
+from harness.basics import read, require, require_real_time, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.preload import build_preload
 from harness.processes import is_alive
@@ -34,7 +34,7 @@ def register():
 
 @pytest.fixture(autouse=True)
 def suitable_host():
-    require(capture("chrt", "--fifo", "11", "true").returncode == 0, "no privilege for real-time priorities")
+    require_real_time()
 
 
 @pytest.fixture(params=["library", "sam-run"])

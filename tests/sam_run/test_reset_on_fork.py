@@ -3,14 +3,14 @@
 import os
 
 import pytest
-from harness.basics import capture, read, require, sh
+from harness.basics import read, require, require_real_time, sh
 from harness.paths import SAM_RUN
 from harness.run import Run
 
 
 @pytest.fixture(autouse=True)
 def may_raise_priority():
-    require(capture("chrt", "--fifo", "11", "true").returncode == 0, "no privilege for real-time priorities")
+    require_real_time()
     require("Seccomp:\t0" in read("/proc/self/status"), "the tests run under a seccomp filter")
 
 

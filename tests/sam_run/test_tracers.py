@@ -6,7 +6,7 @@ import subprocess
 import time
 
 import pytest
-from harness.basics import capture, require, sh
+from harness.basics import require, require_real_time, sh
 from harness.paths import SAM_RUN
 from harness.run import Run
 
@@ -41,9 +41,9 @@ def test_tracer_that_keeps_the_status_does_not_hold_up_sam_run():
 
 
 def test_wait_for_the_tracer_is_not_taken_for_a_hang():
+    require_real_time()
     # The wait lasts longer than two intervals. The priority keeps a busy host from delaying the checks.
     real_time = ["chrt", "--fifo", "10"]
-    require(capture(*real_time, "true").returncode == 0, "no privilege for real-time priorities")
 
     run, _program = exit_while_traced("--restart never --check true --interval 200ms", 7, sam_run=[*real_time, SAM_RUN])
 
