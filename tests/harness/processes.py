@@ -1,13 +1,16 @@
 """Finds, signals and waits for processes, by way of /proc."""
 
 import contextlib
+import ctypes
 import glob
 import os
 import re
 from collections.abc import Iterable
 from signal import SIGSTOP
 
-from harness.basics import read, wait_for
+from harness.basics import read, require, wait_for
+
+PTRACE_SEIZE = 0x4206
 
 
 def name_of(pid: int) -> str:
@@ -54,6 +57,17 @@ def is_pending(pid: int, sign: int) -> bool:
 def stop(pid: int) -> None:
     os.kill(pid, SIGSTOP)
     wait_for(f"{pid} to stop", lambda: ") T " in read(f"/proc/{pid}/stat"))
+
+
+def trace(pid: int) -> None:
+    """Makes this process the tracer of another one, which keeps running. Skips the test if that is not allowed."""
+    __tracebackhide__ = True
+    require(ctypes.CDLL(None).ptrace(PTRACE_SEIZE, pid, None, None) == 0, "cannot trace processes")
+
+
+def wait_for_zombie(pid: int) -> None:
+    """Waits until a child or a traced process has exited, and does not collect its status."""
+    os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
 
 
 def send(sign: int, pids: Iterable[int]) -> None:

@@ -61,7 +61,7 @@ pub fn set_deadline(deadline: Option<MonotonicTime>) {
 /// child that has exited is reaped when the iterator reaches it.
 pub fn changes() -> Changes {
     Changes {
-        may_pause: is_real_time(),
+        is_real_time: is_real_time(),
         has_just_paused: false,
     }
 }
@@ -69,10 +69,16 @@ pub fn changes() -> Changes {
 /// The iterator that [`changes`] returns.
 #[derive(Debug)]
 pub struct Changes {
-    /// `false` if children are reaped at once, because the caller has no real-time priority.
-    pub may_pause: bool,
+    is_real_time: bool,
     /// `true` if a pause has preceded the last change, so that other processes have run.
     pub has_just_paused: bool,
+}
+
+impl Changes {
+    /// Returns `true` if a pause can precede a change.
+    pub fn may_pause(&self) -> bool {
+        self.is_real_time && has_one_cpu()
+    }
 }
 
 impl Iterator for Changes {
@@ -80,7 +86,7 @@ impl Iterator for Changes {
 
     fn next(&mut self) -> Option<Self::Item> {
         let options = WEXITED | WSTOPPED | WNOHANG;
-        if !self.may_pause {
+        if !self.is_real_time {
             return wait::decode(&wait::waitid(P_ALL, 0, options).ok()?);
         }
 

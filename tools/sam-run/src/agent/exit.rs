@@ -62,7 +62,7 @@ impl Agent {
         }
 
         let mut changes = reap::changes();
-        if has_exited && changes.may_pause {
+        if has_exited && changes.may_pause() {
             self.hold_off_supervisor();
         }
 
@@ -190,6 +190,10 @@ impl Agent {
         ));
         self.access_hints.note_new_main(named, previous, cause);
         self.handle(Event::MainNamed);
+
+        // A hold belongs to one main process. A debugger that follows forks holds this one too.
+        let hold = self.current_hold();
+        self.handle(Event::Held(hold));
 
         if self.state.is_told_to_exit() {
             // The stop signal went to the previous main process.
