@@ -1,4 +1,4 @@
-"""No process of the program outlives its supervision."""
+"""No process of the program outlives its supervision, and the guard misses no request of the agent."""
 
 import os
 import signal
@@ -7,6 +7,7 @@ from signal import SIGKILL, SIGTERM
 import pytest
 from harness.basics import sh
 from harness.paths import SAM_RUN
+from harness.preload import build_preload
 from harness.processes import children, send, wait_for_end
 from harness.run import (
     AGENT,
@@ -69,3 +70,12 @@ def test_process_1_reaps_orphans_passes_signals_on_and_ends_with_the_code_of_the
     os.kill(children(run.pid)[0], SIGTERM)
     run.ends(9)
     Run(f"{options} --restart=never", sh("kill -SEGV $$"), sam_run=init).ends(128 + signal.SIGSEGV)
+
+
+def test_job_that_has_succeeded_is_not_run_again_if_the_channel_ends_before_its_last_request() -> None:
+    run = Run("--restart on-failure", ["echo", "ran"], {"LD_PRELOAD": build_preload("early_end")})
+
+    # The empty line is the end of the output.
+    run.says("ran", "")
+    run.ends(0)
+    assert os.path.exists("ended-early")

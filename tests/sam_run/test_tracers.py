@@ -1,26 +1,25 @@
-"""A program exits while strace or a debugger is attached, which gets the exit status before sam-run does."""
+"""A process exits while strace or a debugger is attached, which gets the exit status before the parent does."""
 
-import ctypes
 import os
 import subprocess
 import time
+from signal import SIGKILL
 
 import pytest
-from harness.basics import require, require_real_time, sh
-from harness.paths import SAM_RUN
-from harness.run import Run
-
-PTRACE_SEIZE = 0x4206
+from harness.basics import read, require_real_time, require_strace, sh, wait_for
+from harness.paths import PYTHON, SAM_RUN
+from harness.processes import trace, wait_for_zombie
+from harness.run import AGENT, GUARD, Run
 
 
 def exit_while_traced(options, code, **more):
     """Makes a program exit with this process as its tracer. Returns the run, and the pid of the zombie."""
     run = Run(options, sh(f"echo $$; read line; exit {code}"), stdin=subprocess.PIPE, **more)
     program = int(run.line())
-    require(ctypes.CDLL(None).ptrace(PTRACE_SEIZE, program, None, None) == 0, "cannot trace processes")
+    trace(program)
 
     run.process.stdin.close()
-    os.waitid(os.P_PID, program, os.WEXITED | os.WNOWAIT)
+    wait_for_zombie(program)
     return run, program
 
 
@@ -31,7 +30,8 @@ def test_status_counts_if_the_tracer_passes_it_on_a_moment_later(options, code):
     time.sleep(0.05)
     os.waitpid(program, 0)
 
-    run.ends(code)
+    run.ends(code, "the supervisor ends")
+    assert "restarted" not in run.log()
 
 
 def test_tracer_that_keeps_the_status_does_not_hold_up_sam_run():
@@ -49,3 +49,47 @@ def test_wait_for_the_tracer_is_not_taken_for_a_hang():
 
     run.logged("its status is unknown")
     assert "silent" not in run.log().partition("its status is unknown")[0]
+
+
+def stays_asleep(pid):
+    # A process that spins on waitid(2) is in state S for moments, but its CPU time grows.
+    before = read(f"/proc/{pid}/stat")
+    time.sleep(0.2)
+    return ") S " in before and read(f"/proc/{pid}/stat") == before
+
+
+def test_guard_sleeps_while_a_tracer_keeps_the_status_of_the_agent():
+    run = Run("--restart never", sh("read line; exit 7"), stdin=subprocess.PIPE)
+    chain = run.chain()
+    trace(chain[AGENT])
+
+    run.process.stdin.close()
+    wait_for_zombie(chain[AGENT])
+
+    wait_for("the guard to sleep", lambda: stays_asleep(chain[GUARD]))
+    os.waitpid(chain[AGENT], 0)
+    run.ends(7)
+
+
+def test_supervisor_sleeps_while_a_tracer_keeps_the_status_of_a_killed_worker():
+    require_strace()
+    code = """import ctypes, os, time
+sam, no_interval, restart = ctypes.PyDLL("libsam.so.4"), 0, 2
+assert sam.sam_initialize(no_interval, restart) == sam.sam_register(None) == 1
+if os.path.exists("started"):
+    os._exit(7)
+open("started", "w").close()
+assert sam.sam_start() == 1
+worker = os.fork() or time.sleep(1000)
+print(os.getpid(), worker, flush=True)
+time.sleep(1000)"""
+    strace = ["strace", "-o", "calls", "-e", "trace=/^ppoll"]
+    run = Run(None, [*strace, PYTHON, "-c", code], {"SAM_KILL_GROUP": "1"})
+    instance, worker = map(int, run.line().split())
+    trace(worker)
+
+    os.kill(instance, SIGKILL)
+
+    run.ends(7, "restarted as instance 2")
+    # The supervisor waits for a second, and looks once in each millisecond.
+    assert 0 < read("calls").count("ppoll") < 1100

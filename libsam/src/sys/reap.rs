@@ -110,10 +110,10 @@ pub fn wait_for(child: Pid) {
 
 /// Waits for `child` to exit, and reaps it. Returns `false` if it has not exited by `deadline`.
 pub fn wait_until(child: Pid, deadline: MonotonicTime) -> bool {
-    /// How often to check if there is no free descriptor for a pidfd.
+    /// How often to check if there is no pidfd to wait for.
     const POLL_PERIOD: Duration = Duration::from_millis(1);
 
-    let pidfd = process::pidfd(child).ok();
+    let mut pidfd = process::pidfd(child).ok();
 
     while !try_reap(child) {
         let remaining = deadline.saturating_since(clock::now());
@@ -129,7 +129,13 @@ pub fn wait_until(child: Pid, deadline: MonotonicTime) -> bool {
         let mut fd = pidfd
             .as_ref()
             .map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN));
-        let _ = ppoll(fd.as_mut_slice(), Some(clock::time_spec(timeout)), None);
+        let ready = ppoll(fd.as_mut_slice(), Some(clock::time_spec(timeout)), None);
+
+        // The pidfd stays readable, but a traced child cannot be reaped until its tracer has
+        // collected the status, see ptrace(2).
+        if ready == Ok(1) {
+            pidfd = None;
+        }
     }
     true
 }

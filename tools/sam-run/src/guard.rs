@@ -25,7 +25,7 @@ use nix::unistd::{ForkResult, Pid, getpid, getppid};
 use crate::agent;
 use crate::agent::start::StartError;
 use crate::channel::protocol::{Notice, Request};
-use crate::channel::{self, GuardEnd};
+use crate::channel::{self, Closed, GuardEnd};
 use crate::cli::options::Restart;
 use crate::setup::Setup;
 use crate::state::{Rules, State};
@@ -58,6 +58,8 @@ struct Guard {
     page: &'static InstanceSide,
     signals: SignalFd,
     channel: GuardEnd,
+    /// `true` once the exiting agent has closed its end, which makes the channel always readable.
+    is_channel_closed: bool,
     agent: Pid,
     /// The policy that the agent has put in force.
     leftovers: LeftoverPolicy,
@@ -191,6 +193,7 @@ impl Guard {
             page,
             signals,
             channel,
+            is_channel_closed: false,
             agent,
             leftovers: LeftoverPolicy::Terminate,
             main: None,
@@ -252,7 +255,11 @@ impl Guard {
 
     /// Waits for a signal, a request, the death of the supervisor, or the deadline.
     fn wait(&mut self) {
-        let mut fds = vec![self.signals.as_fd(), self.channel.as_fd()];
+        let mut fds = vec![self.signals.as_fd()];
+        if !self.is_channel_closed {
+            fds.push(self.channel.as_fd());
+        }
+
         let deadline = self.deadline();
         let timeout = deadline.map(|at| at.saturating_duration_since(Instant::now()));
         if self.kill_deadline.is_some() {
@@ -341,9 +348,18 @@ impl Guard {
         info.ssi_pid == 0 || info.ssi_pid == self.setup.supervisor.as_raw() as u32
     }
 
+    /// Carries out the queued requests. Reads even a closed channel, because Linux can report the
+    /// end of a SOCK_SEQPACKET socket before its last messages.
     fn serve_requests(&mut self) {
-        while let Ok(Some(request)) = self.channel.receive() {
-            self.serve(request);
+        loop {
+            match self.channel.receive() {
+                Ok(Some(request)) => self.serve(request),
+                Ok(None) => return,
+                Err(Closed) => {
+                    self.is_channel_closed = true;
+                    return;
+                }
+            }
         }
     }
 
