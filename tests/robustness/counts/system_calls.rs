@@ -11,8 +11,11 @@ use crate::sam_status::query::wait_for_state;
 /// The library's calls in a new instance until `sam_register` returns. Measured: 16.
 const MAX_INSTANCE_CALLS: usize = 22;
 
-/// The library's calls in the supervisor for each restart: 18, and two for an additional wakeup.
+/// The library's calls in the supervisor for each restart, without those below. Measured: 19.
 const MAX_RESTART_CALLS: usize = 20;
+
+/// With CAP_SYS_RESOURCE, the supervisor restores its OOM score for each fork, and lowers it again.
+const MAX_OOM_SCORE_WRITES: usize = 2;
 
 /// The calls of `sam_start` in a program without threads. Measured: 5.
 const MAX_START_CALLS: usize = 7;
@@ -54,6 +57,11 @@ fn between_markers<'a>(trace: &'a [String], from: &str, to: &str) -> &'a [String
     let start = marker(trace, from).expect(from);
     let end = marker(trace, to).expect(to);
     &trace[start + 1..end]
+}
+
+fn is_write_of_oom_score(call: &str) -> bool {
+    let text = call.split('"').nth(1);
+    is_one_of(call, &["write"]) && matches!(text, Some("0" | "-999"))
 }
 
 /// Returns the calls of the supervisor between its last two forks.
@@ -101,8 +109,10 @@ pub fn restart_heartbeat_and_store_make_few_system_calls() {
     let ignored = [&CALLS_OF_FORK[..], &["getrusage"]].concat();
     assert_few_calls("the instance", register, &ignored, MAX_INSTANCE_CALLS);
 
-    let restart = last_restart(&traces);
-    assert_few_calls("the supervisor", restart, &CALLS_OF_FORK, MAX_RESTART_CALLS);
+    let restart = last_restart(&traces).iter().cloned();
+    let (writes, others): (Vec<_>, Vec<_>) = restart.partition(|call| is_write_of_oom_score(call));
+    assert_few_calls("the OOM score", &writes, &[], MAX_OOM_SCORE_WRITES);
+    assert_few_calls("the supervisor", &others, &CALLS_OF_FORK, MAX_RESTART_CALLS);
 }
 
 fn sam_status() -> PathBuf {
