@@ -169,8 +169,11 @@ impl ProcessTree {
     /// may have left the process group.
     fn adopted_orphans(&self) -> Vec<Pid> {
         let children = Process::of(process::id()).children();
+        // With one CPU, tests run in the main thread, so the root is listed too. Only `Child` may
+        // reap it.
         children
             .into_iter()
+            .filter(|&pid| pid as u32 != self.root_pid())
             .filter(|pid| self.is_marked(&Process::of(pid)))
             .map(Pid::from_raw)
             .collect()

@@ -91,9 +91,12 @@ def test_only_the_programs_own_write_stops_a_background_job_under_tostop(command
     build_program()
     # This file cannot be loaded, so QUORUM fails even if the host runs corosync.
     Path("libquorum.so.5").touch()
+    os.mkfifo("go")
     terminal = Terminal()
 
-    terminal.type(f"stty tostop; SAM_LOG=stderr {command} >result & wait $!; echo status $?\n", "sam[")
+    # The library drops its line while the shell is writing "[1] PID", so the job waits until the shell has opened `go`.
+    job = f"SAM_LOG=stderr {command} <go >result &"
+    terminal.type(f"stty tostop; {job} : >go; wait $!; echo status $?\n", "sam[")
 
     terminal.see(f"status {128 + SIGTTOU}")
     assert read("result") == f"{code}\n"

@@ -53,6 +53,8 @@ fn inner_faulty() {
 /// Starts this test program with the inner test `healthy` or `faulty`.
 fn start_inner_test(name: &str) -> Running {
     let mut command = Command::new(env::current_exe().expect("the path of this program"));
+    // With one thread, the runner would print the test's name in front of the test's first line.
+    command.arg("--test-threads=2");
     command.env(INNER_TEST_VARIABLE, name);
     command.env("SAM_TESTS", "repetition");
     Running::start_with_one_pipe(command)
