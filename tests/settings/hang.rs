@@ -7,6 +7,7 @@ use std::{fs, thread};
 use nix::sys::signal::Signal::SIGUSR1;
 
 use crate::common::host::{Ability, require};
+use crate::common::runner::allow_lateness;
 use crate::common::supervised::{ONE_HANG_EVENTS, supervised};
 use crate::common::tools::{Scratch, command_of};
 use crate::common::{
@@ -164,11 +165,14 @@ pub fn instance_that_ignores_hang_signal_is_killed_after_grace() {
 
 /// A slow core dump does not count as a hang, and the log names the signal that caused the dump.
 pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
+    const GRACE: Duration = Duration::from_secs(3);
+    allow_lateness(GRACE / 2);
+
     let directory = Scratch::new("huge");
     let settings = [
         ("SAM_HANG_SIGNAL", "ABRT"),
         ("SAM_HANG_GRACE", "500ms"),
-        ("SAM_CORE_GRACE", "1500"),
+        ("SAM_CORE_GRACE", &GRACE.as_millis().to_string()),
     ];
 
     // `space` makes the core dump slow. The supervisor logs `dying` when it notices the dump, and
@@ -183,10 +187,17 @@ pub fn slow_core_dump_is_cut_short_only_after_core_grace() {
     ];
     for (script, fatal_signal, events) in cases {
         let program = supervised(1000, &[script, "stop"]).envs(&settings);
+        let running = with_core_files(program, &directory).start();
 
-        let outcome = with_core_files(program, &directory).expect_instances(2);
+        running.wait_for_log_event("dying");
+        let noticed_at = Instant::now();
+        running.wait_for_stderr("still dying, sent SIGKILL");
+        let waited = noticed_at.elapsed();
+        let outcome = running.expect_instances(2);
 
         assert_events_after_start(&outcome, &events);
+        // Half the grace period is enough, because the test may have read the first line late.
+        assert!(waited >= GRACE / 2, "killed after {waited:?}: {outcome}");
         let cause = format!("died of {fatal_signal} (core requested)");
         assert!(outcome.logged("lost")[0].contains(&cause), "{outcome}");
     }
