@@ -78,5 +78,5 @@ def test_exit_of_a_real_time_launcher_is_no_heartbeat_with_several_cpus():
 
     run.end_launcher()
 
-    run.shown(pid=run.daemon)
+    run.shown(pid=run.daemon, state="starting")
     assert run.status()["time_left_ms"] <= time_left_ms
