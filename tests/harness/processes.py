@@ -10,7 +10,9 @@ from signal import SIGSTOP
 
 from harness.basics import read, require, wait_for
 
+PTRACE_DETACH = 17
 PTRACE_SEIZE = 0x4206
+PTRACE_INTERRUPT = 0x4207
 
 
 def name_of(pid: int) -> str:
@@ -63,6 +65,14 @@ def trace(pid: int) -> None:
     """Makes this process the tracer of another one, which keeps running. Skips the test if that is not allowed."""
     __tracebackhide__ = True
     require(ctypes.CDLL(None).ptrace(PTRACE_SEIZE, pid, None, None) == 0, "cannot trace processes")
+
+
+def detach(pid: int) -> None:
+    """Undoes `trace`. The kernel allows that only while the process is stopped."""
+    ptrace = ctypes.CDLL(None).ptrace
+    assert ptrace(PTRACE_INTERRUPT, pid, None, None) == 0
+    os.waitpid(pid, 0)
+    assert ptrace(PTRACE_DETACH, pid, None, None) == 0
 
 
 def wait_for_zombie(pid: int) -> None:

@@ -7,7 +7,7 @@ import time
 import pytest
 from harness.basics import require, require_real_time
 from harness.paths import PYTHON, SAM_RUN
-from harness.processes import trace, wait_for_zombie
+from harness.processes import detach, trace, wait_for_zombie
 from harness.run import Run
 
 # The launcher exits at the end of its input. The daemon is ready by then, so sam-run adopts it without sleeping first.
@@ -61,7 +61,7 @@ def test_daemon_of_a_traced_launcher_is_running():
     run.shown(pid=run.daemon, state="running")
 
 
-def test_daemon_is_held_by_a_debugger_that_follows_forks():
+def test_daemon_is_held_by_a_debugger_that_follows_forks_until_it_detaches():
     run = Daemonizing(env={"SAM_DEBUG_HOLD": "1"})
     trace(run.launcher)
     trace(run.daemon)
@@ -69,6 +69,8 @@ def test_daemon_is_held_by_a_debugger_that_follows_forks():
     run.end_traced_launcher()
 
     run.shown(pid=run.daemon, state="held by a debugger")
+    detach(run.daemon)
+    run.shown(pid=run.daemon, state="running")
 
 
 def test_exit_of_a_real_time_launcher_is_no_heartbeat_with_several_cpus():

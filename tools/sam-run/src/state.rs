@@ -324,6 +324,11 @@ impl State {
         self.rules.check && self.phase == Phase::Running && !self.is_told_to_exit()
     }
 
+    /// Returns `true` if the last [`Event::Held`] has stopped the clock.
+    pub fn is_held(&self) -> bool {
+        self.hold.is_some()
+    }
+
     /// Returns `true` if `hold` stops the clock.
     pub fn pauses_clock(&self, hold: Hold) -> bool {
         match hold {
