@@ -90,6 +90,6 @@ time.sleep(1000)"""
 
     os.kill(instance, SIGKILL)
 
-    run.ends(7, "restarted as instance 2")
+    run.ends(7, "1 process could not be ended", "restarted as instance 2")
     # The supervisor waits for a second, and looks once in each millisecond.
     assert 0 < read("calls").count("ppoll") < 1100
