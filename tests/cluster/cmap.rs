@@ -179,13 +179,14 @@ pub fn exit_after_sigterm_to_supervisor_removes_keys() {
     }
 }
 
-pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
-    let node = Node::alone();
+/// Returns a program that has yet to register, and whose pid has the keys of a failed process.
+pub fn program_with_stale_keys(node: &Node) -> Program {
     let mut program = Program::steps(&node.namespace, &[]);
     assert_eq!(program.initialize(4000, RESTART | CMAP), CS_OK);
     let pid = program.supervisor;
     let stale_keys = [
         "recovery str quit",
+        "poll_period u64 1000",
         "last_updated u64 5",
         "state str failed",
     ];
@@ -193,6 +194,13 @@ pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
         let set_key = format!("corosync-cmapctl -s resources.process.{pid}.{key}");
         node.namespace.run(&set_key);
     }
+    program
+}
+
+pub fn keys_of_earlier_process_with_same_pid_are_replaced() {
+    let node = Node::alone();
+    let mut program = program_with_stale_keys(&node);
+    let pid = program.supervisor;
 
     let commands = ["register", "callback", "start"];
     assert_state_after(&node, &mut program, &commands, "running");

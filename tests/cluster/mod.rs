@@ -11,6 +11,7 @@ pub mod timing;
 mod cmap;
 mod connecting;
 mod grace;
+mod listing;
 mod marked_failed;
 mod outage;
 mod partition;
@@ -49,6 +50,8 @@ crate::common::runner::tests![
     grace::mark_failed_is_reported_during_the_period,
     grace::restart_policy_and_later_registration_get_no_period,
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
+    listing::keys_survive_a_listing_while_a_change_of_state_stalls,
+    listing::keys_survive_a_listing_while_those_of_an_earlier_process_are_replaced,
     marked_failed::instance_is_killed_and_reported_in_every_phase,
     marked_failed::instance_that_has_finalized_is_left_alone,
     marked_failed::instance_that_was_asked_to_stop_is_left_alone,

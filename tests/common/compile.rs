@@ -79,9 +79,14 @@ fn compiler_command(built: Built, name: &str) -> Command {
         }
     }
 
-    if name == "group_member" {
+    let client_library = match name {
+        "cmap_iteration" => Some("-lcmap"),
+        "group_member" => Some("-lcpg"),
+        _ => None,
+    };
+    if let Some(option) = client_library {
         require(&[Ability::CorosyncClients]);
-        compiler.arg("-lcpg");
+        compiler.arg(option);
     }
     // libdl and librt are only needed before glibc 2.34.
     compiler.args(["-lsam", "-Wl,--as-needed", "-ldl", "-lrt"]);

@@ -3,6 +3,10 @@
 //! corosync's watchdog service starts to watch a process as soon as its `state` key is created, so
 //! the helper writes that key last and deletes it first. The watchdog service treats every state
 //! except "stopped" as running, and may reset the machine if `last_updated` is missing or stale.
+//!
+//! corosync postpones the deletion of a key at which any client's iteration stands, such as that of
+//! corosync-cmapctl(8). A value that is written meanwhile vanishes with the key, although every call
+//! succeeds. So the helper overwrites a key instead of deleting it, wherever it can.
 
 use std::ffi::CString;
 
@@ -25,8 +29,8 @@ pub struct CmapKeys {
     /// be missing: before the first write, after corosync has exited, and after a write or deletion
     /// that failed halfway.
     written: Option<CmapRecord>,
-    /// `true` if an earlier process with the same pid may have left keys behind. They are deleted
-    /// before the first write.
+    /// `true` if an earlier process with the same pid may have left keys behind. Its `state` is
+    /// deleted before the first write, and its other keys are overwritten.
     may_have_stale_keys: bool,
     /// `true` if the keys were written through an earlier connection, and the helper has yet to
     /// check whether corosync still has them.
@@ -39,8 +43,9 @@ impl CmapKeys {
             rules,
             pid,
             written: None,
-            // If a previous helper of this supervisor has published a state, the keys are ours.
-            may_have_stale_keys: mailbox.report().published.is_none(),
+            // The keys are ours since the first connection. The published state cannot tell that,
+            // because a helper that is killed during a change of state leaves it empty.
+            may_have_stale_keys: !mailbox.has_connected(),
             may_be_lost: mailbox.has_connected(),
         }
     }
@@ -99,11 +104,14 @@ impl CmapKeys {
         // If anything below fails, `written` stays `None` and the next call writes all keys.
         let previous = self.written.take();
 
-        if self.may_have_stale_keys || requested.state == CmapState::Gone {
+        if requested.state == CmapState::Gone {
             // Delete the state first, so that the watchdog service stops reading the others.
             for name in ["state", "last_updated", "poll_period", "recovery"] {
                 cmap.delete(&self.key(name))?;
             }
+        } else if self.may_have_stale_keys {
+            // Only a new `state` key makes the watchdog service forget the earlier process.
+            cmap.delete(&self.key("state"))?;
             self.may_have_stale_keys = false;
         }
         self.write_changes(cmap, previous, requested)?;
