@@ -2,6 +2,7 @@
 //! that `make install` writes.
 
 mod archive;
+mod archive_linker;
 pub mod codes;
 mod elf;
 mod headers;
@@ -15,6 +16,7 @@ use crate::common::runner::Module;
 pub fn modules() -> Vec<Module> {
     vec![
         archive::tests(),
+        archive_linker::tests(),
         codes::tests(),
         elf::tests(),
         headers::tests(),

@@ -76,7 +76,7 @@ pub enum Ability {
 }
 
 /// The programs that only some tests need, each with its Debian package.
-const OPTIONAL_PROGRAMS: [(&str, &str); 21] = [
+const OPTIONAL_PROGRAMS: [(&str, &str); 22] = [
     ("addr2line", "binutils"),
     ("clang", "clang"),
     ("clang++", "clang"),
@@ -87,6 +87,7 @@ const OPTIONAL_PROGRAMS: [(&str, &str); 21] = [
     ("git", "git"),
     ("groff", "groff-base"),
     ("journalctl", "systemd"),
+    ("ld.bfd", "binutils"),
     ("man", "man-db"),
     ("mandoc", "mandoc"),
     ("nm", "binutils"),
