@@ -5,6 +5,7 @@ import ctypes
 import glob
 import os
 import re
+import time
 from collections.abc import Iterable
 from signal import SIGSTOP
 
@@ -40,6 +41,16 @@ def is_alive(pid: int) -> bool:
 
 def wait_for_end(*pids: int) -> None:
     wait_for(f"the end of {pids}", lambda: not any(map(is_alive, pids)))
+
+
+def wait_for_sleep(*pids: int) -> None:
+    """Waits until all these processes are asleep at the same time."""
+    def stay_asleep() -> bool:
+        # A process that spins on waitid(2) is in state S for moments, but its CPU time grows.
+        before = [read(f"/proc/{pid}/stat") for pid in pids]
+        time.sleep(0.2)
+        return all(") S " in stat for stat in before) and [read(f"/proc/{pid}/stat") for pid in pids] == before
+    wait_for(f"{pids} to sleep", stay_asleep)
 
 
 def is_in_mask(pid: int, field: str, sign: int) -> bool:

@@ -6,9 +6,10 @@ import time
 from signal import SIGKILL
 
 import pytest
-from harness.basics import read, require_real_time, require_strace, sh, wait_for
+from harness.basics import read, require_real_time, require_strace, sh
 from harness.paths import PYTHON, SAM_RUN
-from harness.processes import trace, wait_for_zombie
+from harness.preload import build_preload
+from harness.processes import trace, wait_for_sleep, wait_for_zombie
 from harness.run import AGENT, GUARD, Run
 
 
@@ -51,24 +52,28 @@ def test_wait_for_the_tracer_is_not_taken_for_a_hang():
     assert "silent" not in run.log().partition("its status is unknown")[0]
 
 
-def stays_asleep(pid):
-    # A process that spins on waitid(2) is in state S for moments, but its CPU time grows.
-    before = read(f"/proc/{pid}/stat")
-    time.sleep(0.2)
-    return ") S " in before and read(f"/proc/{pid}/stat") == before
-
-
-def test_guard_sleeps_while_a_tracer_keeps_the_status_of_the_agent():
-    run = Run("--restart never", sh("read line; exit 7"), stdin=subprocess.PIPE)
+def end_job_with_traced_agent(env=None):
+    """Keeps the status of the agent until the guard sleeps, and expects sam-run to exit with the job's status then."""
+    run = Run("--restart never", sh("read line; exit 7"), env, stdin=subprocess.PIPE)
     chain = run.chain()
     trace(chain[AGENT])
 
     run.process.stdin.close()
     wait_for_zombie(chain[AGENT])
 
-    wait_for("the guard to sleep", lambda: stays_asleep(chain[GUARD]))
+    wait_for_sleep(chain[GUARD])
     os.waitpid(chain[AGENT], 0)
     run.ends(7)
+
+
+def test_guard_sleeps_while_a_tracer_keeps_the_status_of_the_agent():
+    end_job_with_traced_agent()
+
+
+def test_guard_notices_the_exit_of_the_agent_without_sigchld():
+    end_job_with_traced_agent({"LD_PRELOAD": build_preload("lost_sigchld")})
+
+    assert os.path.exists("loses-sigchld")
 
 
 def test_supervisor_sleeps_while_a_tracer_keeps_the_status_of_a_killed_worker():

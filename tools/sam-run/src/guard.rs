@@ -40,6 +40,10 @@ const ORPHAN_GRACE: Duration = Duration::from_millis(500);
 /// program. It may be waiting for a hung mount that holds the program's file or working directory.
 const START_GRACE: Duration = Duration::from_secs(5);
 
+/// How often the guard checks for the agent's exit once the channel is closed. SIGCHLD is not
+/// enough, because a thread of a preloaded library can take that signal.
+const EXIT_POLL: Duration = Duration::from_millis(250);
+
 /// The agent's progress in starting the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
@@ -253,7 +257,7 @@ impl Guard {
         self.finish(ExitStatus::SIGKILL)
     }
 
-    /// Waits for a signal, a request, the death of the supervisor, or the deadline.
+    /// Waits for a signal, a request, the death of the supervisor, the deadline, or [`EXIT_POLL`].
     fn wait(&mut self) {
         let mut fds = vec![self.signals.as_fd()];
         if !self.is_channel_closed {
@@ -261,7 +265,9 @@ impl Guard {
         }
 
         let deadline = self.deadline();
-        let timeout = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        let next_poll = self.is_channel_closed.then_some(EXIT_POLL);
+        let timeout = time_left.into_iter().chain(next_poll).min();
         if self.kill_deadline.is_some() {
             process::wait_for_input(fds, timeout);
             return;
