@@ -7,8 +7,8 @@ import time
 import pytest
 from harness.basics import require, require_real_time
 from harness.paths import PYTHON, SAM_RUN
-from harness.processes import detach, trace, wait_for_zombie
-from harness.run import Run
+from harness.processes import detach, trace, wait_for_sleep, wait_for_zombie
+from harness.run import AGENT, GUARD, Run
 
 # The launcher exits at the end of its input. The daemon is ready by then, so sam-run adopts it without sleeping first.
 PROGRAM = """import os, time
@@ -24,6 +24,8 @@ class Daemonizing(Run):
     def __init__(self, options="", **more):
         super().__init__(options, [PYTHON, "-c", PROGRAM], stdin=subprocess.PIPE, **more)
         self.launcher, self.daemon = map(int, self.line().split())
+        chain = self.chain()
+        self.guard, self.agent = chain[GUARD], chain[AGENT]
 
     def end_launcher(self):
         self.process.stdin.close()
@@ -34,6 +36,15 @@ class Daemonizing(Run):
         wait_for_zombie(self.launcher)
         time.sleep(0.05)
         os.waitpid(self.launcher, 0)
+
+    def state_after_adoption(self):
+        """Looks only once, because the agent's poll for the end of a hold would correct a wrong state after a second."""
+        self.logged(f"with pid {self.daemon} is the main process of the program now")
+        wait_for_sleep(self.agent, self.guard)
+
+        status = self.status()
+        assert status["pid"] == self.daemon
+        return status["state"]
 
 
 def real_time_sam_run(cpu_count):
@@ -49,7 +60,7 @@ def test_daemon_of_a_real_time_launcher_is_running(cpu_count):
 
     run.end_launcher()
 
-    run.shown(pid=run.daemon, state="running")
+    assert run.state_after_adoption() == "running"
 
 
 def test_daemon_of_a_traced_launcher_is_running():
@@ -58,7 +69,7 @@ def test_daemon_of_a_traced_launcher_is_running():
 
     run.end_traced_launcher()
 
-    run.shown(pid=run.daemon, state="running")
+    assert run.state_after_adoption() == "running"
 
 
 def test_daemon_is_held_by_a_debugger_that_follows_forks_until_it_detaches():
@@ -68,7 +79,7 @@ def test_daemon_is_held_by_a_debugger_that_follows_forks_until_it_detaches():
 
     run.end_traced_launcher()
 
-    run.shown(pid=run.daemon, state="held by a debugger")
+    assert run.state_after_adoption() == "held by a debugger"
     detach(run.daemon)
     run.shown(pid=run.daemon, state="running")
 
