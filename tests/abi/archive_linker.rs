@@ -26,6 +26,8 @@ fn archive_step(scratch: &Scratch, ld: &str, ld_bfd: &str) -> Command {
     let input = prefix().join("lib/libsam.a");
     let mut step = cmd!(script, input, scratch.path("libsam.a"));
     step.env("CC", format!("gcc -B {}/", scratch.0));
+    // `mold -run make check` would redirect the scripts to mold.
+    step.env_remove("LD_PRELOAD");
     step
 }
 
