@@ -43,7 +43,7 @@ impl CmapKeys {
             rules,
             pid,
             written: None,
-            // The keys are ours since the first connection. The published state cannot tell that,
+            // After the first connection, the keys are ours. The published state cannot tell that,
             // because a helper that is killed during a change of state leaves it empty.
             may_have_stale_keys: !mailbox.has_connected(),
             may_be_lost: mailbox.has_connected(),
@@ -91,7 +91,7 @@ impl CmapKeys {
         requested: CmapRecord,
         mailbox: &Mailbox,
     ) -> Result<(), CorosyncError> {
-        // This must precede the deletion of stale keys, which would look like their loss.
+        // This must precede the deletion of a stale `state`, which would look like a loss.
         if self.may_be_lost && requested.state != CmapState::Gone {
             self.begin_grace_if_lost(cmap, mailbox)?;
             self.may_be_lost = false;

@@ -257,7 +257,8 @@ impl Guard {
         self.finish(ExitStatus::SIGKILL)
     }
 
-    /// Waits for a signal, a request, the death of the supervisor, the deadline, or [`EXIT_POLL`].
+    /// Waits for a signal, a request, the death of the supervisor, or the deadline. Once the channel
+    /// is closed, waits for at most [`EXIT_POLL`].
     fn wait(&mut self) {
         let mut fds = vec![self.signals.as_fd()];
         if !self.is_channel_closed {
