@@ -63,7 +63,7 @@ fn failure_of_both_linkers_shows_both_errors_and_keeps_the_old_archive() {
 
     let printed = output_with_code(1, archive_step(&scratch, REFUSES, BROKEN));
 
-    let advice = "libsam.a needs GNU ld, or an lld";
+    let advice = "libsam.a needs GNU ld, or lld 19 or later";
     assert_contains(&printed, &["ld: unknown option", "ld.bfd: broken", advice]);
     assert_eq!(fs::read_to_string(archive).unwrap(), "old");
 }
