@@ -5,9 +5,10 @@ use std::process::Stdio;
 
 use super::cmap::{assert_state_after, program_with_stale_keys};
 use super::corosync::{Node, PROGRAM_KEYS};
-use super::{outage::cluster_helper, program::Program};
+use super::outage::{cluster_helper, wait_for_next_helper};
+use super::program::Program;
 use crate::common::constants::{CMAP, QUIT};
-use crate::common::{Built, Running, Status::Exit, build, wait_until};
+use crate::common::{Built, Running, Status::Exit, build};
 
 /// A client whose iterations stand at keys of a program.
 struct Listing(Running);
@@ -52,9 +53,7 @@ pub fn keys_survive_a_listing_while_a_change_of_state_stalls() {
     let blocked_helper = cluster_helper(&node, &program);
     node.freeze();
     program.execute_ok(&["start", "beat"]);
-    wait_until("another cluster helper", || {
-        cluster_helper(&node, &program) != blocked_helper
-    });
+    wait_for_next_helper(&node, &program, blocked_helper);
     node.thaw();
     node.wait_for_state(&program, "running");
 

@@ -148,6 +148,13 @@ pub fn cluster_helper(node: &Node, program: &Program) -> i32 {
     })
 }
 
+/// Waits until the supervisor has replaced the cluster helper with the pid `previous`.
+pub fn wait_for_next_helper(node: &Node, program: &Program, previous: i32) {
+    wait_until("another cluster helper", || {
+        cluster_helper(node, program) != previous
+    });
+}
+
 fn wait_for_helper_exit(node: &Node, helper: i32) {
     let process = node.namespace.process(helper);
     wait_until("the cluster helper to exit", || !process.is_alive());
@@ -162,9 +169,7 @@ pub fn blocked_or_killed_cluster_helper_is_restarted() {
     // state.
     let blocked_helper = cluster_helper(&node, &program);
     node.freeze();
-    wait_until("another cluster helper", || {
-        cluster_helper(&node, &program) != blocked_helper
-    });
+    wait_for_next_helper(&node, &program, blocked_helper);
     program.wait_for_output("no answer from corosync for ");
     node.thaw();
     program.execute_ok(&["stop"]);
@@ -211,9 +216,7 @@ pub fn long_freeze_is_logged_once_and_so_is_its_end() {
     node.freeze();
     for _ in 0..2 {
         let blocked_helper = cluster_helper(&node, &program);
-        wait_until("another cluster helper", || {
-            cluster_helper(&node, &program) != blocked_helper
-        });
+        wait_for_next_helper(&node, &program, blocked_helper);
     }
     assert!(!program.output().contains("regained"));
     node.thaw();
