@@ -11,6 +11,7 @@ pub mod timing;
 mod cmap;
 mod connecting;
 mod grace;
+mod libqb;
 mod listing;
 mod marked_failed;
 mod outage;
@@ -50,6 +51,9 @@ crate::common::runner::tests![
     grace::mark_failed_is_reported_during_the_period,
     grace::restart_policy_and_later_registration_get_no_period,
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
+    libqb::debug_log_in_a_file_works_and_leaves_corosync_intact,
+    libqb::debug_log_with_a_filter_function_works_and_leaves_corosync_intact,
+    libqb::program_starts_while_the_logging_thread_is_writing,
     listing::keys_survive_a_listing_while_a_change_of_state_stalls,
     listing::keys_survive_a_listing_while_those_of_an_earlier_process_are_replaced,
     marked_failed::instance_is_killed_and_reported_in_every_phase,

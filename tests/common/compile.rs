@@ -82,6 +82,7 @@ fn compiler_command(built: Built, name: &str) -> Command {
     let client_library = match name {
         "cmap_iteration" => Some("-lcmap"),
         "group_member" => Some("-lcpg"),
+        "libqb_log" => Some("-lqb"),
         _ => None,
     };
     if let Some(option) = client_library {

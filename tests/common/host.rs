@@ -67,7 +67,7 @@ pub enum Ability {
     Terminal,
     /// Building and running a program with corosync's libsam.
     CorosyncLibsam,
-    /// Compiling with the headers of corosync's other libraries, and linking with libcpg.
+    /// Compiling with the headers of corosync's other libraries and libqb, and linking with libcpg.
     CorosyncClients,
     /// Measuring the cost of the library. `make try` builds it without optimisation.
     Optimised,
@@ -266,10 +266,11 @@ fn probe_corosync_libsam() -> ProbeResult {
 fn probe_corosync_clients() -> ProbeResult {
     let script = r#"{
             printf '#include <corosync/%s.h>\n' cpg cmap quorum votequorum cfg
+            echo '#include <qb/qblog.h>'
             echo 'int main(void) { }'
         } | "${CC:-cc}" -x c - -lcpg"#;
     let reason = "corosync's client libraries are missing: install libcpg-dev, libcmap-dev, \
-                  libquorum-dev, libvotequorum-dev and libcfg-dev";
+                  libquorum-dev, libvotequorum-dev, libcfg-dev and libqb-dev";
     try_script("link", script).map_err(|_| reason.into())
 }
 

@@ -131,9 +131,11 @@ fn start(mailbox: &Mailbox, task: Task) -> nix::Result<Pid> {
 
     mailbox.mark_responsive();
     // SAFETY: both tasks use only the mailbox's descriptors, and connections that they open
-    // themselves. Of the program's memory they use the C library, which `Everything` covers, and
-    // corosync's client libraries if the program has loaded them. Those have locks of their own, on
-    // which the helper would at worst block, like on a corosync that does not answer.
+    // themselves. libqb would also write to the program's log, so `sys::corosync` silences it
+    // before the first call. Of the program's memory they use the C library, which `Everything`
+    // covers, and corosync's client libraries and libqb if the program has loaded them. Those have
+    // locks of their own, on which the helper would at worst block, like on a corosync that does
+    // not answer.
     #[allow(unsafe_code)]
     unsafe {
         process::fork_helper(c"sam-corosync", HelperNeeds::Everything, kept_fds, body)

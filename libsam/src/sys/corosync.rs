@@ -64,7 +64,9 @@ fn open(name: &str) -> Result<Library, CorosyncError> {
     // SAFETY: loading runs the constructors of the library and its dependencies, which must be
     // sound. corosync's libraries and libqb have none of their own (Debian 12). The other
     // dependencies are system libraries that any program may load.
-    unsafe { Library::open(Some(name), flags) }.map_err(|_| MISSING)
+    let library = unsafe { Library::open(Some(name), flags) }.map_err(|_| MISSING)?;
+    silence_libqb(&library);
+    Ok(library)
 }
 
 /// Looks up a function in a client library, calls it, and converts its `cs_error_t`.
@@ -80,6 +82,33 @@ macro_rules! call {
         $library.get::<unsafe extern "C" fn($($type),+) -> c_int>($name.to_bytes_with_nul())
             .map_or(Err(MISSING), |function| result_of(function($($argument),+)))
     };
+}
+
+/// Keeps libqb, which `library` depends on, from logging anything in this process.
+///
+/// The process has inherited the program's log targets, but neither their descriptors nor libqb's
+/// logging thread. libqb may reuse such a descriptor for memory that it shares with corosync, which
+/// a log line would corrupt. Only the filters are removed, because disabling or closing a target
+/// would delete the program's blackbox.
+fn silence_libqb(library: &Library) {
+    const QB_LOG_TARGET_MAX: i32 = 32;
+    const QB_LOG_FILTER_CLEAR_ALL: c_int = 2;
+    const QB_LOG_FILTER_FILE: c_int = 0;
+
+    // The calls fail if the program has not set up a log, or does not use the target.
+    // SAFETY: the types are those of <qb/qblog.h>. NULL stands for no filter function, and the text
+    // is a C string.
+    unsafe {
+        let _ = call!(library, c"qb_log_filter_fn_set", ptr::null() => *const c_void);
+        for target in 0..QB_LOG_TARGET_MAX {
+            let _ = call!(library, c"qb_log_filter_ctl",
+                target => i32,
+                QB_LOG_FILTER_CLEAR_ALL => c_int,
+                QB_LOG_FILTER_FILE => c_int,
+                c"*".as_ptr() => *const c_char,
+                libc::LOG_DEBUG as u8 => u8);
+        }
+    }
 }
 
 /// `quorum_callbacks_t` from <corosync/quorum.h>.

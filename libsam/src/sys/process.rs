@@ -27,9 +27,13 @@ use crate::signal::{ExitStatus, Pid, Signal};
 /// closed in the helper.
 ///
 /// # Safety
-/// `body` must use no descriptor of this process except those in `kept`, and no more of the C
-/// library than `needs` declares. It must not access data that another thread may have been
-/// changing at the fork, except through a lock, which then stays locked for ever.
+/// `body` must use no descriptor of this process except those in `kept`, not even through a library
+/// that the application has set up, and no more of the C library than `needs` declares. It must not
+/// access data that another thread may have been changing at the fork, except through a lock, which
+/// then stays locked for ever.
+///
+/// Nothing keeps a thread that one of the application's fork handlers starts in the helper from
+/// using a closed descriptor, whose number may have been reused.
 ///
 /// # Errors
 /// The errors of fork(2).
@@ -352,8 +356,8 @@ fn close_range(first: RawFd, last: RawFd) -> nix::Result<()> {
         return Ok(());
     }
 
-    // SAFETY: only a helper gets here, which never returns to the owners of these descriptors, and
-    // whose body does not use them. The call takes no pointers.
+    // SAFETY: only a helper gets here, which never returns to the owners of these descriptors. See
+    // `fork_helper` for what else could use them. The call takes no pointers.
     Errno::result(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) }).map(drop)
 }
 
@@ -361,8 +365,8 @@ fn close_range(first: RawFd, last: RawFd) -> nix::Result<()> {
 fn close_singly_except(kept: &[RawFd]) {
     let close_unless_kept = |fd| {
         if !kept.contains(&fd) {
-            // SAFETY: only a helper gets here, which never returns to the owner of this descriptor,
-            // and whose body does not use it.
+            // SAFETY: only a helper gets here, which never returns to the owner of this descriptor.
+            // See `fork_helper` for what else could use it.
             unsafe { libc::close(fd) };
         }
     };
