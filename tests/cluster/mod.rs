@@ -10,6 +10,7 @@ pub mod timing;
 
 mod cmap;
 mod connecting;
+mod final_state;
 mod grace;
 mod libqb;
 mod listing;
@@ -43,6 +44,11 @@ crate::common::runner::tests![
     connecting::failed_register_names_uidgid_if_corosync_refuses_the_user,
     connecting::client_libraries_are_mapped_in_neither_instance_nor_supervisor,
     connecting::calls_that_contact_corosync_cause_no_sigchld_in_the_program,
+    final_state::stop_between_two_helpers_removes_the_keys,
+    final_state::crash_between_two_helpers_is_published_after_a_stall,
+    final_state::stop_while_a_helper_is_being_killed_removes_the_keys,
+    final_state::exit_handler_that_waits_for_children_returns_after_a_stall,
+    final_state::exit_handler_that_waits_for_children_returns_without_corosync,
     grace::programs_that_exit_because_of_a_restart_of_corosync_are_not_reported,
     grace::period_begins_with_each_restart_and_survives_a_new_cluster_helper,
     grace::period_begins_if_a_new_cluster_helper_finds_the_keys_missing,

@@ -155,7 +155,7 @@ pub fn wait_for_next_helper(node: &Node, program: &Program, previous: i32) {
     });
 }
 
-fn wait_for_helper_exit(node: &Node, helper: i32) {
+pub fn wait_for_helper_exit(node: &Node, helper: i32) {
     let process = node.namespace.process(helper);
     wait_until("the cluster helper to exit", || !process.is_alive());
 }

@@ -1,8 +1,9 @@
 //! The cluster helper: the process that calls corosync's libraries. They may block it indefinitely,
 //! so no other process waits for it.
 //!
-//! The helper exits when it finds that its supervisor has exited, which it cannot do while it is
-//! blocked. With CMAP, it first publishes the program's final state, if corosync is still running.
+//! The helper exits when it finds that its supervisor is exiting or gone, which it cannot do while
+//! it is blocked. With CMAP, it first publishes the program's final state, if corosync is still
+//! running.
 
 use std::os::fd::AsFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,8 +35,8 @@ pub fn probe(mailbox: &Mailbox) {
     mailbox.set_connection_result(Quorum::connect().map(drop));
 }
 
-/// Runs the cluster helper until the supervisor has exited, and then exits the process. The exit
-/// code is 1 if the helper panics, or [`EXIT_WITHOUT_THREAD`].
+/// Runs the cluster helper until the supervisor exits, and then exits the process. The exit code is
+/// 1 if the helper panics, or [`EXIT_WITHOUT_THREAD`].
 pub fn serve(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     thread::scope(|scope| {
         let relay = thread::Builder::new().spawn_scoped(scope, || relay_doorbell(mailbox));
@@ -68,7 +69,7 @@ fn relay_doorbell(mailbox: &Mailbox) {
 }
 
 /// Reports quorum through the mailbox, and publishes the supervisor's requests in cmap. Returns
-/// once the supervisor has exited.
+/// once the supervisor is exiting or gone.
 fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     let mut quorum = None;
     let mut cmap = None;
@@ -112,7 +113,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 
         // Exit with the supervisor, but first publish the program's final state if possible.
         let supervisor_has_exited = process::parent() != Some(supervisor);
-        if supervisor_has_exited {
+        if supervisor_has_exited || mailbox.is_supervisor_exiting() {
             let has_work_left = can_publish && mailbox.owes_final_state();
             if !has_work_left {
                 return;

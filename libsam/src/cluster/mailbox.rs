@@ -21,6 +21,7 @@ use crate::time::MonotonicTime;
 #[derive(Clone, Copy)]
 enum Word {
     Requested = 0,
+    Exiting = 1,
     SignOfLife = 8,
     Quorum = 9,
     Published = 10,
@@ -160,6 +161,17 @@ impl Mailbox {
     pub fn request(&self, record: CmapRecord) {
         self.word(Word::Requested).store(record.to_word(), SeqCst);
         self.helper_waker.wake();
+    }
+
+    /// Tells the helper not to wait for the supervisor's exit, which one of the program's exit
+    /// handlers may hold up until the helper has exited.
+    pub fn announce_exit(&self) {
+        self.word(Word::Exiting).store(1, SeqCst);
+        self.helper_waker.wake();
+    }
+
+    pub fn is_supervisor_exiting(&self) -> bool {
+        self.word(Word::Exiting).load(SeqCst) != 0
     }
 
     /// Returns when the helper was last known to be responsive.

@@ -1,7 +1,7 @@
 //! The supervisor's side of the cluster helper, which is the process that talks to corosync.
 //!
-//! This module starts the helper, and replaces one that has exited or is blocked by corosync. Once
-//! supervision has begun, the supervisor never waits for the helper.
+//! This module starts the helper, and replaces one that has exited or is blocked by corosync. While
+//! the program is supervised, the supervisor never waits for the helper.
 
 mod outage_log;
 
@@ -31,9 +31,9 @@ use crate::time::{Backoff, MonotonicTime};
 /// membership can take longer, as with corosync-qdevice, so the calls may fail during one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest time that a failed `sam_register` waits for the program's keys to be removed from
-/// cmap.
-const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait for cmap to show the program's final state, after a failed `sam_register` or
+/// the start of a last helper.
+const FINAL_STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A helper that is unresponsive for this long is killed and replaced.
 ///
@@ -191,10 +191,34 @@ impl ClusterHelper {
 
     /// Kills the cluster helper when the supervisor exits, unless it still has to publish the
     /// program's final state.
-    pub fn close(self) {
-        if !self.mailbox.owes_final_state() {
+    pub fn close(mut self) {
+        let lacks_helper = self.pid.is_none() || self.is_being_killed();
+        if lacks_helper && self.mailbox.owes_final_state() {
+            self.start_last_helper();
+        }
+
+        if self.mailbox.owes_final_state() {
+            self.mailbox.announce_exit();
+        } else {
             self.kill();
         }
+    }
+
+    /// Starts a helper for the final state, without which cmap could show "running" for good.
+    ///
+    /// A new helper has the program's sockets open for a moment, and the program may be started
+    /// again as soon as the supervisor has exited. So this waits for the helper.
+    fn start_last_helper(&mut self) {
+        let Ok(pid) = start(&self.mailbox, Task::Serve(self.rules)) else {
+            return;
+        };
+        self.pid = Some(pid);
+        self.share_priority();
+        self.wait_for_final_state();
+    }
+
+    fn wait_for_final_state(&self) {
+        clock::poll_until(FINAL_STATE_TIMEOUT, || !self.mailbox.owes_final_state());
     }
 
     /// Removes the program's keys from cmap and kills the cluster helper, after `sam_register` has
@@ -205,7 +229,7 @@ impl ClusterHelper {
                 state: CmapState::Gone,
                 last_updated: None,
             });
-            clock::poll_until(WITHDRAW_TIMEOUT, || !self.mailbox.owes_final_state());
+            self.wait_for_final_state();
         }
         self.kill();
     }
