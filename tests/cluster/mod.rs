@@ -94,6 +94,7 @@ crate::common::runner::tests![
     quorum::quorum_example_works_once_quorum_is_regained,
     run::sam_run_runs_program_on_the_quorate_side_only,
     run::sam_run_that_waits_for_quorum_starts_no_program_and_can_be_terminated,
+    run::unnamed_daemon_does_not_outlast_quorum_by_its_stop_timeout,
     run::sam_run_shows_its_state_in_cmap,
     run::planned_restart_neither_outlasts_quorum_nor_starts_without_it,
     slow_start::first_callback_comes_an_interval_after_sam_start_has_returned,

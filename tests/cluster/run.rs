@@ -77,6 +77,23 @@ pub fn sam_run_that_waits_for_quorum_starts_no_program_and_can_be_terminated() {
     }
 }
 
+pub fn unnamed_daemon_does_not_outlast_quorum_by_its_stop_timeout() {
+    let node = Node::alone();
+    let sam_run = prefix().join("bin/sam-run");
+    let options = "--quorum --interval 2s --pid-file /gone/pid --stop-timeout 1h -- sh -c";
+    let mut wrapper = vec![sam_run.to_str().unwrap()];
+    wrapper.extend(options.split(' '));
+    let launcher = format!("sh -c '{}' &", SCRIPT.replace('\'', "\""));
+    let mut program = Program::start(&node.namespace, &wrapper, launcher);
+    let daemon = node.namespace.process(program.wait_for_report("began").pid);
+    program.wait_for_output("program still counts as starting");
+
+    node.lose_quorum();
+
+    wait_until("the daemon to be killed", || !daemon.is_alive());
+    program.wait_for_output("no process takes over");
+}
+
 pub fn sam_run_shows_its_state_in_cmap() {
     let node = Node::alone();
 

@@ -125,7 +125,7 @@ pub enum Effect {
     Log(&'static str),
     /// Log how to stop the program for good, because it is being restarted after exit status 0.
     ExplainHowToStop,
-    /// Log why the pid file has not named a process in the time for the start.
+    /// Log why the pid file has not named a process yet.
     ExplainPidFile,
 }
 

@@ -34,6 +34,7 @@ impl State {
             next_kill,
             self.start_deadline(),
             self.first_pid_deadline(),
+            self.handover_explanation_time(),
             self.watchdog_deadline(),
             self.quit.probe_deadline(),
             self.settled_at,
@@ -44,6 +45,9 @@ impl State {
     pub(super) fn on_tick(&mut self, now: Time) {
         if !self.has_exited() {
             self.send_delayed_signals_if_due(now);
+            if is_due(self.handover_explanation_time(), now) {
+                self.explain_handover();
+            }
             self.enforce_deadlines(now);
         }
         self.send_substitute_if_due(now);

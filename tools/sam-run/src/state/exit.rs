@@ -12,8 +12,8 @@ use crate::cli::options::Restart;
 /// The time from SIGTERM to SIGKILL for the processes that the program leaves behind.
 const CLEANUP_TIME: Duration = Duration::from_secs(1);
 
-/// Replaces [`CLEANUP_TIME`] after a requested stop without `--stop-timeout`. It has to fit into
-/// the 10 s that Docker allows for the whole stop.
+/// Replaces [`CLEANUP_TIME`] for a server that is stopped without `--stop-timeout`. It has to fit
+/// into the 10 s that Docker allows for the whole stop.
 const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
 
 /// The shortest time from the SIGTERM for filters to SIGKILL. That SIGTERM is due at least half of
@@ -48,11 +48,27 @@ impl State {
         let cleanup_until = if self.is_told_to_exit() {
             self.cleanup_deadline_after_stop(now)
         } else {
-            self.within_stop_timeout(now + CLEANUP_TIME)
+            self.within_stop_timeout(now + self.cleanup_time_without_request())
         };
         self.phase = Phase::Exited { cleanup_until };
         self.hold = None;
         self.handover = None;
+    }
+
+    /// Returns how long leftover processes may run if nobody has told the program to exit. A daemon
+    /// that the pid file has failed to name may have data to save, so it gets the time of a stop.
+    fn cleanup_time_without_request(&self) -> Duration {
+        if !self.may_have_unnamed_daemon() {
+            return CLEANUP_TIME;
+        }
+
+        let stop_timeout = self.rules.wrapper.stop_timeout;
+        let mut time = stop_timeout.unwrap_or(CLEANUP_TIME_AFTER_STOP);
+        if self.warning != Warning::None {
+            // The supervisor has announced the kill for one interval after its warning.
+            time = time.min(self.rules.interval.unwrap_or_default());
+        }
+        time.max(CLEANUP_TIME)
     }
 
     /// Returns the time until which leftover processes may run after a requested stop. One of them

@@ -11,7 +11,7 @@ use libsam::engine::wrapper::LeftoverPolicy;
 
 use super::first_pid::FirstPid;
 use super::silence::Warning;
-use super::{Phase, State, Time};
+use super::{Effect, Phase, State, Time};
 
 const SHORTEST_START_POLL: Duration = Duration::from_millis(10);
 const LONGEST_START_POLL: Duration = Duration::from_millis(250);
@@ -24,12 +24,18 @@ const LAUNCH_TIME: Duration = Duration::from_millis(250);
 /// restart of a server that has exited while other processes were serving its clients.
 const HANDOVER_TIME: Duration = Duration::from_secs(3);
 
+/// The time after which the log says why a handover of the start is still under way. A daemon can
+/// serve without its pid file, and the start may not fail for an hour.
+const EXPLANATION_DELAY: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Handover {
     pub(super) began: Time,
     deadline: Time,
     /// `true` if the handover is part of the start, which fails if the deadline passes.
     pub(super) is_start: bool,
+    /// The time at which to log what is wrong with the pid file, unless that has been done.
+    explain_at: Option<Time>,
 }
 
 impl State {
@@ -96,7 +102,20 @@ impl State {
             began: now,
             deadline,
             is_start,
+            explain_at: is_start.then_some(now + EXPLANATION_DELAY),
         });
+    }
+
+    /// Returns the time at which to call [`Self::explain_handover`].
+    pub(super) fn handover_explanation_time(&self) -> Option<Time> {
+        self.handover?.explain_at
+    }
+
+    pub(super) fn explain_handover(&mut self) {
+        if let Some(handover) = &mut self.handover {
+            handover.explain_at = None;
+            self.effects.push(Effect::ExplainPidFile);
+        }
     }
 
     /// Gives a starting program until `until` to write its pid file.
@@ -134,6 +153,15 @@ impl State {
             None => self.awaits_main_pid(now),
         };
         is_start && self.first_pid.has_lost_orphan() && !self.health.has_sent_ready
+    }
+
+    /// Returns `true` if a daemon may be serving although the pid file has not named it. One that
+    /// has been killed, or has never given the expected sign of health, counts as hung instead.
+    pub(super) fn may_have_unnamed_daemon(&self) -> bool {
+        let is_start = self.handover.is_some_and(|handover| handover.is_start);
+        let lacks_health =
+            self.rules.wrapper.checks_health() && self.health.healthy_since.is_none();
+        is_start && !self.is_killed() && !lacks_health
     }
 
     /// Returns `true` if the start has failed because no daemon has taken over.

@@ -17,6 +17,7 @@ mod restart;
 mod search;
 mod signals;
 mod silence;
+mod unnamed_daemon;
 
 use std::time::Duration;
 

@@ -499,13 +499,15 @@ impl World {
     /// Asserts that the program survives a long silence for which it has asked, and that it is not
     /// even warned.
     fn ask_for_time(mut self) {
+        // This also delivers a request for a restart that has waited for a handover.
+        self.apply(Action::WritePidFile);
+
         // --stop-timeout is a hard limit.
         if self.state.rules.wrapper.stop_timeout.is_some() && self.state.stop_deadline.is_some() {
             return;
         }
         let was_warned = self.warned_at.is_some();
 
-        self.apply(Action::WritePidFile);
         self.apply(Action::Notify(Notification::Extend(LONG_EXTENSION)));
         self.apply(Action::Wait(LONG_EXTENSION - ms(1)));
 
@@ -674,6 +676,7 @@ fn no_sequence_of_acts_breaks_a_promise() {
         (1, "--check true --pid-file x --restart on-failure"),
         (2, "--watchdog --ready --pid-file x"),
         (1, "--check true --pid-file x --keep-leftovers"),
+        (1, "--check true --pid-file x --stop-timeout 100s"),
     ] {
         let states = explore(id, arguments, depth);
         println!("{arguments:46} depth {depth}, {states:9} states");
