@@ -62,6 +62,20 @@ def test_load_that_outlasts_the_default_time_for_a_start_is_not_interrupted() ->
     assert redis.status()["instance"] == 2
 
 
+def test_daemon_whose_pid_file_cannot_be_written_saves_its_data() -> None:
+    port = free_port()
+    # The save at the shutdown takes 3 seconds.
+    slow_save = ["--save", "3600", "1", "--rdb-key-save-delay", "3000000"]
+    command = [*REDIS.command(unpacked, os.getcwd(), port), *slow_save, "--daemonize", "yes", "--pidfile", "gone/pid"]
+    options = f"--pid-file gone/pid --check 'redis-cli -e -p {port} dbsize' --check-start 15s --stop-timeout 1h"
+    run = Run(options, command, guide.environment(REDIS))
+    wait_for("Redis to take a key", lambda: ask(port, b"SET order 42\r\n", b"+OK"))
+
+    run.logged("program still counts as starting: the pid file gone/pid", "restarted as instance 2")
+
+    wait_for("the key in the next instance", lambda: ask(port, b"GET order\r\n", b"$2\r\n42"))
+
+
 def test_check_without_the_password_is_logged_until_it_passes() -> None:
     redis = Redis("--requirepass", "secret", state="starting")
 
