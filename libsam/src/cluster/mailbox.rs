@@ -1,8 +1,9 @@
 //! The mailbox: a page of memory that the supervisor shares with the cluster helper, but not with
 //! any instance.
 //!
-//! The supervisor stores what should be published in cmap. The helper stores the quorum state and
-//! what it has published. While an instance is running, neither waits for the other.
+//! The supervisor stores what should be published in cmap, and announces its exit. The helper
+//! stores the quorum state and what it has published. While an instance is running, neither waits
+//! for the other.
 
 // The supervisor stores a request and then loads the published state, while the helper does the
 // reverse. With any ordering weaker than `SeqCst`, both could miss the other's store.
