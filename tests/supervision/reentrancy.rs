@@ -22,7 +22,6 @@ pub fn rows() -> Vec<Row> {
 }
 
 fn signal_handlers() -> Vec<Row> {
-    let store_64_mib = format!("store_size {}", 64 * 1024 * 1024);
     vec![
         // Corosync's libsam deadlocks as soon as a handler interrupts a call. The argument of
         // `interrupted` is the number of instances. All but the last one crash.
@@ -34,16 +33,9 @@ fn signal_handlers() -> Vec<Row> {
             .c_program("interrupted 6")
             .corosync_misbehaves()
             .libsam_rs(Exit(0), "instance 6, all data whole"),
-        // A timer fires every 500 µs. Its handler must run at least 50 times in ten stores, whereas
-        // it could run only twice per store if a store blocked signals. The first `called` accepts
-        // any count, and only resets it.
         row("a handler sends heartbeats during stores of 64 MiB")
-            .script(format!(
-                "initialize 60000 quit; register; start; repeat 2 {store_64_mib}; \
-                 on ALRM heartbeat; timer ALRM 500 500; called 0 99999; \
-                 repeat 10 {store_64_mib}; called 50 99999; exit 0"
-            ))
-            .libsam_rs(Exit(0), "instance 1"),
+            .c_program("store_interrupted")
+            .libsam_rs(Exit(0), "heartbeats during 16 of 16 parts"),
         // Corosync's libsam fails because the kernel refuses to write such pages to a pipe.
         row("data in pages that a SIGSEGV handler makes accessible")
             .c_program("store_faults")
