@@ -34,6 +34,10 @@ def pytest_configure(config):
     # The PATH of an ordinary user lacks programs such as chroot(8).
     os.environ["PATH"] += ":/usr/sbin:/sbin"
 
+    # Container images often set this variable. print() then writes each word separately, so a log line can land
+    # inside a line of output, and the tests of buffered output have no buffer.
+    os.environ.pop("PYTHONUNBUFFERED", None)
+
     # Orphans become children of this process, so that none is lost.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 

@@ -44,5 +44,5 @@ def run_python(source: str, env: dict[str, str] | None = None, prelude: str = PR
     install()
     Path("program.py").write_text(prelude + textwrap.dedent(source))
     # A program that is killed leaves its temporary files behind, such as the socket of multiprocessing's fork server.
-    env = {"LD_LIBRARY_PATH": "", "PYTHONUNBUFFERED": "", "TMPDIR": os.getcwd(), **(env or {})}
+    env = {"LD_LIBRARY_PATH": "", "TMPDIR": os.getcwd(), **(env or {})}
     return Run(None, ["prlimit", "--core=0", INTERPRETER, "program.py"], env)
