@@ -26,19 +26,38 @@ COMMAND(fill_heap, "")
 	}
 }
 
-/* Uses this number of MiB of memory in small pages, so that a fork takes 4 ms or more. */
+/* Returns the CPU time that a fork takes in the parent. Unlike the elapsed time, it does not grow on a busy host. */
+static long long fork_time_ns(void)
+{
+	struct timespec before, after;
+	pid_t child;
+
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before);
+	child = fork();
+	NEED(child >= 0, "fork");
+	if (child == 0) {
+		_exit(0);
+	}
+	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &after);
+
+	EXPECT(waitpid(child, NULL, 0) == child);
+	return (after.tv_sec - before.tv_sec) * 1000000000LL + after.tv_nsec - before.tv_nsec;
+}
+
+/* Uses this number of MiB of memory in small pages, as many times as are needed for a fork to take 4 ms or more. */
 COMMAND(memory, "<mib>")
 {
 	size_t size = (size_t)number(&at) << 20;
-	char *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	long long began_ms;
 
-	NEED(memory != MAP_FAILED, "have much memory");
-	madvise(memory, size, MADV_NOHUGEPAGE);
-	memset(memory, 1, size);
-	began_ms = now_ms();
-	execute("fork set F", CS_OK);
-	NEED(now_ms() - began_ms >= 4, "make a fork slow");
+	do {
+		char *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+		NEED(memory != MAP_FAILED, "have much memory");
+		madvise(memory, size, MADV_NOHUGEPAGE);
+		memset(memory, 1, size);
+		/* The first fork is slower than later ones, because it write-protects the new pages. */
+		fork_time_ns();
+	} while (fork_time_ns() < 4000000);
 }
 
 /* Maps address space, which a core dump visits page by page, with almost no memory behind it. */

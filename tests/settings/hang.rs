@@ -98,7 +98,7 @@ pub fn hang_signal_is_sent_to_hung_instance() {
 }
 
 pub fn large_program_has_a_spare_from_its_first_warning_until_sigterm() {
-    // With 512 MiB, a fork is slow enough to justify a spare, but finishes long before the kill.
+    // After `memory`, a fork is slow enough to justify a spare, but finishes long before the kill.
     // `children 1` waits until the supervisor has only the instance, and `children 2` until it also
     // has a spare.
     let program = Program::steps(&[
