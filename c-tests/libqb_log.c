@@ -1,15 +1,17 @@
-/* Usage: libqb_log file|function|thread POLICY
+/* Usage: libqb_log file|function|hook|thread POLICY
  *
  * A daemon that logs through libqb at the debug level. Its first instance crashes, and its second exits. Each instance logs a
  * line, and so does the supervisor's exit handler.
  *
  * file:     logs to /run/debug.log and to a blackbox. The file has the descriptor that libqb reuses in a process of the library.
  * function: like `file`, but a filter function selects the lines.
+ * hook:     like `file`, but libqb's own lines go to the deprecated log function, which writes to the file.
  * thread:   logs through libqb's thread, which is in the middle of a line while the program initializes and registers. */
 #include "observe.h"
 
 #include <glob.h>
 #include <qb/qblog.h>
+#include <qb/qbutil.h>
 #include <semaphore.h>
 
 /* The header of the first ring buffer follows the standard descriptors and the socket to corosync. */
@@ -27,6 +29,12 @@ static void log_all_to(int32_t to)
 static void select_line(struct qb_log_callsite *site)
 {
 	site->targets |= 1U << target;
+}
+
+static void write_line(const char *source, int32_t line, int32_t priority, const char *text)
+{
+	(void)text;
+	dprintf(RING_BUFFER_FD, "%s:%d: %0200d\n", source, (int)line, (int)priority);
 }
 
 static void log_exit(void)
@@ -108,6 +116,11 @@ int main(int argc, char **argv)
 		atexit(log_exit);
 	} else {
 		set_up_thread();
+	}
+
+	if (strcmp(argv[1], "hook") == 0) {
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+		qb_util_set_log_function(write_line);
 	}
 
 	MUST(sam_initialize(0, (sam_recovery_policy_t)atoi(argv[2])));

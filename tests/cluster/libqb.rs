@@ -45,6 +45,10 @@ pub fn debug_log_with_a_filter_function_works_and_leaves_corosync_intact() {
     assert_own_lines_arrive("function");
 }
 
+pub fn debug_log_with_the_deprecated_hook_works_and_leaves_corosync_intact() {
+    assert_own_lines_arrive("hook");
+}
+
 pub fn program_starts_while_the_logging_thread_is_writing() {
     let node = Node::alone();
     for policy in POLICIES {

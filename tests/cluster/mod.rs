@@ -59,6 +59,7 @@ crate::common::runner::tests![
     grace::stall_of_corosync_and_new_cluster_helper_begin_no_period,
     libqb::debug_log_in_a_file_works_and_leaves_corosync_intact,
     libqb::debug_log_with_a_filter_function_works_and_leaves_corosync_intact,
+    libqb::debug_log_with_the_deprecated_hook_works_and_leaves_corosync_intact,
     libqb::program_starts_while_the_logging_thread_is_writing,
     listing::keys_survive_a_listing_while_a_change_of_state_stalls,
     listing::keys_survive_a_listing_while_those_of_an_earlier_process_are_replaced,

@@ -88,17 +88,24 @@ macro_rules! call {
 ///
 /// The process has inherited the program's log targets, but neither their descriptors nor libqb's
 /// logging thread. libqb may reuse such a descriptor for memory that it shares with corosync, which
-/// a log line would corrupt. Only the filters are removed, because disabling or closing a target
-/// would delete the program's blackbox.
+/// a log line would corrupt. The targets stay enabled, because disabling or closing one would
+/// delete the program's blackbox.
 fn silence_libqb(library: &Library) {
     const QB_LOG_TARGET_MAX: i32 = 32;
     const QB_LOG_FILTER_CLEAR_ALL: c_int = 2;
     const QB_LOG_FILTER_FILE: c_int = 0;
 
     // The calls fail if the program has not set up a log, or does not use the target.
-    // SAFETY: the types are those of <qb/qblog.h>. NULL stands for no filter function, and the text
-    // is a C string.
+    // SAFETY: the types are those of <qb/qblog.h> and <qb/qbutil.h>. NULL stands for no function,
+    // and the text is a C string.
     unsafe {
+        // This deprecated hook gets libqb's lines whatever the filters say.
+        let set_hook =
+            library.get::<unsafe extern "C" fn(*const c_void)>(b"qb_util_set_log_function\0");
+        if let Ok(set_hook) = set_hook {
+            set_hook(ptr::null());
+        }
+
         let _ = call!(library, c"qb_log_filter_fn_set", ptr::null() => *const c_void);
         for target in 0..QB_LOG_TARGET_MAX {
             let _ = call!(library, c"qb_log_filter_ctl",
