@@ -4,13 +4,15 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGSTOP, SIGTERM};
 
 use super::corosync::Node;
-use super::outage::{cluster_helper, wait_for_helper_exit, wait_for_next_helper};
+use super::outage::{
+    cluster_helper, is_cluster_helper, wait_for_helper_exit, wait_for_next_helper,
+};
 use super::program::Program;
 use super::timing::{PUBLISH_TIMEOUT_MS, now_ms};
 use crate::common::Status::{Exit, KilledBy};
 use crate::common::constants::{CMAP, QUIT};
 use crate::common::host::{Ability, require};
-use crate::common::{Running, eventually};
+use crate::common::{Running, eventually, wait_until};
 
 const INTERVAL_MS: u64 = 60_000;
 
@@ -55,6 +57,26 @@ pub fn crash_between_two_helpers_is_published_after_a_stall() {
     assert!(elapsed_ms >= 2 * PUBLISH_TIMEOUT_MS, "{elapsed_ms} ms");
     node.thaw();
     node.wait_for_state(&program, "failed");
+}
+
+pub fn signal_during_the_wait_for_the_last_helper_does_not_change_the_exit() {
+    let node = Node::alone();
+    let mut program = program_between_two_helpers(&node);
+    let instance = node.namespace.process(program.execute("silence").pid);
+    node.freeze();
+    program.send_all(&["stop", "exit 0"]);
+    wait_until("the instance to exit", || !instance.is_alive());
+
+    // The next helper is the last one. On a slow host, the supervisor may be gone by the signal.
+    let supervisor = node.namespace.process(program.supervisor);
+    wait_until("the last helper", || {
+        let mut children = supervisor.children().into_iter();
+        children.any(|pid| is_cluster_helper(&node, pid)) || !supervisor.is_alive()
+    });
+    node.namespace
+        .output(&format!("kill -s TERM {}", program.supervisor));
+
+    program.expect_exit(Exit(0));
 }
 
 pub fn stop_while_a_helper_is_being_killed_removes_the_keys() {

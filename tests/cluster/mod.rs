@@ -46,6 +46,7 @@ crate::common::runner::tests![
     connecting::calls_that_contact_corosync_cause_no_sigchld_in_the_program,
     final_state::stop_between_two_helpers_removes_the_keys,
     final_state::crash_between_two_helpers_is_published_after_a_stall,
+    final_state::signal_during_the_wait_for_the_last_helper_does_not_change_the_exit,
     final_state::stop_while_a_helper_is_being_killed_removes_the_keys,
     final_state::exit_handler_that_waits_for_children_returns_after_a_stall,
     final_state::exit_handler_that_waits_for_children_returns_without_corosync,

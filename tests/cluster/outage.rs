@@ -144,8 +144,12 @@ pub fn cluster_helper(node: &Node, program: &Program) -> i32 {
     let supervisor = node.namespace.process(program.supervisor);
     eventually("a cluster helper", || {
         let mut children = supervisor.children().into_iter();
-        children.find(|&pid| node.namespace.process(pid).status("Name") == "sam-corosync")
+        children.find(|&pid| is_cluster_helper(node, pid))
     })
+}
+
+pub fn is_cluster_helper(node: &Node, pid: i32) -> bool {
+    node.namespace.process(pid).status("Name") == "sam-corosync"
 }
 
 /// Waits until the supervisor has replaced the cluster helper with the pid `previous`.

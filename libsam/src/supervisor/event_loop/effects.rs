@@ -329,19 +329,6 @@ impl Supervisor {
 
     /// Prepares for the exit of the supervisor.
     fn finish(&mut self) {
-        // The instance may have exited before the supervisor read its own copy of the same signal.
-        for queue in [&self.signals.urgent, &self.signals.deferred] {
-            for received in self.signals.read(queue).take(BATCH) {
-                self.machine.note_fatal_signal(received, clock::now());
-            }
-        }
-        // The application's exit handlers must not receive any that are left.
-        signals::discard_pending();
-        // Nor may a late request for a restart kill the supervisor, and replace its exit status.
-        if let Some(signal) = self.machine.rules.settings.restart_signal() {
-            signals::ignore(signal);
-        }
-
         self.children.kill_spare();
         // In another PID namespace, PID 1 cannot exit before the spare is reaped
         // (pid_namespaces(7)).
@@ -358,6 +345,25 @@ impl Supervisor {
         self.reporter.log.finish();
         if let Some(helper) = self.helper.take() {
             helper.close();
+        }
+
+        // Signals come last, because more can arrive while the steps above wait.
+        self.drain_signals();
+    }
+
+    /// Takes the signals that are still pending, so that they do not disturb the supervisor's exit.
+    fn drain_signals(&mut self) {
+        // The instance may have exited before the supervisor read its own copy of the same signal.
+        for queue in [&self.signals.urgent, &self.signals.deferred] {
+            for received in self.signals.read(queue).take(BATCH) {
+                self.machine.note_fatal_signal(received, clock::now());
+            }
+        }
+        // The application's exit handlers must not receive any that are left.
+        signals::discard_pending();
+        // Nor may a late request for a restart kill the supervisor, and replace its exit status.
+        if let Some(signal) = self.machine.rules.settings.restart_signal() {
+            signals::ignore(signal);
         }
     }
 }
