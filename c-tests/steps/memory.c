@@ -44,14 +44,17 @@ static long long fork_time_ns(void)
 	return (after.tv_sec - before.tv_sec) * 1000000000LL + after.tv_nsec - before.tv_nsec;
 }
 
-/* Uses this number of MiB of memory in small pages, as many times as are needed for a fork to take 4 ms or more. */
+/* Uses this number of MiB of memory in small pages, up to four times, until a fork takes 4 ms or more. */
 COMMAND(memory, "<mib>")
 {
 	size_t size = (size_t)number(&at) << 20;
+	int rounds = 0;
 
 	do {
 		char *memory = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
+		rounds++;
+		NEED(rounds <= 4, "make a fork slow");
 		NEED(memory != MAP_FAILED, "have much memory");
 		madvise(memory, size, MADV_NOHUGEPAGE);
 		memset(memory, 1, size);
