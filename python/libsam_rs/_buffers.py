@@ -55,6 +55,27 @@ def write_out(inherited: Inherited, own_files: list[File]) -> None:
     flush([*inherited.flushed_files.values(), *own_files])
 
 
+def write_out_regular_files(inherited: Inherited) -> None:
+    """Leaves out pipes and sockets, which may block, and log handlers, which may also write inherited records again."""
+    # These need no search, so they are safe even if the search runs out of time or memory.
+    flush(inherited.flushed_files.values())
+
+    own_files = inherited.own_files()
+    flush(plain(own_files))
+
+    # A text file may be on top of a compressed file, which is itself on top of another file.
+    regular_files = flush(filter(is_regular, own_files))
+    close_compressed(regular_files)
+    flush([*inherited.flushed_files.values(), *regular_files])
+
+
+def is_regular(file: File) -> bool:
+    """Returns True if `file` is a regular file, or is on top of one."""
+    with contextlib.suppress(Exception):
+        return stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+    return False
+
+
 def flush(files: Iterable[File]) -> list[File]:
     """Returns the files that it has flushed. One that is closed or broken must not keep it from the others."""
     flushed = []

@@ -223,6 +223,15 @@ def close_all() -> None:
     libsam_with_gil.sam_python_clear_deadlines()
 
 
+def replace_all(seconds: int) -> None:
+    """Replaces the open deadlines, and all that the program opens later, with one that is never closed."""
+    global has_interval
+
+    has_interval = False
+    close_all()
+    sam_python_open_deadline(seconds * 1000)
+
+
 def current_owner() -> Owner:
     try:
         return asyncio.current_task() or threading.get_ident()

@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable
-from typing import Callable
+from typing import Callable, NoReturn
 
-from ._failure import exit_for
 from ._library import Error
 
 HealthCheck = Callable[[], "bool | None | Awaitable[bool | None]"]
@@ -35,12 +34,14 @@ class HeartbeatTimer:
         send_heartbeat: Callable[[], None],
         health_check: HealthCheck | None,
         is_suspended: Callable[[], bool],
+        exit_for: Callable[[BaseException], NoReturn],
     ) -> None:
         self.loop = asyncio.get_running_loop()
         self.pause = interval / HEARTBEATS_PER_INTERVAL
         self.send_heartbeat = send_heartbeat
         self.health_check = health_check
         self.is_suspended = is_suspended
+        self.exit_for = exit_for
 
         self.ticks = 0
         self.is_stopped = False
@@ -73,5 +74,5 @@ class HeartbeatTimer:
 
         # A long step that has begun during the check may be the reason for a failure.
         if isinstance(error, Exception) and not self.is_suspended():
-            exit_for(error)
+            self.exit_for(error)
         self.send_and_wait()

@@ -1,13 +1,11 @@
-"""Reports where an instance has failed, and terminates it."""
+"""Reports where an instance has failed."""
 
 from __future__ import annotations
 
 import contextlib
 import faulthandler
-import os
 import sys
 from collections.abc import Iterable
-from typing import NoReturn
 
 from ._fork import flush_streams
 
@@ -41,19 +39,16 @@ def print_stacks_on_failure(hang_signals: Iterable[int]) -> None:
             faulthandler.register(number, descriptor, chain=True)
 
 
-def exit_for(error: BaseException) -> NoReturn:
-    """Reports `error` as the interpreter would, and exits without waiting for other threads.
+def exit_status(error: BaseException) -> int:
+    if isinstance(error, SystemExit) and isinstance(error.code, int):
+        return error.code & 0xFF
+    return 1
 
-    Exit handlers do not run, because they may remove what the next instance needs, such as a temporary directory.
-    """
-    status = 1
-    try:
-        if not isinstance(error, SystemExit):
-            sys.excepthook(type(error), error, error.__traceback__)
-        elif isinstance(error.code, int):
-            status = error.code & 0xFF
-        elif error.code is not None:
-            print(error.code, file=sys.stderr)
-        flush_streams()
-    finally:
-        os._exit(status)
+
+def report(error: BaseException) -> None:
+    """Reports `error` as the interpreter would, and flushes the standard streams."""
+    if not isinstance(error, SystemExit):
+        sys.excepthook(type(error), error, error.__traceback__)
+    elif error.code is not None and not isinstance(error.code, int):
+        print(error.code, file=sys.stderr)
+    flush_streams()

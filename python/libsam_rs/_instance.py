@@ -14,9 +14,8 @@ from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, NoReturn
 
-from . import _deadline, _exit_handlers
+from . import _buffers, _deadline, _exit_handlers, _failure, _last_flush
 from ._event_loop import HealthCheck, HeartbeatTimer
-from ._failure import exit_for
 from ._library import (
     BAD_HANDLE,
     INTERRUPT,
@@ -56,18 +55,27 @@ class Instance:
     also sends the heartbeats from the running asyncio loop, and may be nested in a `with` block.
 
     Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt and CancelledError propagate,
-    and leave the program one interval to exit. Any other exception is printed, and terminates the process at once.
+    and leave the program one interval to exit. Any other exception is printed, and terminates the process as soon as
+    its regular files have been flushed.
 
     With `quorum`, entering the block waits for quorum, and raises SystemExit(0) if the program is asked to stop.
     """
 
     __module__ = "libsam_rs"
 
-    def __init__(self, instance_id: int, interval: float | None, warn_signal: int, needs_quorum: bool) -> None:
+    def __init__(
+        self,
+        instance_id: int,
+        interval: float | None,
+        warn_signal: int,
+        needs_quorum: bool,
+        inherited: _buffers.Inherited,
+    ) -> None:
         self._id = instance_id
         self._interval = interval
         self._warn_signal = warn_signal
         self._needs_quorum = needs_quorum
+        self._inherited = inherited
 
         self._first_pid = os.getpid()
         # The process that has started health checking. A process that it forks must not stop it.
@@ -209,7 +217,7 @@ class Instance:
 
         is_planned = error is None or (isinstance(error, SystemExit) and error.code in (None, 0))
         if error is not None and not is_planned and not isinstance(error, INTERRUPTIONS):
-            exit_for(error)
+            self._exit_for(error)
 
         # This gives the program a full interval to exit. Without a supervisor, there is no time limit.
         with contextlib.suppress(Error):
@@ -246,7 +254,9 @@ class Instance:
             if not self._is_in_block:
                 stack.enter_context(self)
             if self._interval is not None:
-                timer = HeartbeatTimer(self._interval, self._send_heartbeat, health_check, self._is_suspended)
+                timer = HeartbeatTimer(
+                    self._interval, self._send_heartbeat, health_check, self._is_suspended, self._exit_for
+                )
                 stack.callback(timer.stop)
 
             self._is_async = True
@@ -256,6 +266,25 @@ class Instance:
             finally:
                 self._is_async = False
                 self._has_health_check = False
+
+    def _exit_for(self, error: BaseException) -> NoReturn:
+        """Reports `error`, flushes the regular files, and exits without waiting for other threads.
+
+        Exit handlers do not run, because they may remove what the next instance needs, such as a temporary directory.
+        """
+        status = _failure.exit_status(error)
+        try:
+            _failure.report(error)
+        finally:
+            self._flush_and_exit(status)
+
+    def _flush_and_exit(self, status: int) -> NoReturn:
+        try:
+            # A forked process has copies of the instance's buffers, which must not be written twice.
+            if self._first_pid == os.getpid():
+                _last_flush.write_out(self._inherited, self.suspended(), status)
+        finally:
+            os._exit(status)
 
     def _is_exit_a_failure(self, restarts_early: bool) -> bool:
         """Returns True if an exit of this process would call for a restart, unless the program was asked to stop."""

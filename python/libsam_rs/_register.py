@@ -149,7 +149,7 @@ def register(
         instance_id = start_supervisor(files)
     is_registered = True
 
-    instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum)
+    instance = Instance(instance_id, None if interval is None else interval_ms / 1000, warn_signal, quorum, buffers)
     if recovery == "restart":
         is_exit_a_failure = functools.partial(instance._is_exit_a_failure, restart_early and instance_id != 1)
         _exit_handlers.skip_inherited_before_restart(is_exit_a_failure, buffers)
