@@ -20,3 +20,4 @@ pub mod restart_limit;
 pub mod startup;
 pub mod terminal;
 pub mod upgrade;
+pub mod witness;

@@ -14,10 +14,10 @@
 //! | `Postponed` | wrapper | when it last asked to postpone the kill of a warned program |
 //! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
 //! | `Evidence` | wrapper | the failed check and the last `STATUS=`, for the diagnosis of a hang |
-//! | `Delivered` | supervisor | a termination signal that the program may have received directly |
+//! | `StopSignal` | supervisor | a [`StopSignal`]: the latest termination signal, and whether it was forwarded |
 //! | `RestartRequest` | supervisor | a [`RestartRequest`]: the program is to shut down for a restart |
 //!
-//! Either side wakes the other with SIGCHLD after it has written `Program`, `Delivered` or
+//! Either side wakes the other with SIGCHLD after it has written `Program`, `StopSignal` or
 //! `RestartRequest`.
 
 use std::ffi::CStr;
@@ -150,6 +150,28 @@ pub fn warning_signal() -> i32 {
 /// for a warning. Supervisors before 0.3.11 do forward it, so they must never be sent it.
 pub fn restart_signal() -> Option<Signal> {
     Signal::from_number(warning_signal())
+}
+
+/// A termination signal that the supervisor has received.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StopSignal {
+    pub signal: Signal,
+    /// `true` if the supervisor has sent the signal on to the wrapper. Otherwise the program is
+    /// expected to have received it directly.
+    pub was_forwarded: bool,
+}
+
+impl StopSignal {
+    pub fn to_word(self) -> u64 {
+        ((self.signal.number() as u64) << 1) | u64::from(self.was_forwarded)
+    }
+
+    pub fn from_word(word: u64) -> Option<StopSignal> {
+        Some(StopSignal {
+            signal: Signal::from_number(i32::try_from(word >> 1).ok()?)?,
+            was_forwarded: word & 1 != 0,
+        })
+    }
 }
 
 /// The supervisor's request to shut the program down for a restart.

@@ -19,14 +19,14 @@ use self::view::{Word, pid_from_word};
 pub use self::worker_name::WorkerName;
 
 use crate::printable::printable;
-use crate::signal::{Pid, Signal};
+use crate::signal::Pid;
 use crate::sys::atomic::Ordering;
 use crate::sys::robust_futex::RobustList;
 use crate::sys::shared_page::SharedPage;
 use crate::sys::wake::EventCount;
 use crate::sys::{clock, futex};
 use crate::time::MonotonicTime;
-use crate::wrapper::{Condition, ExitReport, RestartRequest};
+use crate::wrapper::{Condition, ExitReport, RestartRequest, StopSignal};
 
 /// The name of the memfd that backs a control page.
 pub const FILE: &std::ffi::CStr = c"sam-control-page";
@@ -163,10 +163,10 @@ impl InstanceSide {
         }
     }
 
-    /// Returns and clears the signal that was stored by `SupervisorSide::note_delivered`.
-    pub fn take_delivered(&self) -> Option<Signal> {
-        let number = self.0.words()[Word::Delivered as usize].swap(0, Ordering::AcqRel);
-        Signal::from_number(i32::try_from(number).ok()?)
+    /// Returns and clears the signal that was stored by `SupervisorSide::note_stop_signal`.
+    pub fn take_stop_signal(&self) -> Option<StopSignal> {
+        let word = self.0.words()[Word::StopSignal as usize].swap(0, Ordering::AcqRel);
+        StopSignal::from_word(word)
     }
 
     /// Returns and clears the request that was stored by `SupervisorSide::request_restart`.
@@ -397,9 +397,9 @@ impl SupervisorSide {
         printable(String::from_utf8_lossy(&bytes))
     }
 
-    /// Informs a wrapper of a termination signal that its program may have received directly.
-    pub fn note_delivered(&self, signal: Signal) {
-        store(&self.0, Word::Delivered, signal.number() as u64);
+    /// Informs a wrapper of a termination signal. If that is forwarded, it must be sent first.
+    pub fn note_stop_signal(&self, note: StopSignal) {
+        store(&self.0, Word::StopSignal, note.to_word());
     }
 
     /// Asks a wrapper to shut its program down for a restart.

@@ -20,6 +20,7 @@ use super::machine::{self, Effect, Event, EventContext, Machine};
 use super::outcome::{InstanceStartupData, RegisterOutcome};
 use super::reporting::Reporter;
 use super::terminal::ControllingTerminal;
+use super::witness::Witness;
 use crate::error::{Error, Result};
 use crate::settings::Rules;
 use crate::shared::control_page::InstanceSide;
@@ -44,6 +45,7 @@ pub(super) struct Supervisor {
     pub(super) children: Children,
     pub(super) reporter: Reporter,
     pub(super) helper: Option<ClusterHelper>,
+    witness: Witness,
     observer: HangObserver,
     pub(super) finalize_socket: FinalizeSocket,
     /// `true` if there may be more children to reap. The supervisor does not sleep then.
@@ -95,6 +97,7 @@ impl Supervisor {
             children,
             reporter,
             helper,
+            witness: Witness::new(&rules.settings),
             observer: HangObserver::default(),
             finalize_socket: FinalizeSocket::new(),
             has_more_to_reap: false,
@@ -130,6 +133,7 @@ impl Supervisor {
             self.report_diagnosis();
             self.reporter.report(&self.machine, &self.children);
             self.children.prepare_control_page();
+            self.witness.follow(self.program_pid());
             self.schedule_observation();
 
             // Another thread of the application may consume a SIGCHLD, and a fork handler may lose
@@ -209,12 +213,23 @@ impl Supervisor {
         }
     }
 
+    /// Returns the process that runs the program: the instance or, under a wrapper, the main
+    /// process. Returns `None` if there is none at the moment.
+    fn program_pid(&self) -> Option<Pid> {
+        let instance = self.children.living()?;
+        match self.machine.rules.settings.wrapper {
+            Some(_) => instance.control_page.view().program.map(Pid::from_raw),
+            None => Some(instance.process.pid),
+        }
+    }
+
     /// Returns the children that are not orphans of an instance, such as the spare and the cluster
     /// helper.
     fn known_children(&self) -> Vec<Pid> {
         let helper = self.helper.as_ref().and_then(|helper| helper.pid);
         let log_writer = self.reporter.log.writer.pid;
         let children = self.children.spares_and_left_alone();
-        heap::gather(children.chain(helper).chain(log_writer))
+        let witness = self.witness.pid();
+        heap::gather(children.chain(helper).chain(log_writer).chain(witness))
     }
 }

@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{SigSet, SigmaskHow, Signal::*};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 
-use crate::signal::{Pid, Received, Signal};
+use crate::signal::{Pid, Received, Signal, SignalSet};
 
 /// Replaces the calling thread's signal mask, and returns the previous one.
 pub fn set_mask(mask: &SigSet) -> SigSet {
@@ -57,6 +57,28 @@ pub fn unblock_faults() {
 
 pub fn discard_pending() {
     discard(&SigSet::all());
+}
+
+/// Waits for a signal that is not in `excluded`, and returns it with its sender, if a process has
+/// sent it. The caller must have all signals blocked. This is async-signal-safe.
+///
+/// # Errors
+/// The errors of sigwaitinfo(2).
+pub fn wait_for_any_except(excluded: SignalSet) -> nix::Result<(Signal, Option<Pid>)> {
+    let all = (1..).map_while(Signal::from_number);
+    let numbers = all.filter(|&signal| excluded.contains(signal));
+    let (_, awaited) = partition(numbers.map(Signal::number));
+
+    // SAFETY: the set is initialised, and all zeros is a valid `siginfo_t` for the kernel to fill
+    // in. The bytes of `si_pid` are an integer whatever the code, which `sender` checks.
+    let (number, code, pid) = unsafe {
+        let mut info = std::mem::zeroed::<libc::siginfo_t>();
+        let number = Errno::result(libc::sigwaitinfo(awaited.as_ref(), &mut info))?;
+        (number, info.si_code, info.si_pid())
+    };
+
+    let signal = Signal::from_number(number).ok_or(Errno::EINVAL)?;
+    Ok((signal, sender(code, pid as u32)))
 }
 
 /// Calls `write`, which writes to a file, and discards the SIGPIPE or SIGXFSZ that a failure raises.

@@ -14,8 +14,8 @@ use libsam::engine::control_page::InstanceSide;
 use libsam::engine::error::Error;
 use libsam::engine::process::{ExitStatus, ProcessHandle, exit_now, is_alive};
 use libsam::engine::session::Session;
-use libsam::engine::signal::{Signal, kill};
-use libsam::engine::wrapper::{self, ExitReport, KILL_TIMEOUT, LeftoverPolicy};
+use libsam::engine::signal::{Signal, SignalSet, kill};
+use libsam::engine::wrapper::{self, ExitReport, KILL_TIMEOUT, LeftoverPolicy, StopSignal};
 use libsam::engine::{reap, time};
 use nix::sys::prctl;
 use nix::sys::signal::{SIGCHLD, SIGINT, SIGQUIT, SIGTERM, SigSet};
@@ -73,6 +73,8 @@ struct Guard {
     program_group: Option<Pid>,
     /// The signals that stop the program for good.
     end_signals: Vec<Signal>,
+    /// The signals that the guard has passed on since the control page last named them.
+    passed_on: SignalSet,
     start: Start,
     /// The time at which the program is killed, once the supervisor is gone.
     kill_deadline: Option<Instant>,
@@ -203,6 +205,7 @@ impl Guard {
             main: None,
             program_group: None,
             end_signals: rules.end_signals.clone(),
+            passed_on: SignalSet::default(),
             start: Start::Pending,
             kill_deadline: None,
             report: ExitReport::NONE,
@@ -296,6 +299,17 @@ impl Guard {
     /// Passes the supervisor's signals on to the agent. They are dropped if the channel is full,
     /// because the agent has hung in that case, and the supervisor will kill it for its silence.
     fn forward_signals(&mut self) {
+        self.read_signals();
+
+        // The page is read last, because `read_signals` takes the SIGCHLD that announces a note.
+        while let Some(note) = self.page.take_stop_signal() {
+            // The supervisor has sent the signal before it wrote the note, but perhaps only just.
+            self.read_signals();
+            self.forward_stop_signal(note);
+        }
+    }
+
+    fn read_signals(&mut self) {
         while let Ok(Some(info)) = self.signals.read_signal() {
             let Some(signal) = Signal::from_number(info.ssi_signo as i32) else {
                 continue;
@@ -308,14 +322,24 @@ impl Guard {
                 self.channel.try_send(Notice::Warning);
             } else {
                 self.channel.try_send(Notice::Signal(signal));
+                self.passed_on.insert(signal);
                 self.limit_start(signal);
             }
         }
+    }
 
-        if let Some(signal) = self.page.take_delivered() {
+    /// Tells the agent of a termination signal, unless the signal itself has done that.
+    fn forward_stop_signal(&mut self, note: StopSignal) {
+        let signal = note.signal;
+        if !note.was_forwarded {
             self.channel.try_send(Notice::Delivered(signal));
-            self.limit_start(signal);
+        } else if !self.passed_on.contains(signal) {
+            // The kernel has merged the supervisor's copy into a pending one from another sender.
+            self.channel.try_send(Notice::Signal(signal));
         }
+
+        self.passed_on.remove(signal);
+        self.limit_start(signal);
     }
 
     fn forward_restart_request(&mut self) {

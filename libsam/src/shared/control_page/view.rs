@@ -62,7 +62,7 @@ pub enum Word {
     Claimant = 16,
     Adopted = 17,
     ExitReport = 18,
-    Delivered = 19,
+    StopSignal = 19,
     ForkStartsThreads = 20,
     Heir = 21,
     EndIsConditional = 22,

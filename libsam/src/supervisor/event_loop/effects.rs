@@ -60,9 +60,7 @@ impl Supervisor {
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
             Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
-            Effect::NoteDelivered(signal) => {
-                self.notify_wrapper(|page| page.note_delivered(signal))
-            }
+            Effect::NoteStopSignal(note) => self.notify_wrapper(|page| page.note_stop_signal(note)),
             Effect::RequestRestart(request) => {
                 self.notify_wrapper(|page| page.request_restart(request))
             }
@@ -88,13 +86,17 @@ impl Supervisor {
         Some(&self.children.instance.as_ref()?.control_page)
     }
 
-    /// Starts the next instance. If the process limit prevents the fork, kills the log writer to
-    /// make room, and tries again.
+    /// Starts the next instance. If the process limit prevents the fork, kills the log writer and
+    /// then the witness to make room, and tries again.
     fn launch(&mut self, id: u32, warn_signal: Option<Signal>) -> nix::Result<ForkResult> {
         match self.children.launch(id, warn_signal) {
             Err(Errno::EAGAIN) if self.reporter.log.writer.pid.is_some() => {
                 self.reporter.log.writer.kill();
-                self.children.launch(id, warn_signal)
+                self.launch(id, warn_signal)
+            }
+            Err(Errno::EAGAIN) if self.witness.pid().is_some() => {
+                self.witness.kill();
+                self.launch(id, warn_signal)
             }
             result => result,
         }
@@ -190,8 +192,9 @@ impl Supervisor {
 
     /// Looks among the orphans for the process that continues after daemon(3).
     fn find_daemonized_child(&mut self, sign: SignOfLife) -> DaemonizedChild {
-        let has_own_children =
-            self.reporter.log.writer.pid.is_some() || self.children.spare.is_some();
+        let has_own_children = self.reporter.log.writer.pid.is_some()
+            || self.children.spare.is_some()
+            || self.witness.pid().is_some();
         let is_stopped = self.children.view().phase == Phase::Stopped;
 
         // Without /proc, the supervisor can only find out whether it has any child at all, so it
@@ -200,6 +203,7 @@ impl Supervisor {
         let lacks_proc = || proc::children().is_empty();
         if has_own_children && !is_stopped && lacks_proc() {
             self.reporter.log.writer.kill_when_idle();
+            self.witness.kill();
             self.children.kill_spare();
             self.children.reap_killed_spare();
         }
@@ -214,6 +218,7 @@ impl Supervisor {
             page.rule_out_restart();
         }
         self.children.kill_spare();
+        self.witness.release_sockets();
 
         // Another thread of the application may still be accepting clients. A wrapper has none.
         let is_only_thread =
@@ -239,11 +244,12 @@ impl Supervisor {
             listeners::release_udp_ports();
         }
 
-        // The next version reads the status page, so bring it up to date. Then wait for the spare
-        // and a newly forked log writer, which also hold the sockets.
+        // The next version reads the status page, so bring it up to date. Then wait for the spare,
+        // and for a newly forked log writer or witness, which also hold the sockets.
         self.reporter.report(&self.machine, &self.children);
         self.children.reap_killed_spare();
         self.reporter.log.finish();
+        self.witness.release_sockets();
     }
 
     /// Exempts the supervisor's current orphans from SAM_KILL_GROUP, before the wrapper is killed.
@@ -329,6 +335,7 @@ impl Supervisor {
 
     /// Prepares for the exit of the supervisor.
     fn finish(&mut self) {
+        self.witness.kill();
         self.children.kill_spare();
         // In another PID namespace, PID 1 cannot exit before the spare is reaped
         // (pid_namespaces(7)).

@@ -126,7 +126,12 @@ impl Supervisor {
                 let sender = received.sender;
                 events.push_back(Event::RestartRequested { sender });
             } else {
-                events.push_back(self.signal_event(received));
+                let shared = self.witness.confirms(received, self.program_pid());
+                events.push_back(if shared {
+                    Event::Signal { received, shared }
+                } else {
+                    self.signal_event(received)
+                });
             }
         }
 
@@ -204,6 +209,9 @@ impl Supervisor {
 
         if let (Some(helper), ChildChange::Exited(status)) = (&mut self.helper, change) {
             helper.note_exit(pid, status);
+        }
+        if matches!(change, ChildChange::Exited(_)) {
+            self.witness.note_exit(pid);
         }
         None
     }

@@ -11,7 +11,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::{NEW_INSTANCE_AGE, QUIT_ANSWER_TIME, SHUTDOWN_TIME};
+use crate::wrapper::{NEW_INSTANCE_AGE, QUIT_ANSWER_TIME, SHUTDOWN_TIME, StopSignal};
 
 /// For this long after a job-control signal such as SIGTSTP, a SIGSTOP of the instance counts as
 /// its response. Some programs handle the signal by saving the terminal state, and then stop
@@ -107,7 +107,7 @@ impl Machine {
         }
 
         let delivery = if shared {
-            ForwardOutcome::ByTerminal
+            ForwardOutcome::Shared
         } else {
             self.delivery(received, cx.now)
         };
@@ -119,8 +119,11 @@ impl Machine {
             }
         }
 
-        if self.wrapper_may_miss(received, delivery) {
-            cx.effects.push(Effect::NoteDelivered(signal));
+        if self.wrapper_may_miss(received) {
+            cx.effects.push(Effect::NoteStopSignal(StopSignal {
+                signal,
+                was_forwarded: delivery == ForwardOutcome::Forwarded,
+            }));
         }
         delivery
     }
@@ -256,7 +259,7 @@ impl Machine {
     ///
     /// If the sender signals every process, the wrapper ignores its own copy, and the kernel may
     /// merge the forwarded one into it.
-    fn wrapper_may_miss(&self, received: Received, delivery: ForwardOutcome) -> bool {
+    fn wrapper_may_miss(&self, received: Received) -> bool {
         if self.rules.settings.wrapper.is_none() || !received.ends_program {
             return false;
         }
@@ -265,7 +268,7 @@ impl Machine {
         }
 
         // This is a SIGQUIT, which no longer matters after a final signal.
-        delivery == ForwardOutcome::Withheld && !self.end_is_final()
+        !self.end_is_final()
     }
 
     /// Decides whether to forward a signal.

@@ -5,7 +5,7 @@ use crate::policy::Recovery;
 use crate::settings::{RestartDelay, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{Received, Signal};
-use crate::supervisor::log_event::ForwardOutcome::{ByTerminal, Forwarded, Withheld};
+use crate::supervisor::log_event::ForwardOutcome::{Forwarded, Shared, Withheld};
 use crate::supervisor::machine::{Effect, Event, Machine};
 
 /// Returns the event for `signal`. `is_default` is `true` if the program had left it at `SIG_DFL`.
@@ -27,7 +27,7 @@ fn signal_is_forwarded_unless_the_instance_already_has_it() {
         (false, false, false, Signal::HUP, 1500, Forwarded),
         (false, false, false, Signal::INT, 9000, Forwarded),
         // The terminal has sent this one to the instance too.
-        (false, true, true, Signal::INT, 9000, ByTerminal),
+        (false, true, true, Signal::INT, 9000, Shared),
         // With SAM_FORWARD_SIGNALS=0, a signal is withheld unless it comes from the kernel.
         (true, false, false, Signal::HUP, 1500, Withheld),
         (true, true, false, Signal::HUP, 9000, Forwarded),

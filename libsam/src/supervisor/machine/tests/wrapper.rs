@@ -9,7 +9,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::shared::status_page::Activity;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::machine::{Effect, Event, Machine};
-use crate::wrapper::{ExitReport, LeftoverPolicy, Wrapper};
+use crate::wrapper::{ExitReport, LeftoverPolicy, StopSignal, Wrapper};
 
 #[test]
 fn only_a_wrapper_can_postpone_the_kill_and_only_by_an_interval() {
@@ -120,7 +120,10 @@ fn wrapper_is_notified_of_a_termination_signal_that_is_not_forwarded() {
             .iter()
             .any(|effect| matches!(effect, Effect::Forward(_)));
         assert!(!forwards);
-        assert!(effects.contains(&Effect::NoteDelivered(signal)));
+        assert!(effects.contains(&Effect::NoteStopSignal(StopSignal {
+            signal,
+            was_forwarded: false
+        })));
         // A program may survive SIGQUIT, so that signal alone does not rule out a restart.
         assert_eq!(machine.end_is_final(), signal != Signal::QUIT);
     }
