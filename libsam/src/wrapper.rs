@@ -12,6 +12,7 @@
 //! | `Program` | wrapper | the pid of the program's main process |
 //! | `Condition` | wrapper | a [`Condition`], which sam-status shows |
 //! | `Postponed` | wrapper | when it last asked to postpone the kill of a warned program |
+//! | `LateStart` | wrapper | when it kills a program that is shutting down after its start timeout |
 //! | `ExitReport` | wrapper | an [`ExitReport`]: what its own exit status cannot tell |
 //! | `Evidence` | wrapper | the failed check and the last `STATUS=`, for the diagnosis of a hang |
 //! | `StopSignal` | supervisor | a [`StopSignal`]: the latest termination signal, and whether it was forwarded |
@@ -29,8 +30,8 @@ use crate::signal::{ExitStatus, Signal};
 /// any file name.
 pub const GUARD_NAME: &CStr = c"sam-guard";
 
-/// The exit code of sam-run if it gives up on a hung program that then exited with 0. timeout(1)
-/// uses the same code.
+/// The exit code of sam-run if it gives up on a hung program that then exited with 0, or on one that
+/// has shut down after its start timeout. timeout(1) uses the same code.
 pub const EXIT_AFTER_HANG: i32 = 124;
 
 /// The time after SIGQUIT in which any exit counts as the answer to that signal.
@@ -51,6 +52,9 @@ pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
 /// The time that a program is given to shut down. It is the default of systemd's
 /// `DefaultTimeoutStopSec=`.
 pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);
+
+/// The time between a warning and the kill if there is no interval.
+pub const DEFAULT_WARNING_GRACE: Duration = Duration::from_secs(1);
 
 /// The age below which an instance is new, and may not have installed its signal handlers yet.
 pub const NEW_INSTANCE_AGE: Duration = Duration::from_secs(1);
@@ -218,7 +222,7 @@ impl Condition {
 /// A failure that has the same consequences as a silence, although no heartbeat need be missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lapse {
-    /// The program was killed because it had not sent READY=1 or written its pid file in time.
+    /// The program was shut down because it had not sent READY=1 or written its pid file in time.
     StartTimeout = 1,
     /// The program has exited during its start, and no daemon has taken over.
     FailedStart = 2,
@@ -244,7 +248,7 @@ pub struct ExitReport {
     pub dumped_core: bool,
     /// The program exited, or was killed, because it was silent or because of a [`Lapse`].
     pub was_silent: bool,
-    /// That lapse, if there was one. It affects only the wording of the log.
+    /// That lapse, if there was one.
     pub lapse: Option<Lapse>,
     /// The program was killed because it had declared itself failed.
     pub was_unhealthy: bool,

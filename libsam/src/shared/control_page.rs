@@ -148,6 +148,15 @@ impl InstanceSide {
         store(&self.0, Word::Postponed, now.as_ns());
     }
 
+    /// Sets [`View::late_start_until`].
+    pub fn set_late_start(&self, until: Option<MonotonicTime>) {
+        store(
+            &self.0,
+            Word::LateStart,
+            until.map_or(0, MonotonicTime::as_ns),
+        );
+    }
+
     /// Records how a wrapped program exited. The wrapper calls this before it exits itself.
     pub fn report_exit(&self, report: ExitReport) {
         store(&self.0, Word::ExitReport, report.to_bits().into());

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use libsam::engine::status_page::{Activity, Status};
 use libsam::engine::text::printable;
+use libsam::engine::time::MonotonicTime;
 use libsam::engine::wrapper::StartEvidence;
 use sam_status::clocks::ns_to_ms;
 use sam_status::found::Found;
@@ -148,7 +149,12 @@ fn shutdown_limit(found: &Found) -> String {
         return "although sam-run has tried to kill it".to_owned();
     }
 
+    let late_start_until = found.view.and_then(|view| view.late_start_until);
     let deadlines = [
+        (
+            late_start_until.map(MonotonicTime::as_ns),
+            "its start has timed out",
+        ),
         (status.until_ns, "it has failed"),
         (status.shutdown_until_ns, "--stop-timeout"),
     ];

@@ -9,18 +9,22 @@
 //! - `signals` and `quit`: which signals are forwarded, and which of them stop the program for good
 //! - `restart`: the shutdown that sam-restart requests
 //! - `deadlines`: timers, and killing a program that misses a deadline
+//! - `late_start`: the shutdown of a program whose start has timed out
 //! - `exit`: whether an exit is final
-//! - `leftovers`: whether the other processes of the program are kept
+//! - `cleanup`: how long the other processes of the program may run after that exit
+//! - `leftovers`: whether they are kept instead
 //! - `daemon`: whether the program continues in another process after an exit
 //! - `handover`: the same with `--pid-file`, which needs no guess
 //! - `first_pid`: whether the pid file names a process in time for the start to succeed
 
+mod cleanup;
 mod daemon;
 mod deadlines;
 mod exit;
 mod first_pid;
 mod handover;
 mod health;
+mod late_start;
 mod leftovers;
 mod notifications;
 mod quit;
@@ -38,6 +42,7 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, ExitReport, Lapse, NEW_INSTANCE_AGE, RestartRequest};
 
+pub use self::cleanup::Cleanup;
 pub use self::daemon::may_be_daemon;
 use self::first_pid::FirstPid;
 pub use self::first_pid::is_clean_end;
@@ -113,6 +118,8 @@ pub enum Effect {
     Postpone,
     /// Publish the condition of the program for sam-status.
     Show(Condition),
+    /// Publish when SIGKILL ends a late start, or with `None` that the main process has exited.
+    ShowLateStart(Option<Time>),
     /// Tell the supervisor why the program has exited.
     Report(ExitReport),
     /// Send this signal to the main process.
@@ -127,6 +134,8 @@ pub enum Effect {
     ExplainHowToStop,
     /// Log why the pid file has not named a process yet.
     ExplainPidFile,
+    /// Log that a program whose start has timed out has this long to shut down.
+    ExplainLateStart(Duration),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -136,7 +145,7 @@ enum Phase {
         deadline: Time,
     },
     Running,
-    /// The agent has sent the hang signal or SIGKILL.
+    /// The agent has sent the hang signal, SIGKILL, or the stop signal for a late start.
     Killed {
         /// `None` if the program was killed because a requested shutdown took too long.
         fault: Option<Fault>,
@@ -145,7 +154,7 @@ enum Phase {
     },
     /// The main process has exited.
     Exited {
-        cleanup_until: Time,
+        cleanup: Cleanup,
     },
 }
 
@@ -178,6 +187,8 @@ pub struct State {
     stop_deadline: Option<Time>,
     health: Health,
     warning: Warning,
+    /// The time of that warning. Of several that remain unanswered, the first one counts.
+    warned_at: Time,
     /// The signal of the last warning.
     warned_with: Option<Signal>,
     /// The time of the last warning whose signal asks the program to shut down.
@@ -227,6 +238,7 @@ impl State {
             stop_deadline: None,
             health: Health::default(),
             warning: Warning::None,
+            warned_at: Time::ZERO,
             warned_with: None,
             terminated_at: None,
             watchdog_interval: None,
@@ -284,7 +296,7 @@ impl State {
             | Event::Exited(_)
             | Event::Held(_) => !self.has_exited(),
             // A program that shuts down may need more time, and so may what it has left behind.
-            Event::Notified(Notification::Extend(_)) => !self.is_killed(),
+            Event::Notified(Notification::Extend(_)) => !self.is_killed() || self.is_late_start(),
             Event::RestartRequested(_) => !self.is_told_to_exit(),
             // During the shutdown for a restart, the program can still fail, but not recover.
             Event::Warned | Event::Notified(Notification::Trigger) => self.health_matters(),
@@ -357,6 +369,11 @@ impl State {
     /// Returns `true` if the program has been given a reason to exit.
     pub fn is_expected_to_exit(&self) -> bool {
         self.is_told_to_exit() || self.is_killed() || self.quit.is_pending()
+    }
+
+    /// Returns `true` if READY=1 no longer shows that the service is available.
+    pub fn is_too_late_for_ready(&self) -> bool {
+        self.is_restarting() || self.is_late_start() || self.has_exited()
     }
 
     fn is_killed(&self) -> bool {

@@ -70,6 +70,7 @@ pub enum Word {
     /// Set to 1 by the supervisor once no restart can follow.
     NoRestart = 24,
     RestartRequest = 25,
+    LateStart = 26,
     /// The first word of a wrapper's evidence, which takes up all remaining words.
     Evidence = 192,
 }
@@ -97,6 +98,8 @@ pub struct View {
     pub held: bool,
     /// When a wrapper last asked to postpone the kill of its program.
     pub postponed: Option<MonotonicTime>,
+    /// When a wrapper kills a program that it is shutting down because its start has timed out.
+    pub late_start_until: Option<MonotonicTime>,
     pub exit_report: ExitReport,
     /// `true` if a fork handler may have started a thread in the instance.
     pub fork_starts_threads: bool,
@@ -132,6 +135,7 @@ impl View {
         stopping: false,
         held: false,
         postponed: None,
+        late_start_until: None,
         exit_report: ExitReport::NONE,
         fork_starts_threads: false,
         end_is_conditional: false,
@@ -140,7 +144,7 @@ impl View {
 
     /// The number of words at the start of the page that hold these values. sam-status reads no
     /// further.
-    pub const WORDS: usize = 23;
+    pub const WORDS: usize = 27;
 
     /// Reads a control page from its memfd.
     pub fn read(file: &File) -> Option<View> {
@@ -179,6 +183,7 @@ impl View {
             stopping: word(Word::Condition) == Condition::Stopping as u64,
             held: word(Word::Condition) == Condition::Held as u64,
             postponed: time(Word::Postponed),
+            late_start_until: time(Word::LateStart),
             exit_report: ExitReport::from_bits(word(Word::ExitReport) as u16),
             fork_starts_threads: word(Word::ForkStartsThreads) != 0,
             end_is_conditional: word(Word::EndIsConditional) != 0,

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use super::claims::SignOfLife;
 use super::health::{Health, past};
-use super::limits::DEFAULT_WARNING_GRACE;
 use super::{Backoff, Effect, EventContext, Machine, RETRY_PAUSES, State};
 use crate::cluster::record::CmapState;
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Pid};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::{LeftoverPolicy, MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
+use crate::wrapper::{DEFAULT_WARNING_GRACE, LeftoverPolicy, MAX_DAEMON_AGE, NEW_INSTANCE_AGE};
 
 /// The shortest wait before the supervisor adopts a process that has not called the library. Until
 /// then the process may still execute another program, as the children of a shell do.

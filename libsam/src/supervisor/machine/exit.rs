@@ -14,7 +14,7 @@ use crate::signal::{ExitStatus, Signal};
 use crate::supervisor::crash_loop::Run;
 use crate::supervisor::log_event::{LogKind, WarnReason};
 use crate::time::{Backoff, MonotonicTime};
-use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, is_answer_to_quit};
+use crate::wrapper::{EXIT_AFTER_HANG, ExitReport, Lapse, is_answer_to_quit};
 
 /// What follows the exit of an instance.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,6 +44,8 @@ struct Exit {
     with_terminal: bool,
     /// `true` if the instance answered a warning with `Instance::end`.
     ended_after_warning: bool,
+    /// `true` if a wrapped program has obeyed the stop signal that followed its start timeout.
+    stopped_after_late_start: bool,
     /// The time for which the instance was healthy.
     healthy_for: Duration,
 }
@@ -202,8 +204,20 @@ impl Machine {
             for_restart,
             with_terminal: has_lost_terminal && status.signal() == Some(Signal::HUP),
             ended_after_warning: matches!(self.watch.health, Health::ShuttingDown { .. }),
+            stopped_after_late_start: self.has_stopped_after_late_start(status, report),
             healthy_for: healthy_until.saturating_since(self.watch.born),
         }
+    }
+
+    fn has_stopped_after_late_start(&self, status: ExitStatus, report: ExitReport) -> bool {
+        let settings = &self.rules.settings;
+        // A hang signal takes the place of the stop signal, and the status shows what it has done.
+        let was_stopped =
+            report.lapse == Some(Lapse::StartTimeout) && settings.hang_signal.is_none();
+        was_stopped
+            && settings
+                .wrapper
+                .is_some_and(|wrapper| wrapper.is_clean_shutdown(status))
     }
 
     /// Returns `true` if an exit with `status` is the answer to a SIGQUIT that is still in force.
@@ -284,8 +298,9 @@ impl Machine {
         // A Rust program exits with 1 if its `main` returns `Error::StopRequested`.
         let hides_success =
             uses_rust_api && self.has_refused_start && exit.status == ExitStatus::Exited(1);
-        let hides_failure = exit.status == ExitStatus::Exited(0)
+        let is_false_success = exit.status == ExitStatus::Exited(0)
             && (settings.wrapper.is_some() || exit.ended_after_warning);
+        let hides_failure = is_false_success || exit.stopped_after_late_start;
         match exit.reason {
             Some(WarnReason::Aborted) => ExitStatus::Killed {
                 signal: Signal::ABRT,

@@ -6,9 +6,7 @@ use std::time::Duration;
 use super::Machine;
 use crate::shared::control_page::{Phase, View};
 use crate::time::MonotonicTime;
-
-/// The time between a warning and the kill if there is no interval.
-pub(super) const DEFAULT_WARNING_GRACE: Duration = Duration::from_secs(1);
+use crate::wrapper::DEFAULT_WARNING_GRACE;
 
 /// How long before a warning the supervisor checks in /proc whether the instance has crashed. A
 /// check at the deadline would delay the warning, and a later one could find the instance dying of

@@ -195,7 +195,7 @@ impl Agent {
         let hold = self.current_hold();
         self.handle(Event::Held(hold));
 
-        if self.state.is_told_to_exit() {
+        if self.state.is_told_to_exit() || self.state.is_late_start() {
             // The stop signal went to the previous main process.
             let stop_signal = self.setup.wrapper.stop_signal;
             self.main.send(stop_signal, &mut self.log);
@@ -236,10 +236,9 @@ impl Agent {
                 }
 
                 // A stop request or EXTEND_TIMEOUT_USEC may have moved the deadline.
-                leftovers.kill_deadline = self.state.cleanup_deadline().unwrap_or(now);
-                if now >= leftovers.kill_deadline {
-                    let has_survivors =
-                        leftovers.log_survivors(self.state.is_told_to_exit(), &mut self.log);
+                leftovers.cleanup = self.state.cleanup().unwrap_or(leftovers.cleanup);
+                if leftovers.is_time_up(now) {
+                    let has_survivors = leftovers.log_survivors(&mut self.log);
                     // The guard would kill them too, but it may be killed itself before then.
                     leftovers::kill(self.link.guard);
                     if has_survivors {
@@ -291,12 +290,12 @@ impl Agent {
         }
 
         let helpers = self.abort_helpers();
-        let deadline = self.state.cleanup_deadline().unwrap_or(now);
+        let cleanup = self.state.cleanup().expect("the program has exited");
         let may_be_daemon = is_unexpected
             && status == ExitStatus::Exited(0)
             && self.pid_file.is_none()
             && access_hint.is_none();
-        let leftovers = Leftovers::terminate(now, deadline, helpers, may_be_daemon, &mut self.log);
+        let leftovers = Leftovers::terminate(now, cleanup, helpers, may_be_daemon, &mut self.log);
         self.stage = Stage::CleaningUp(leftovers);
     }
 

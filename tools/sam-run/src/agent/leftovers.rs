@@ -2,14 +2,14 @@
 //!
 //! One of them may be the real server, started by a shell or by `npm start`, with data to save.
 //! Another may be a filter such as tee(1), with the program's last lines still to write. So they
-//! get SIGTERM and a moment before SIGKILL. A filter gets its SIGTERM only some time after the
+//! get SIGTERM and some time before SIGKILL. A filter gets its SIGTERM only some time after the
 //! other processes have exited, by when it has usually exited by itself.
 
 use std::io;
 use std::time::Duration;
 
 use libsam::engine::orphans;
-use libsam::engine::process::{ProcessHandle, exists};
+use libsam::engine::process::{ProcessHandle, exists, is_alive};
 use libsam::engine::procfs::{children, shows_our_pids};
 use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM};
@@ -17,7 +17,7 @@ use nix::unistd::{Pid, getpgrp, getpid};
 
 use crate::log::Log;
 use crate::named::{Named, ProcessList};
-use crate::state::Time;
+use crate::state::{Cleanup, Time};
 use crate::sys::process;
 use crate::sys::procfs::{self, Status, descendants};
 
@@ -28,6 +28,9 @@ const MAX_FILTER_GRACE: Duration = Duration::from_millis(2500);
 /// How often the agent looks at the leftovers. Only its own children announce their exit.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
+/// The time after which the log says which processes the agent is waiting for.
+const EXPLANATION_DELAY: Duration = Duration::from_secs(5);
+
 const DAEMON_HINT: &str = ". A program that continues in another process needs --pid-file or \
                            MAINPID=, or has to stay in the foreground";
 
@@ -36,8 +39,9 @@ const STOP_TIMEOUT_HINT: &str = ". Use --stop-timeout to allow more time";
 /// The termination of the leftovers, from the first SIGTERM until SIGKILL.
 #[derive(Debug)]
 pub struct Leftovers {
-    pub kill_deadline: Time,
+    pub cleanup: Cleanup,
     began: Time,
+    has_explained_wait: bool,
     /// The last time at which a process that has got SIGTERM was still running, and may have been
     /// writing to a filter. `None` once the filters have got SIGTERM too.
     last_writer: Option<Time>,
@@ -53,14 +57,15 @@ impl Leftovers {
     /// the program may have meant to keep running in one of them.
     pub fn terminate(
         now: Time,
-        kill_deadline: Time,
+        cleanup: Cleanup,
         helpers: Vec<Pid>,
         may_be_daemon: bool,
         log: &mut Log,
     ) -> Leftovers {
         let mut leftovers = Leftovers {
-            kill_deadline,
+            cleanup,
             began: now,
+            has_explained_wait: false,
             last_writer: Some(now),
             terminated: Vec::new(),
             has_hidden: false,
@@ -83,7 +88,24 @@ impl Leftovers {
 
     /// Returns the time at which to call [`Self::advance`], or to kill the leftovers.
     pub fn due(&self, now: Time) -> Time {
-        self.kill_deadline.min(now + POLL_PERIOD)
+        self.cleanup.until.min(now + POLL_PERIOD)
+    }
+
+    /// Returns `true` if it is time to [`kill`] the leftovers.
+    pub fn is_time_up(&self, now: Time) -> bool {
+        now >= self.cleanup.until || (now >= self.cleanup.until_if_dead && self.are_all_dead())
+    }
+
+    /// Returns `true` if all leftovers are known to be dead, and yet none of them can be reaped.
+    fn are_all_dead(&self) -> bool {
+        let is_held = |pid: &Pid| is_alive(*pid) && procfs::is_dead(*pid);
+        let mut children = children();
+        children.retain(|pid| !self.helpers.contains(pid));
+
+        // The children come first, because the search for descendants reads all of /proc.
+        shows_our_pids()
+            && children.iter().all(is_held)
+            && descendants(&self.helpers).into_iter().all(procfs::is_dead)
     }
 
     /// Returns `true` until [`Self::advance`] has sent SIGTERM to the filters, or has found none.
@@ -91,8 +113,13 @@ impl Leftovers {
         self.last_writer.is_some()
     }
 
-    /// Sends SIGTERM to the processes whose turn has come.
+    /// Sends SIGTERM to the processes whose turn has come, and explains a long wait.
     pub fn advance(&mut self, now: Time, log: &mut Log) {
+        if !self.has_explained_wait && now >= self.began + EXPLANATION_DELAY {
+            self.has_explained_wait = true;
+            self.log_wait(now, log);
+        }
+
         // The children of a hidden process turn up when it exits and the agent inherits them.
         if self.has_hidden {
             let mut orphans = children();
@@ -103,27 +130,53 @@ impl Leftovers {
         let Some(last_writer) = &mut self.last_writer else {
             return;
         };
-        if self.terminated.iter().any(|&pid| exists(pid)) {
+        let is_running = |&pid: &Pid| exists(pid) && !procfs::is_dead(pid);
+        if self.terminated.iter().any(is_running) {
             *last_writer = now;
         }
-        if now >= filter_deadline(self.began, *last_writer, self.kill_deadline) {
+        if now >= filter_deadline(self.began, *last_writer, self.cleanup.until) {
             self.last_writer = None;
             self.send_sigterm(&descendants(&self.helpers), is_filter, "", log);
         }
     }
 
+    fn remaining(&self) -> Vec<Named> {
+        let pids = descendants(&self.helpers);
+        pids.into_iter().map(Named::new).collect()
+    }
+
+    /// Logs which processes are left, and how long they have at most.
+    fn log_wait(&self, now: Time, log: &mut Log) {
+        let seconds = self
+            .cleanup
+            .until
+            .saturating_sub(now)
+            .as_millis()
+            .div_ceil(1000);
+        let setting = if self.cleanup.follows_stop_timeout {
+            " (--stop-timeout)"
+        } else {
+            ""
+        };
+        // Without /proc, no process can be named.
+        let remaining = self.remaining();
+        let colon = if remaining.is_empty() { "" } else { ": " };
+
+        log.warn(format_args!(
+            "waiting up to {seconds} s more{setting} for what the program left behind{colon}{}",
+            ProcessList(&remaining)
+        ));
+    }
+
     /// Logs the processes that [`kill`] is about to kill.
     /// Returns `true` if there are any.
-    pub fn log_survivors(&self, is_told_to_exit: bool, log: &mut Log) -> bool {
-        let survivors: Vec<_> = descendants(&self.helpers)
-            .into_iter()
-            .map(Named::new)
-            .collect();
+    pub fn log_survivors(&self, log: &mut Log) -> bool {
+        let survivors = self.remaining();
         if survivors.is_empty() {
             return false;
         }
 
-        let hint = if is_told_to_exit {
+        let hint = if self.cleanup.follows_stop_timeout {
             STOP_TIMEOUT_HINT
         } else {
             ""

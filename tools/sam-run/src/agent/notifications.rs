@@ -144,7 +144,7 @@ impl Agent {
         };
 
         // A program that gets its stop signal during its start may still complete that start.
-        if self.state.is_restarting() {
+        if self.state.is_too_late_for_ready() {
             message.withhold_ready();
         }
 

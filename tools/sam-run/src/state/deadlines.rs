@@ -65,6 +65,10 @@ impl State {
 
     fn enforce_deadlines(&mut self, now: Time) {
         if let Phase::Killed { fault, .. } = self.phase {
+            if is_due(self.end_of_late_start(), now) {
+                let line = "program did not exit in time after its start timeout, sending SIGKILL";
+                self.effects.push(Effect::Log(line));
+            }
             if is_due(self.sigkill_deadline(), now) {
                 self.send_sigkill(fault);
             }
@@ -74,8 +78,7 @@ impl State {
         if is_due(self.stop_deadline, now) {
             self.on_stop_timeout(now);
         } else if is_due(self.start_deadline(), now) {
-            let reason = "program did not send READY=1 in time";
-            self.kill(now, Fault::Lapse(Lapse::StartTimeout), reason);
+            self.on_start_timeout(now, "program did not send READY=1 in time");
         } else if is_due(self.first_pid_deadline(), now) {
             self.on_first_pid_overdue(now);
         } else if is_due(self.watchdog_deadline(), now) {
@@ -112,8 +115,8 @@ impl State {
         }
     }
 
-    /// Returns the time at which SIGKILL follows the hang signal.
-    fn sigkill_deadline(&self) -> Option<Time> {
+    /// Returns the time at which SIGKILL follows the hang signal, or the stop signal for a late start.
+    pub(super) fn sigkill_deadline(&self) -> Option<Time> {
         let Phase::Killed { sigkill_at, .. } = self.phase else {
             return None;
         };

@@ -1,26 +1,11 @@
 //! What follows the exit of the program's main process.
 
-use std::time::Duration;
-
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::{ExitReport, Lapse, NEW_INSTANCE_AGE, SHUTDOWN_TIME};
 
 use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
 use crate::cli::options::Restart;
-
-/// The time from SIGTERM to SIGKILL for the processes that the program leaves behind.
-const CLEANUP_TIME: Duration = Duration::from_secs(1);
-
-/// Replaces [`CLEANUP_TIME`] for a server that is stopped without `--stop-timeout`. It has to fit
-/// into the 10 s that Docker allows for the whole stop.
-const CLEANUP_TIME_AFTER_STOP: Duration = Duration::from_secs(5);
-
-/// The shortest time from the SIGTERM for filters to SIGKILL. That SIGTERM is due at least half of
-/// [`CLEANUP_TIME`] before the kill. This time must be shorter, or a postponed kill would postpone
-/// the SIGTERM too.
-const MIN_TIME_AFTER_SIGTERM: Duration = Duration::from_millis(400);
-const _: () = assert!(2 * MIN_TIME_AFTER_SIGTERM.as_nanos() < CLEANUP_TIME.as_nanos());
 
 impl State {
     pub(super) fn on_exit(&mut self, now: Time, status: ExitStatus) {
@@ -45,52 +30,14 @@ impl State {
             ..ExitReport::NONE
         }));
 
-        let cleanup_until = if self.is_told_to_exit() {
-            self.cleanup_deadline_after_stop(now)
-        } else {
-            self.within_stop_timeout(now + self.cleanup_time_without_request())
-        };
-        self.phase = Phase::Exited { cleanup_until };
+        if self.is_late_start() {
+            self.effects.push(Effect::ShowLateStart(None));
+        }
+
+        let cleanup = self.plan_cleanup(now, status);
+        self.phase = Phase::Exited { cleanup };
         self.hold = None;
         self.handover = None;
-    }
-
-    /// Returns how long leftover processes may run if nobody has told the program to exit. A daemon
-    /// that the pid file has failed to name may have data to save, so it gets the time of a stop.
-    fn cleanup_time_without_request(&self) -> Duration {
-        if !self.may_have_unnamed_daemon() {
-            return CLEANUP_TIME;
-        }
-
-        let stop_timeout = self.rules.wrapper.stop_timeout;
-        let mut time = stop_timeout.unwrap_or(CLEANUP_TIME_AFTER_STOP);
-        if self.warning != Warning::None {
-            // The supervisor has announced the kill for one interval after its warning.
-            time = time.min(self.rules.interval.unwrap_or_default());
-        }
-        time.max(CLEANUP_TIME)
-    }
-
-    /// Returns the time until which leftover processes may run after a requested stop. One of them
-    /// may be the real server, so they get all the time that the program was granted.
-    pub(super) fn cleanup_deadline_after_stop(&self, now: Time) -> Time {
-        let extended_until = self.extension.map_or(Time::ZERO, |excuse| excuse.until);
-        let default = extended_until.max(now + CLEANUP_TIME_AFTER_STOP);
-        self.stop_deadline.unwrap_or(default)
-    }
-
-    /// Postpones the kill of leftover processes, if the program has exited.
-    pub(super) fn extend_cleanup(&mut self, until: Time) {
-        let until = self.within_stop_timeout(until);
-        if let Phase::Exited { cleanup_until } = &mut self.phase {
-            *cleanup_until = until.max(*cleanup_until);
-        }
-    }
-
-    /// Postpones the kill of leftover processes if they could not act on a SIGTERM that is sent
-    /// `now`. `--stop-timeout` remains a hard limit.
-    pub fn allow_time_after_sigterm(&mut self, now: Time) {
-        self.extend_cleanup(now + MIN_TIME_AFTER_SIGTERM);
     }
 
     /// Handles an exit without a stop request, and stops supervision if the exit is final. Returns
@@ -156,13 +103,5 @@ impl State {
             .terminated_at
             .is_some_and(|at| now <= at + SHUTDOWN_TIME);
         looks_final && was_terminated
-    }
-
-    /// Returns the time at which the processes that the program has left behind are killed.
-    pub fn cleanup_deadline(&self) -> Option<Time> {
-        match self.phase {
-            Phase::Exited { cleanup_until } => Some(cleanup_until),
-            _ => None,
-        }
     }
 }

@@ -2,13 +2,13 @@
 //! `--watchdog` does.
 //!
 //! A daemon that hangs before it forks looks just like a program in the foreground that never writes
-//! the file. So a missing pid gets a running process killed only if the user has set a time limit.
+//! the file. So a missing pid gets a running process stopped only if the user has set a time limit.
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{Lapse, StartEvidence};
+use libsam::engine::wrapper::StartEvidence;
 
-use super::{Effect, Fault, Phase, Rules, State, Time};
+use super::{Effect, Phase, Rules, State, Time};
 
 /// What the pid file has named since the program was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -134,7 +134,7 @@ impl State {
 
         if self.rules.start_timeout.is_some() {
             let reason = "program did not write its pid file within --start-timeout";
-            self.kill(now, Fault::Lapse(Lapse::StartTimeout), reason);
+            self.on_start_timeout(now, reason);
         }
     }
 }

@@ -155,13 +155,19 @@ impl State {
         is_start && self.first_pid.has_lost_orphan() && !self.health.has_sent_ready
     }
 
-    /// Returns `true` if a daemon may be serving although the pid file has not named it. One that
-    /// has been killed, or has never given the expected sign of health, counts as hung instead.
+    /// Returns `true` during a handover that is part of the start.
+    pub(super) fn is_launching(&self) -> bool {
+        self.handover.is_some_and(|handover| handover.is_start)
+    }
+
+    /// Returns `true` if the daemon of a launch may be serving although the pid file has not named
+    /// it. One that has been killed, or has failed every check, counts as hung instead.
     pub(super) fn may_have_unnamed_daemon(&self) -> bool {
-        let is_start = self.handover.is_some_and(|handover| handover.is_start);
-        let lacks_health =
-            self.rules.wrapper.checks_health() && self.health.healthy_since.is_none();
-        is_start && !self.is_killed() && !lacks_health
+        let lacks_check = self.rules.check && !self.health.has_passed_check;
+        let is_hung = self.is_killed() || lacks_check;
+
+        // No check has run before a late start, because checks wait for READY=1.
+        !is_hung || self.is_late_start()
     }
 
     /// Returns `true` if the start has failed because no daemon has taken over.

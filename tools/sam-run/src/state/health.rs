@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libsam::engine::settings::HEARTBEATS_PER_INTERVAL;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::Condition;
+use libsam::engine::wrapper::{Condition, DEFAULT_WARNING_GRACE};
 
 use super::quit::Probe;
 use super::silence::Warning;
@@ -37,7 +37,7 @@ pub(super) struct Health {
     pub has_sent_heartbeat: bool,
     has_sent_watchdog: bool,
     pub has_sent_ready: bool,
-    has_passed_check: bool,
+    pub has_passed_check: bool,
     /// `true` from a handover that follows STOPPING=1 until the next heartbeat.
     pub is_successor_unproven: bool,
 }
@@ -145,6 +145,9 @@ impl State {
     /// Records the supervisor's warning, and sends the warning signal to the program.
     pub(super) fn on_warning(&mut self, now: Time) {
         let is_excused = self.excuse(now).is_some();
+        if self.warning != Warning::Unanswered {
+            self.warned_at = now;
+        }
         // A warning during an excuse does not replace an earlier one that is still unanswered.
         if !is_excused {
             self.warning = Warning::Unanswered;
@@ -166,6 +169,17 @@ impl State {
             self.effects.push(Effect::Log(hint));
         }
         self.send_warning_signal(now);
+    }
+
+    /// Returns the time of the kill that the supervisor has announced, if its warning is in force.
+    pub(super) fn announced_kill(&self, now: Time) -> Option<Time> {
+        let kill_at = self.warned_at + self.rules.interval.unwrap_or(DEFAULT_WARNING_GRACE);
+        match self.warning {
+            Warning::None => None,
+            // The program has outlived the kill, so the supervisor has withdrawn its warning.
+            Warning::WhileExcused if now > kill_at => None,
+            Warning::WhileExcused | Warning::Unanswered => Some(kill_at),
+        }
     }
 
     fn send_warning_signal(&mut self, now: Time) {

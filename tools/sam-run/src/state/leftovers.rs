@@ -12,8 +12,7 @@ use super::{State, Time};
 impl State {
     /// Returns the policy for an instance that sam-run ends at this moment.
     pub fn leftover_policy(&self) -> LeftoverPolicy {
-        let is_launching = self.handover.is_some_and(|handover| handover.is_start);
-        if self.rules.pid_file && (!self.first_pid.is_main() || is_launching) {
+        if self.rules.pid_file && (!self.first_pid.is_main() || self.is_launching()) {
             LeftoverPolicy::Terminate
         } else {
             self.rules.wrapper.leftovers

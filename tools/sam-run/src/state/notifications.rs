@@ -118,7 +118,7 @@ impl State {
             Phase::Starting { .. } => self.extend_start_deadline(until),
             Phase::Running => self.extend_heartbeat_deadline(until),
             Phase::Exited { .. } => self.extend_cleanup(until),
-            Phase::Killed { .. } => {}
+            Phase::Killed { .. } => self.extend_late_start(until),
         }
         self.extend_shutdown(until);
         self.first_pid.extend(until);

@@ -120,6 +120,11 @@ impl Rules {
         self.start_timeout.unwrap_or(DEFAULT_START_TIMEOUT)
     }
 
+    /// Returns `true` if the user has chosen a signal that precedes SIGKILL.
+    pub(super) fn has_hang_signal(&self) -> bool {
+        self.hang_grace.is_some()
+    }
+
     /// Returns the time after STOPPING=1 at which the program is killed, however healthy it is.
     pub(super) fn stopping_limit(&self) -> Option<Duration> {
         self.wrapper.stop_timeout.or(self.start_timeout)

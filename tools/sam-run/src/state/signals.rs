@@ -48,9 +48,11 @@ impl State {
     }
 
     /// Returns `true` for a SIGQUIT whose meaning depends on the program's reaction. Once a restart
-    /// has been requested, the program exits anyway, so its exit says nothing about the signal.
+    /// has been requested or the start has timed out, the program exits anyway, so its exit says
+    /// nothing about the signal.
     fn may_be_stop_request(&self, signal: Signal) -> bool {
-        self.rules.is_ambiguous_quit(signal) && self.restart == PlannedRestart::None
+        let exits_anyway = self.restart != PlannedRestart::None || self.is_late_start();
+        self.rules.is_ambiguous_quit(signal) && !exits_anyway
     }
 
     fn on_signal_after_exit(&mut self, now: Time, signal: Signal) {
@@ -97,7 +99,7 @@ impl State {
 
         // If the sender signals every process, a wrapper script may exit before the request arrives
         // here.
-        self.extend_cleanup(self.cleanup_deadline_after_stop(now));
+        self.extend_cleanup_for_stop(now);
     }
 
     /// Sets the deadline of a shutdown that is requested `now`.

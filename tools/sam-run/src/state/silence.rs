@@ -32,6 +32,8 @@ pub enum Reason {
     NoHealthSource,
     /// The program has not sent READY=1 yet.
     NotReady,
+    /// The program is shutting down because its start has timed out.
+    LateStart,
     /// The check has not passed yet (`--check-start`).
     FirstCheck,
     /// WATCHDOG_USEC, EXTEND_TIMEOUT_USEC or the timing of the check allows more silence than the
@@ -70,8 +72,8 @@ impl State {
         let longest = match self.phase {
             Phase::Starting { deadline } => Excuse::new(Reason::NotReady, deadline),
             Phase::Running => self.longest_excuse_while_running()?,
-            Phase::Killed { .. } => return None,
-            Phase::Exited { cleanup_until } => Excuse::new(Reason::Cleanup, cleanup_until),
+            Phase::Killed { .. } => Excuse::new(Reason::LateStart, self.end_of_late_start()?),
+            Phase::Exited { cleanup } => Excuse::new(Reason::Cleanup, cleanup.until),
         };
         (now < longest.until).then_some(longest)
     }

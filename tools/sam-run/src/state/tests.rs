@@ -24,8 +24,15 @@ use std::time::Duration;
 use clap::Parser;
 use libsam::engine::signal::Signal;
 
-use super::{Rules, State};
+use super::{Rules, State, Time};
 use crate::cli::options::Options;
+
+impl State {
+    /// Returns the time at which the processes that the program has left behind are killed.
+    fn cleanup_deadline(&self) -> Option<Time> {
+        self.cleanup().map(|cleanup| cleanup.until)
+    }
+}
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -11,7 +11,7 @@ use std::{fs, io, iter};
 
 use libsam::engine::process::is_alive;
 use libsam::engine::procfs::{
-    children_of, has_execed, is_mid_exec, is_zombie, read, start_time, values_of,
+    children_of, has_execed, is_mid_exec, is_zombie, read, start_time, threads_of, values_of,
 };
 use libsam::engine::signal::Signal;
 use libsam::engine::time::since_boot;
@@ -57,6 +57,12 @@ impl Status {
         self.has_in_mask("SigIgn", signal) && !self.has_in_mask("SigBlk", signal)
     }
 
+    /// Returns `true` if the thread has exited. The status of a process describes its main thread.
+    fn has_exited(&self) -> bool {
+        self.value("State")
+            .is_some_and(|state| state.starts_with('Z'))
+    }
+
     fn has_in_mask(&self, name: &str, signal: Signal) -> bool {
         let mask = self.value(name).map(|mask| u128::from_str_radix(mask, 16));
         matches!(mask, Some(Ok(mask)) if mask & (1 << (signal.number() - 1)) != 0)
@@ -76,6 +82,19 @@ pub fn has_exited(pid: Pid) -> bool {
         return !is_alive(pid);
     }
     process::is_gone(pid) || is_zombie(&read(pid, "status"))
+}
+
+/// Returns `true` if the process is known never to run again: it has been sent SIGKILL, or all its
+/// threads have exited. A debugger or the kernel may still keep it from being reaped.
+pub fn is_dead(pid: Pid) -> bool {
+    let Some(status) = Status::of(pid) else {
+        return false;
+    };
+    let has_thread_exited =
+        |thread| Status(read(pid, &format!("task/{thread}/status"))).has_exited();
+
+    status.has_in_mask("ShdPnd", Signal::KILL)
+        || (status.has_exited() && threads_of(pid).into_iter().all(has_thread_exited))
 }
 
 /// Returns what the standard input of a process refers to, such as `/dev/null` or `pipe:[4711]`.
