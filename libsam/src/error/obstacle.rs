@@ -70,7 +70,7 @@ pub(super) fn connection_error(number: i32) -> Option<(ErrorCode, &'static str)>
     const LOW_LIMIT: &str = "a limit such as RLIMIT_NOFILE is too low, here or in corosync";
     const ALLOW_USER: &str =
         "allow this user in uidgid of corosync.conf(5), and /dev/shm in any sandbox";
-    const HINTS: [(ErrorCode, &str); 12] = [
+    const HINTS: [(ErrorCode, &str); 13] = [
         (CS_ERR_LIBRARY, NOT_RUNNING),
         (CS_ERR_VERSION, "its client library has another version"),
         (CS_ERR_INIT, "its client library cannot be initialised"),
@@ -80,6 +80,7 @@ pub(super) fn connection_error(number: i32) -> Option<(ErrorCode, &'static str)>
         (CS_ERR_BUSY, "it is busy"),
         (CS_ERR_ACCESS, ALLOW_USER),
         (CS_ERR_NOT_EXIST, NO_SERVICE),
+        (CS_ERR_NO_SPACE, "/dev/shm is full or too small"),
         (CS_ERR_NO_RESOURCES, LOW_LIMIT),
         (CS_ERR_NOT_SUPPORTED, "it runs without this service"),
         (CS_ERR_SECURITY, ALLOW_USER),

@@ -35,6 +35,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// the start of a last helper.
 const FINAL_STATE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The longest wait for a stalled corosync after a clean stop. It fits into the 90 s that systemd
+/// allows for a stop by default.
+const LONGEST_EXIT_WAIT: Duration = Duration::from_secs(60);
+
 /// A helper that is unresponsive for this long is killed and replaced.
 ///
 /// With corosync-qdevice, a change of membership can block the helper for much longer, while the
@@ -134,8 +138,8 @@ fn start(mailbox: &Mailbox, task: Task) -> nix::Result<Pid> {
     // themselves. libqb would also write to the program's log, so `sys::corosync` silences it
     // before the first call. Of the program's memory they use the C library, which `Everything`
     // covers, and corosync's client libraries and libqb if the program has loaded them. Those have
-    // locks of their own, on which the helper would at worst block, like on a corosync that does
-    // not answer.
+    // locks of their own, which another thread may have held at the fork. The helper would at worst
+    // block or spin on such a lock, which looks like a corosync that does not answer.
     #[allow(unsafe_code)]
     unsafe {
         process::fork_helper(c"sam-corosync", HelperNeeds::Everything, kept_fds, body)
@@ -190,8 +194,9 @@ impl ClusterHelper {
     }
 
     /// Kills the cluster helper when the supervisor exits, unless it still has to publish the
-    /// program's final state.
-    pub fn close(mut self) {
+    /// program's final state. Calls `log` if it has to wait long for that.
+    pub fn close(mut self, log: impl FnOnce(LogKind)) {
+        let began = clock::now();
         let lacks_helper = self.pid.is_none() || self.is_being_killed();
         if lacks_helper && self.mailbox.owes_final_state() {
             self.start_last_helper();
@@ -199,8 +204,33 @@ impl ClusterHelper {
 
         if self.mailbox.owes_final_state() {
             self.mailbox.announce_exit();
+            self.wait_to_protect_node(began, log);
         } else {
             self.kill();
+        }
+    }
+
+    /// Waits for the helper after a clean stop under QUIT. A service manager may kill the helper as
+    /// soon as the supervisor has exited, and a "running" that stays in cmap would reset the node.
+    fn wait_to_protect_node(&self, began: MonotonicTime, log: impl FnOnce(LogKind)) {
+        let is_clean_stop = self.mailbox.requested_state() == Some(CmapState::Gone);
+        if self.rules.policy.recovery != Recovery::Quit || !is_clean_stop {
+            return;
+        }
+        // Without an interval, the watchdog service ignores a stale state.
+        let (Some(pid), Some(interval)) = (self.pid, self.rules.interval) else {
+            return;
+        };
+
+        let deadline = began + interval.min(LONGEST_EXIT_WAIT);
+        let time_left = || deadline.saturating_since(clock::now());
+        let is_over = || !self.mailbox.owes_final_state() || !wait::is_alive(pid);
+
+        clock::poll_until(time_left().min(FINAL_STATE_TIMEOUT), is_over);
+        let limit = time_left();
+        if !is_over() && !limit.is_zero() {
+            log(LogKind::AwaitingFinalState { limit });
+            clock::poll_until(time_left(), is_over);
         }
     }
 

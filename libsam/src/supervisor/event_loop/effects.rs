@@ -351,7 +351,11 @@ impl Supervisor {
         self.reporter.report(&self.machine, &self.children);
         self.reporter.log.finish();
         if let Some(helper) = self.helper.take() {
-            helper.close();
+            let log = &mut self.reporter.log;
+            helper.close(|kind| {
+                log.write(&LogEvent::of_no_instance(kind).entry());
+                log.finish();
+            });
         }
 
         // Signals come last, because more can arrive while the steps above wait.
