@@ -84,9 +84,11 @@ impl StderrWriter {
             return;
         };
 
-        // The writer exits when it reaches end of file.
+        // The writer exits when it reaches end of file. If it did so before it was taken, it would
+        // not be reaped.
+        let writer = self.take_running_writer();
         drop(sender);
-        if let Some(pid) = self.take_running_writer() {
+        if let Some(pid) = writer {
             reap::wait_until(pid, clock::now() + FLUSH_TIMEOUT);
         } else {
             stderr::write_lines(&receiver, PollTimeout::ZERO);
