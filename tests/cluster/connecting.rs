@@ -1,5 +1,7 @@
 //! How `sam_initialize` and `sam_register` connect to corosync, and how they fail if they cannot.
 
+use std::fs;
+
 use super::cmap::assert_state_after;
 use super::timing::observe_for;
 use super::{corosync::Node, namespace::Namespace, program::Program};
@@ -8,6 +10,9 @@ use crate::common::constants::{
     QUORUM, RESTART,
 };
 use crate::common::host::require_programs;
+use crate::common::wait_until;
+
+const CS_ERR_NO_SPACE: i32 = 15;
 
 #[track_caller]
 fn assert_no_children(namespace: &Namespace, pid: i32) {
@@ -162,6 +167,40 @@ pub fn failed_register_names_uidgid_if_corosync_refuses_the_user() {
     program.expect_register_to_fail(CS_ERR_BAD_HANDLE);
 
     program.wait_for_output("uidgid");
+}
+
+/// Fills the node's own /dev/shm with the file /dev/shm/filler.
+fn fill_dev_shm(node: &Node) {
+    // Each client has a directory there, whose space would become free later.
+    wait_until("corosync to have no clients", || {
+        let entries = fs::read_dir(node.namespace.outside_path("/dev/shm")).unwrap();
+        !entries.flatten().any(|entry| entry.path().is_dir())
+    });
+
+    node.namespace.run("mount -o remount,size=32m /dev/shm");
+    // This ends with ENOSPC.
+    node.namespace
+        .output("dd if=/dev/zero of=/dev/shm/filler bs=1M count=32");
+}
+
+pub fn full_dev_shm_gives_cs_err_no_space_and_is_named_in_the_log() {
+    const CAUSE: &str = "/dev/shm is full or too small";
+    let node = Node::alone();
+    fill_dev_shm(&node);
+
+    let mut with_quorum = Program::steps(&node.namespace, &[]);
+    let code = with_quorum.initialize(10_000, RESTART | QUORUM);
+    assert_eq!(code, CS_ERR_NO_SPACE);
+    with_quorum.wait_for_output(CAUSE);
+
+    // With CMAP, sam_register returns the same code whatever keeps it from connecting.
+    let mut with_cmap = Program::steps(&node.namespace, &[]);
+    with_cmap.expect_register_to_fail(CS_ERR_BAD_HANDLE);
+    with_cmap.wait_for_output(CAUSE);
+
+    // The call succeeds once there is room.
+    node.namespace.run("rm /dev/shm/filler");
+    assert_eq!(with_quorum.initialize(10_000, RESTART | QUORUM), CS_OK);
 }
 
 pub fn client_libraries_are_mapped_in_neither_instance_nor_supervisor() {

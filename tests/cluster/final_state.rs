@@ -4,15 +4,14 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGSEGV, SIGSTOP, SIGTERM};
 
 use super::corosync::Node;
-use super::outage::{
-    cluster_helper, is_cluster_helper, wait_for_helper_exit, wait_for_next_helper,
-};
+use super::exit_wait::expect_wait;
+use super::outage::{cluster_helper, wait_for_helper_exit, wait_for_next_helper};
 use super::program::Program;
 use super::timing::{PUBLISH_TIMEOUT_MS, now_ms};
 use crate::common::Status::{Exit, KilledBy};
-use crate::common::constants::{CMAP, QUIT};
+use crate::common::constants::{CMAP, QUIT, RESTART};
 use crate::common::host::{Ability, require};
-use crate::common::{Running, eventually, wait_until};
+use crate::common::{Running, eventually};
 
 const INTERVAL_MS: u64 = 60_000;
 
@@ -62,21 +61,15 @@ pub fn crash_between_two_helpers_is_published_after_a_stall() {
 pub fn signal_during_the_wait_for_the_last_helper_does_not_change_the_exit() {
     let node = Node::alone();
     let mut program = program_between_two_helpers(&node);
-    let instance = node.namespace.process(program.execute("silence").pid);
     node.freeze();
-    program.send_all(&["stop", "exit 0"]);
-    wait_until("the instance to exit", || !instance.is_alive());
+    program.send_all(&["silence", "stop", "exit 0"]);
+    expect_wait(&node, &mut program);
 
-    // The next helper is the last one. On a slow host, the supervisor may be gone by the signal.
-    let supervisor = node.namespace.process(program.supervisor);
-    wait_until("the last helper", || {
-        let mut children = supervisor.children().into_iter();
-        children.any(|pid| is_cluster_helper(&node, pid)) || !supervisor.is_alive()
-    });
-    node.namespace
-        .output(&format!("kill -s TERM {}", program.supervisor));
+    node.namespace.signal(program.supervisor, SIGTERM);
+    node.thaw();
 
     program.expect_exit(Exit(0));
+    assert!(node.all_keys().is_empty());
 }
 
 pub fn stop_while_a_helper_is_being_killed_removes_the_keys() {
@@ -103,19 +96,21 @@ pub fn stop_while_a_helper_is_being_killed_removes_the_keys() {
     node.wait_for_no_keys();
 }
 
-/// Returns a running program whose exit handler waits for a child, which in the supervisor is the
-/// cluster helper.
-fn program_that_waits_at_exit(node: &Node) -> Program {
+/// Returns a running program whose exit handler waits for all children, which in the supervisor
+/// include the cluster helper.
+fn program_that_waits_at_exit(node: &Node, recovery: u32) -> Program {
     let mut program = Program::steps(&node.namespace, &[]);
-    program.execute("atexit { who; wait }");
-    let mut program = program.register(INTERVAL_MS, QUIT | CMAP);
+    // A single wait could reap some other child, and return although the helper is still running.
+    program.execute("atexit { who; repeat 5 wait }");
+    let mut program = program.register(INTERVAL_MS, recovery | CMAP);
     program.execute_ok(&["start", "beat"]);
     program
 }
 
 pub fn exit_handler_that_waits_for_children_returns_after_a_stall() {
     let node = Node::alone();
-    let mut program = program_that_waits_at_exit(&node);
+    // Under QUIT, the supervisor would wait for corosync before it runs the handler.
+    let mut program = program_that_waits_at_exit(&node, RESTART);
 
     node.freeze();
     program.send_all(&["silence", "stop", "exit 0"]);
@@ -128,7 +123,7 @@ pub fn exit_handler_that_waits_for_children_returns_after_a_stall() {
 
 pub fn exit_handler_that_waits_for_children_returns_without_corosync() {
     let mut node = Node::alone();
-    let mut program = program_that_waits_at_exit(&node);
+    let mut program = program_that_waits_at_exit(&node, QUIT);
 
     node.kill();
     program.execute_ok(&["silence", "stop"]);

@@ -10,6 +10,7 @@ pub mod timing;
 
 mod cmap;
 mod connecting;
+mod exit_wait;
 mod final_state;
 mod grace;
 mod libqb;
@@ -42,8 +43,19 @@ crate::common::runner::tests![
     connecting::log_names_the_limit_that_denies_the_cluster_helper_its_memory,
     connecting::cluster_helper_works_with_the_stack_that_the_log_asks_for,
     connecting::failed_register_names_uidgid_if_corosync_refuses_the_user,
+    connecting::full_dev_shm_gives_cs_err_no_space_and_is_named_in_the_log,
     connecting::client_libraries_are_mapped_in_neither_instance_nor_supervisor,
     connecting::calls_that_contact_corosync_cause_no_sigchld_in_the_program,
+    exit_wait::exit_after_sam_stop_in_a_stall_waits_until_the_keys_are_removed,
+    exit_wait::sigterm_in_a_stall_waits_until_the_keys_are_removed,
+    exit_wait::wait_ends_after_one_interval_and_leaves_the_keys_to_the_helper,
+    exit_wait::wait_is_limited_to_a_minute,
+    exit_wait::wait_ends_when_corosync_dies,
+    exit_wait::failure_in_a_stall_does_not_wait,
+    exit_wait::stop_in_a_stall_does_not_wait_under_restart,
+    exit_wait::stop_in_a_stall_does_not_wait_without_an_interval,
+    exit_wait::stop_does_not_wait_if_corosync_answers,
+    exit_wait::stop_does_not_wait_if_corosync_is_dead,
     final_state::stop_between_two_helpers_removes_the_keys,
     final_state::crash_between_two_helpers_is_published_after_a_stall,
     final_state::signal_during_the_wait_for_the_last_helper_does_not_change_the_exit,
