@@ -15,6 +15,7 @@ use nix::sys::{
 use nix::{fcntl::OFlag, unistd::pipe2};
 
 use crate::common::chroot::{chrooted, journal_in, path_in, syslog_in};
+use crate::common::host::{Ability, require, require_programs};
 use crate::common::supervised::{CALL_FAILED, supervised};
 use crate::common::{Process, Program, Status::Exit, TEST_TIMEOUT, eventually, signal};
 use crate::common::{daemon::Daemon, log::event_of, tools::Scratch};
@@ -391,6 +392,25 @@ pub fn supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed() {
 
     let target = fs::read_link(format!("/proc/{}/fd/2", running.pid()));
     assert!(target.is_err(), "descriptor 2 is {target:?}");
+}
+
+/// A handler that waits for a child of the program would reap a zombie of the writer instead.
+pub fn log_writer_is_reaped_before_the_exit_handlers_run() {
+    /// What `wait` prints if there is no child. It prints nothing if it reaps the writer.
+    const NO_CHILD: &str = "the child ended with status 0";
+    require(&[Ability::Tracing]);
+    require_programs(&["strace"]);
+
+    // Delay the supervisor whenever it asks whether a child has exited. A writer that has reached
+    // end of file by then exits first.
+    let delay = "--inject=waitid:delay_enter=100ms";
+    let strace = ["strace", "-o", "/dev/null", "--trace=waitid", delay];
+    let script = "initialize 0; atexit { who; wait }; register; start; stop; quick_exit";
+
+    let outcome = Program::steps(&[script]).wrapped_by(&strace).run();
+
+    assert_eq!(outcome.logged("started").len(), 1, "{outcome}");
+    outcome.expect(Exit(0), &["instance 1", "in the supervisor", NO_CHILD]);
 }
 
 pub fn threads_that_stay_in_the_supervisor_are_reported_once() {

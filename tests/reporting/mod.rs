@@ -21,6 +21,7 @@ crate::common::runner::tests![
     log::malformed_variable_is_reported_on_stderr_if_the_journal_reads_it,
     log::log_is_not_written_to_a_file_that_reuses_descriptor_2,
     log::supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed,
+    log::log_writer_is_reaped_before_the_exit_handlers_run,
     log::threads_that_stay_in_the_supervisor_are_reported_once,
     log::threads_that_a_fork_handler_stops_are_not_reported,
     log::flood_of_exits_with_0_is_summarised_and_a_failure_keeps_its_line,
