@@ -182,3 +182,19 @@ pub fn stop_does_not_wait_if_corosync_is_dead() {
 
     assert_exits_without_wait(&node, &mut program, CLEAN_STOP, Exit(0));
 }
+
+/// After 10 s without corosync, the helper pauses for a second between its attempts to connect. The
+/// supervisor logs its wait after a second, so the announcement of its exit has to end that pause.
+pub fn stop_does_not_wait_if_corosync_has_long_been_dead() {
+    // Whether the pause or that second ends first is a matter of chance.
+    const PROGRAMS: usize = 6;
+    let mut node = Node::alone();
+    let mut programs: [Program; PROGRAMS] =
+        std::array::from_fn(|_| running_program(&node, LONG_INTERVAL_MS, QUIT));
+    node.kill();
+    observe_for(11_000);
+
+    for program in &mut programs {
+        assert_exits_without_wait(&node, program, CLEAN_STOP, Exit(0));
+    }
+}

@@ -56,6 +56,7 @@ crate::common::runner::tests![
     exit_wait::stop_in_a_stall_does_not_wait_without_an_interval,
     exit_wait::stop_does_not_wait_if_corosync_answers,
     exit_wait::stop_does_not_wait_if_corosync_is_dead,
+    exit_wait::stop_does_not_wait_if_corosync_has_long_been_dead,
     final_state::stop_between_two_helpers_removes_the_keys,
     final_state::crash_between_two_helpers_is_published_after_a_stall,
     final_state::signal_during_the_wait_for_the_last_helper_does_not_change_the_exit,
