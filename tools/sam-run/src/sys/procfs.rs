@@ -84,8 +84,8 @@ pub fn has_exited(pid: Pid) -> bool {
     process::is_gone(pid) || is_zombie(&read(pid, "status"))
 }
 
-/// Returns `true` if the process is known never to run again: it has been sent SIGKILL, or all its
-/// threads have exited. A debugger or the kernel may still keep it from being reaped.
+/// Returns `true` if the process is known never to run again: it has been sent a fatal signal, or
+/// all its threads have exited. A debugger or the kernel may still keep it from being reaped.
 pub fn is_dead(pid: Pid) -> bool {
     let Some(status) = Status::of(pid) else {
         return false;
@@ -93,7 +93,9 @@ pub fn is_dead(pid: Pid) -> bool {
     let has_thread_exited =
         |thread| Status(read(pid, &format!("task/{thread}/status"))).has_exited();
 
+    // The kernel turns a fatal signal other than SIGKILL into a SIGKILL for each thread.
     status.has_in_mask("ShdPnd", Signal::KILL)
+        || status.has_in_mask("SigPnd", Signal::KILL)
         || (status.has_exited() && threads_of(pid).into_iter().all(has_thread_exited))
 }
 
