@@ -101,6 +101,7 @@ LIBRARY = [
 
 OFTEN = ["--check-every", "200ms"]
 PATIENTLY = [*OFTEN, "--interval", "24h", "--check-start", "24h"]
+DEAF = "trap '' TERM; exec sleep infinity"
 
 SAM_RUN_STATES = [
     State("passing checks", sam_run(["--check", "true", *OFTEN]), "running"),
@@ -118,6 +119,10 @@ SAM_RUN_STATES = [
                   f"trap '' TERM; {SAM_STATUS} --wait 1min held; {SAM_RESTART} held; exec sleep infinity"),
           "stopping", logged="waiting for pid"),
     State("never ready", sam_run(["--ready", "--start-timeout", "24h"]), "starting"),
+    State("late start", sam_run(["--ready", "--start-timeout", "2s", "--stop-timeout", "24h"], DEAF), "stopping",
+          logged="stopping the program with SIGTERM"),
+    State("leftover that keeps running", sam_run(["--stop-timeout", "24h"], f"({DEAF}) & sleep 1; kill $$"), "stopping",
+          logged="waiting up to"),
     State("missing pid file", sam_run(["--pid-file", "pid", "--start-timeout", "24h"], "sleep infinity &"), "starting",
           logged="still counts as starting: the pid file"),
     State("crash loop", sam_run(["--restart-delay", "50ms"], "exit 1"), lines_per_restart=CRASH_LINES + SAM_RUN_LINES),

@@ -1,15 +1,18 @@
-"""The processes that the program leaves behind get SIGTERM and a moment before they are killed."""
+"""The processes that the program leaves behind get SIGTERM and some time before they are killed."""
 
 import os
+import re
 import time
-from signal import SIGKILL, SIGSTOP, SIGTERM
+from signal import SIGHUP, SIGKILL, SIGSTOP, SIGTERM
 
 import pytest
 from harness.basics import read, require_strace, sh, wait_for
 from harness.paths import PYTHON, SAM_RUN
 from harness.processes import children, is_alive, wait_for_end
 from harness.run import IDLE, NOTIFY, SLEEP, Run, public_copy, run_as
-from harness.servers import AS_USER, NOBODY
+from harness.servers import AS_USER, NOBODY, write
+
+from .restarting import begin_restart
 
 SERVER = f"trap 'sleep 0.1; echo saved; exit' TERM; {IDLE}"
 
@@ -23,9 +26,9 @@ def test_server_under_a_shell_saves_its_data_at_a_stop(prefix: str) -> None:
     run.logged("sent SIGTERM to what the program left behind: sh (pid ")
 
 
-# Needs longer than the 5 s that leftovers get by default.
-SLOW_SERVER = f"trap 'sleep 6; echo saved; exit' TERM; {IDLE}"
-# Likewise, but first sends its argument as a notification. On a busy host, a new process could not do so within those 5 s.
+# Saves until the file `saved` exists.
+SLOW_SERVER = f"trap 'until [ -e saved ]; do sleep 0.05; done; echo saved; exit' TERM; {IDLE}"
+# Sends its argument as a notification, and then needs 6 s. On a busy host, a new process could not send it in time.
 SLOW_NOTIFYING_SERVER = f"""
 import os, signal, socket, sys, time
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
@@ -37,27 +40,69 @@ print("saved")
 """
 
 
-def test_server_under_a_shell_and_its_filter_get_the_whole_stop_timeout() -> None:
-    run = Run("--stop-timeout 1h", sh('"$@" | cat; echo over', *sh(SLOW_SERVER)))
-    run.says("ready")
-    assert run.end_by(SIGTERM) == -SIGTERM
+def finish_slow_save(run: Run, longest_s: int, setting: str = " (--stop-timeout)") -> None:
+    """Waits until the log has explained the wait for SLOW_SERVER, which then finishes."""
+    run.logged(f" s more{setting} for what the program left behind: ")
+    remaining_s, names = re.search(r"waiting up to (\d+) s more.*?: (.*)", run.log()).groups()
+    assert longest_s - 20 < int(remaining_s) <= longest_s - 5 and "sh (pid " in names
+
+    time.sleep(0.5)
+    write("saved", "")
     run.says("saved")
+    assert run.log().count("waiting up to") == 1
+
+
+@pytest.mark.parametrize(("options", "longest_s"), [("", 90), ("--stop-timeout 1h", 3600)])
+def test_server_under_a_shell_and_its_filter_get_the_whole_time_for_a_stop(options: str, longest_s: int) -> None:
+    run = Run(options, sh('"$@" | cat; echo over', *sh(SLOW_SERVER)))
+    run.says("ready")
+    os.kill(run.pid, SIGTERM)
+    finish_slow_save(run, longest_s)
+    run.ends(-SIGTERM)
+
+
+def test_server_under_a_shell_gets_the_time_for_a_stop_at_a_restart() -> None:
+    run = Run("", sh('"$@"; echo over', *sh(SLOW_SERVER)))
+    run.says("ready")
+    command = begin_restart(run)
+    finish_slow_save(run, 90)
+    command.ends(0)
+    assert "was killed" not in command.log()
+
+
+def test_server_under_a_shell_that_dies_of_a_forwarded_sighup_gets_time_to_save() -> None:
+    run = Run("", sh('"$@"; echo over', *sh(SLOW_SERVER)))
+    run.says("ready")
+    os.kill(run.pid, SIGHUP)
+    finish_slow_save(run, 30)
+    run.logged("died of SIGHUP and is restarted")
+
+
+def test_server_under_a_warned_shell_gets_time_until_the_kill_which_no_option_moves() -> None:
+    run = Run("--check 'test ! -e busy' --check-every 100ms --interval 10s", sh('"$@"; echo over', *sh(SLOW_SERVER)))
+    run.says("ready")
+    run.shown(state="running")
+    write("busy", "")
+    finish_slow_save(run, 10, setting="")
 
 
 def test_server_under_a_shell_can_extend_its_time_to_stop() -> None:
     server = [PYTHON, "-c", SLOW_NOTIFYING_SERVER, "EXTEND_TIMEOUT_USEC=600000000"]
-    run = Run("", [*AS_USER, *sh('"$@"; echo over', *server)])
+    run = Run("--check true --interval 5s", [*AS_USER, *sh('"$@"; echo over', *server)])
     run.says("ready")
-    assert run.end_by(SIGTERM) == -SIGTERM
+
+    # This gives the server one interval.
+    os.kill(run.program(), SIGTERM)
+
     run.says("saved")
 
 
 def test_kill_of_a_leftover_after_a_stop_names_the_option_that_allows_more_time() -> None:
-    run = Run("", sh('"$@"; echo over', *sh("trap '' TERM; echo ready; exec sleep 1000")))
+    run = Run("--stop-timeout 2s", sh('"$@"; echo over', *sh("trap '' TERM; echo ready; exec sleep 1000")))
     run.says("ready")
     began = time.monotonic()
     run.stop()
-    assert time.monotonic() - began >= 5
+    assert time.monotonic() - began >= 2
     run.logged("has not exited in time: sleep (pid ", "Use --stop-timeout")
 
 

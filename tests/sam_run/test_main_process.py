@@ -14,7 +14,7 @@ from harness.servers import write
 
 def test_main_process_that_another_one_parents_is_watched_and_told_to_end() -> None:
     # The first process reaps the main process, and would go on without it.
-    run = Served("--ready", lambda port: sh(f"\"$@\" & wait $!; trap '' TERM; {IDLE}", *python_server(port)))
+    run = Served("--ready --stop-timeout 5s", lambda port: sh(f"\"$@\" & wait $!; trap '' TERM; {IDLE}", *python_server(port)))
     run.logged(f"pid {run.first} is the main process")
     assert run.program() != run.first
     sam_status_prints(run.first, "--pid", str(run.pid))

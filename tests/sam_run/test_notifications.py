@@ -209,9 +209,9 @@ def test_watchdog_trigger_kills_at_once_with_the_hang_signal() -> None:
     run.ends(-signal.SIGABRT, "program reported WATCHDOG=trigger")
 
 
-def test_start_without_ready_is_killed_and_its_end_is_final_only_for_the_first_instance() -> None:
+def test_start_without_ready_is_stopped_and_its_end_is_final_only_for_the_first_instance() -> None:
     run = Run("--ready --start-timeout 500ms")
-    run.ends(-SIGKILL, "did not send READY=1 in time")
+    run.ends(124, "did not send READY=1 in time")
     assert "sam_start" not in run.log()
     # A program that ignores the hang signal does not keep sam-run waiting for ever.
     variables = {"SAM_HANG_SIGNAL": "USR1", "SAM_HANG_GRACE": "300"}

@@ -43,7 +43,7 @@ def test_each_refused_signal_is_logged_once():
 
 
 def test_refused_kill_after_a_timeout_is_logged():
-    start("--ready --start-timeout 2s").logged("cannot be sent SIGKILL", "CAP_KILL")
+    start("--ready --start-timeout 2s --stop-timeout 1s").logged("cannot be sent SIGTERM", "cannot be sent SIGKILL", "CAP_KILL")
 
 
 def test_refused_warning_and_surviving_program_are_logged():

@@ -182,9 +182,19 @@ def test_ctrl_c_ends_the_wait_for_a_program_that_survives_sigkill() -> None:
     assert is_alive(chain[PROGRAM])
 
 
-def test_stop_request_ends_the_wait_for_a_start_that_survives_sigkill() -> None:
+def test_stop_does_not_give_a_leftover_time_to_save_that_is_stuck_with_a_fatal_signal() -> None:
+    run = run_in_mount_namespace(sh('"$@"; echo over', *STORAGE_USER), "")
+    run.says("up")
+    block_on_storage(run)
+
+    assert run.end_by(SIGTERM) == -SIGTERM
+    run.logged("could not kill pid ")
+
+
+@pytest.mark.parametrize("option", ["--stop-timeout 1s", "--hang-signal KILL"])
+def test_stop_request_ends_the_wait_for_a_start_that_survives_sigkill(option: str) -> None:
     # Only the agent enforces this timeout, because the supervisor expects no heartbeats.
-    run = run_in_mount_namespace(STORAGE_USER, "--pid-file pid --start-timeout 5s --stop-timeout 1s")
+    run = run_in_mount_namespace(STORAGE_USER, f"--pid-file pid --start-timeout 5s {option}")
     run.says("up")
     chain, _server = block_on_storage(run, "starting")
     run.logged("did not write its pid file")

@@ -3,13 +3,13 @@
 import os
 import subprocess
 import time
-from signal import SIGKILL
+from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import read, require_real_time, require_strace, sh
+from harness.basics import cleanup, read, require_real_time, require_strace, sh
 from harness.paths import PYTHON, SAM_RUN
 from harness.preload import build_preload
-from harness.processes import trace, wait_for_sleep, wait_for_zombie
+from harness.processes import trace, wait_for_end, wait_for_sleep, wait_for_zombie
 from harness.run import AGENT, GUARD, Run
 
 
@@ -39,6 +39,30 @@ def test_tracer_that_keeps_the_status_does_not_hold_up_sam_run():
     run, _program = exit_while_traced("--restart never", 7)
 
     run.ends(1, "its status is unknown")
+
+
+@pytest.mark.parametrize("threads", [0, 1])
+def test_dead_leftover_that_a_tracer_keeps_does_not_get_the_time_to_save(threads):
+    code = f"""import os, sys, threading, time
+for _ in range({threads}):
+    threading.Thread(target=time.sleep, args=[1000]).start()
+print(os.getpid(), flush=True)
+sys.stdin.read()
+os._exit(0)"""
+    run = Run("--restart never --stop-timeout 1h", sh('"$@"; echo over', PYTHON, "-c", code), stdin=subprocess.PIPE)
+    leftover = int(run.line())
+    for thread in os.listdir(f"/proc/{leftover}/task"):
+        trace(int(thread))
+        if int(thread) != leftover:
+            # The process cannot be reaped before its tracer has reaped its threads.
+            cleanup.callback(os.waitpid, int(thread), os.WNOHANG)
+    run.process.stdin.close()
+    wait_for_end(leftover)
+
+    os.kill(run.program(), SIGTERM)
+
+    run.ends(-SIGTERM)
+    assert "waiting up to" not in run.log()
 
 
 def test_wait_for_the_tracer_is_not_taken_for_a_hang():

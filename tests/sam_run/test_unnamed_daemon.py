@@ -3,6 +3,7 @@
 import os
 from signal import SIGTERM
 
+import pytest
 from harness.basics import sh, wait_for
 from harness.processes import is_alive
 from harness.run import IDLE, Run
@@ -41,10 +42,11 @@ def test_log_names_the_file_long_before_the_start_fails() -> None:
     assert run.log().count(STILL_STARTING) == 1
 
 
-def test_daemon_gets_more_than_a_second_to_save() -> None:
-    run, _ = failing_its_start("", save_s=2)
+@pytest.mark.parametrize("options", ["", "--ready", "--watchdog"])
+def test_daemon_gets_more_than_five_seconds_to_save(options: str) -> None:
+    run, _ = failing_its_start(options, save_s=6)
     run.says("saved")
-    run.ends(124, "no process takes over")
+    run.ends(124, "did not send READY=1" if options == "--ready" else "no process takes over")
 
 
 def test_daemon_gets_the_whole_stop_timeout_although_that_exceeds_two_intervals() -> None:

@@ -17,7 +17,7 @@ def notifying(message):
 
 
 @pytest.mark.parametrize(("options", "command", "end", "reason"), [
-    ("--pid-file pid --start-timeout 100ms", SLEEP, "died of SIGKILL after its start timeout", "silent"),
+    ("--pid-file pid --start-timeout 100ms", SLEEP, "died of SIGTERM after its start timeout", "silent"),
     ("--pid-file pid", sh("(sleep 0.2; exit 1) &"), "exited 0 after a failed start", "silent"),
     ("--watchdog --stop-timeout 100ms", notifying("STOPPING=1"), "died of SIGKILL after a slow shutdown", "silent"),
     ("--watchdog", notifying("WATCHDOG_USEC=1000"), "died of SIGKILL after its silence", "silent"),
@@ -35,7 +35,7 @@ def test_log_and_sam_status_name_the_cause_and_json_keeps_its_reason(options, co
 
 
 def test_first_start_that_times_out_is_still_final():
-    Run("--ready --start-timeout 100ms").ends(-SIGKILL, "after its start timeout, the supervisor ends")
+    Run("--ready --start-timeout 100ms").ends(124, "after its start timeout, the supervisor ends")
 
 
 def test_pid_file_is_blamed_for_its_contents_while_orphans_keep_exiting():

@@ -73,7 +73,7 @@ def test_server_behind_npm_start_finishes_a_slow_shutdown_before_it_is_restarted
     port = free_port()
     Path("package.json").write_text('{"scripts": {"start": "node server.js"}}')
     Path("state").write_text("initial")
-    # The shutdown outlasts both the interval and the five seconds that the server would get without --stop-timeout.
+    # The shutdown outlasts the interval, and the five seconds after which the log explains the wait.
     Path("server.js").write_text("""
         const fs = require('fs');
         const state = fs.readFileSync('state', 'utf8');
@@ -85,7 +85,7 @@ def test_server_behind_npm_start_finishes_a_slow_shutdown_before_it_is_restarted
         server.listen(process.env.PORT, '127.0.0.1');
         """)
     environment = {"PORT": str(port), "HOME": os.getcwd(), "npm_config_update_notifier": "false", "npm_config_offline": "true"}
-    run = Run(f"--check-http http://127.0.0.1:{port}/ -i 3s --stop-timeout 1min", [npm(), "start"], environment)
+    run = Run(f"--check-http http://127.0.0.1:{port}/ -i 3s", [npm(), "start"], environment)
     run.shown(state="running")
     assert ask(port, servers.HTTP, timeout=PATIENCE).endswith(b"initial")
 

@@ -3,6 +3,7 @@
 //! Most modules test single decisions with their exact times, and are named after the file that
 //! makes those decisions. `search` tries every sequence of events up to a given length.
 
+mod cleanup;
 mod daemon;
 mod deadlines;
 mod exit;
@@ -10,6 +11,7 @@ mod first_pid;
 mod fixtures;
 mod handover;
 mod health;
+mod late_start;
 mod leftovers;
 mod notifications;
 mod quit;

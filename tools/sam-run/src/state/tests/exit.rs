@@ -1,14 +1,13 @@
-//! Tests of whether an exit is final, and of the time that leftover processes get.
+//! Tests of whether an exit is final.
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::Lapse;
 
-use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS, TERM};
+use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS};
 use super::ms;
-use crate::notify::message::Notification::{Extend, Interval, Stopping, Trigger, Watchdog};
-use crate::state::Effect::{ExplainHowToStop, Heartbeat, Stop};
+use crate::notify::message::Notification::{Interval, Stopping, Trigger, Watchdog};
+use crate::state::Effect::{ExplainHowToStop, Stop};
 use crate::state::Event;
-use crate::state::silence::Reason;
 
 #[test]
 fn clean_exit_is_not_final_by_default() {
@@ -118,107 +117,4 @@ fn listed_exit_code_is_final_unless_it_answers_a_warning() {
     program.handle(0, Event::Warned);
     program.notifies(1, Watchdog);
     assert_eq!(program.exits(2, ExitStatus::Exited(143)), []);
-}
-
-#[test]
-fn leftovers_of_a_crash_get_one_second_which_does_not_count_as_silence() {
-    let mut program = Program::first("--watchdog -i 100ms");
-
-    let exit_ms = 1000;
-    program.exits(exit_ms, CRASH);
-
-    // The agent sends substitute heartbeats during the cleanup.
-    assert_eq!(
-        program.excuse(exit_ms),
-        Some((Reason::Cleanup, ms(exit_ms + 1000)))
-    );
-    assert_eq!(program.handle(exit_ms, Event::Tick), [Heartbeat]);
-
-    // A stop request during the cleanup still prevents the restart.
-    assert_eq!(program.handle(exit_ms + 1, TERM), [Stop]);
-}
-
-#[test]
-fn leftovers_of_a_requested_stop_get_five_seconds() {
-    let mut program = Program::first("");
-    program.handle(0, TERM);
-
-    let exit_ms = 1000;
-    program.exits(exit_ms, SUCCESS);
-
-    assert_eq!(program.state.cleanup_deadline(), Some(ms(exit_ms + 5000)));
-}
-
-#[test]
-fn leftovers_of_a_requested_stop_get_the_rest_of_the_stop_timeout() {
-    for timeout_ms in [2000, 30_000] {
-        let mut program = Program::first(&format!("--stop-timeout {timeout_ms}ms"));
-        program.handle(0, TERM);
-        program.exits(1000, SUCCESS);
-        assert_eq!(program.state.cleanup_deadline(), Some(ms(timeout_ms)));
-
-        // The timeout is a hard limit.
-        program.notifies(1001, Extend(ms(60_000)));
-        assert_eq!(program.state.cleanup_deadline(), Some(ms(timeout_ms)));
-    }
-}
-
-#[test]
-fn stop_request_just_after_the_exit_gives_leftovers_the_time_for_a_stop() {
-    for (arguments, time_ms) in [("", 5000), ("--stop-timeout 30s", 30_000)] {
-        let mut program = Program::first(arguments);
-        program.exits(0, CRASH);
-        assert_eq!(program.state.cleanup_deadline(), Some(ms(1000)));
-
-        program.handle(10, TERM);
-
-        assert_eq!(program.state.cleanup_deadline(), Some(ms(10 + time_ms)));
-    }
-}
-
-#[test]
-fn extension_before_or_after_the_exit_postpones_the_kill_of_leftovers() {
-    let mut program = Program::first("");
-    program.handle(0, TERM);
-
-    program.notifies(0, Extend(ms(20_000)));
-    program.exits(1000, SUCCESS);
-    assert_eq!(program.state.cleanup_deadline(), Some(ms(20_000)));
-
-    program.notifies(19_000, Extend(ms(20_000)));
-    assert_eq!(program.state.cleanup_deadline(), Some(ms(39_000)));
-}
-
-#[test]
-fn only_a_late_sigterm_postpones_the_kill_of_leftovers() {
-    for (sigterm_ms, kill_ms) in [(550, 1000), (990, 1390), (3000, 3400)] {
-        let mut program = Program::first("--watchdog");
-        program.exits(0, CRASH);
-
-        program.state.allow_time_after_sigterm(ms(sigterm_ms));
-
-        assert_eq!(program.state.cleanup_deadline(), Some(ms(kill_ms)));
-        assert!(program.is_excused(kill_ms - 1));
-    }
-}
-
-#[test]
-fn late_sigterm_does_not_extend_the_stop_timeout() {
-    let mut program = Program::first("--stop-timeout 2s");
-    program.handle(0, TERM);
-    program.exits(0, SUCCESS);
-
-    program.state.allow_time_after_sigterm(ms(1900));
-
-    assert_eq!(program.state.cleanup_deadline(), Some(ms(2000)));
-}
-
-#[test]
-fn extension_for_a_job_does_not_delay_the_restart_after_a_crash() {
-    let mut program = Program::first("--watchdog");
-    program.notifies(0, Extend(ms(600_000)));
-
-    program.exits(1000, CRASH);
-
-    assert_eq!(program.state.cleanup_deadline(), Some(ms(2000)));
 }

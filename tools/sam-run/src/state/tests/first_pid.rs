@@ -3,7 +3,7 @@
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::{HUP, ONE_DAY_MS, Program, TERM};
+use super::fixtures::{HUP, ONE_DAY_MS, Program, SHUTDOWN_MS, TERM};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Ready, Watchdog};
 use crate::state::Effect::{ExplainPidFile, Send};
@@ -51,13 +51,17 @@ fn without_start_timeout_a_missing_file_is_only_logged_once() {
 }
 
 #[test]
-fn start_timeout_kills_the_first_process_and_can_be_extended() {
+fn start_timeout_stops_the_first_process_and_can_be_extended() {
     for (extension_ms, deadline_ms) in [(1, 10_000), (50_000, 50_000)] {
         let mut program = Program::first("--pid-file x --start-timeout 10s");
         program.notifies(0, Extend(ms(extension_ms)));
 
         assert_eq!(program.tick(deadline_ms - 1), []);
-        assert!(program.tick(deadline_ms).contains(&Send(Signal::KILL)));
+        assert!(program.tick(deadline_ms).contains(&Send(Signal::TERM)));
+
+        let kill_ms = deadline_ms + SHUTDOWN_MS;
+        assert_eq!(program.tick(kill_ms - 1), []);
+        assert!(program.tick(kill_ms).contains(&Send(Signal::KILL)));
     }
 }
 

@@ -34,6 +34,7 @@ const END_IS_FINAL: &str = "a program that was told to stop, or has finished, is
 const REQUEST_RESTARTS: &str = "only a stop keeps a requested restart from following";
 const SAVE_HAS_TIME: &str = "only a warning or --stop-timeout limits the shutdown for a restart";
 const CLEANUP_ENDS: &str = "leftover processes get their time, and no more";
+const LATE_START_HAS_TIME: &str = "a program whose start has timed out has 90 s to shut down";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
@@ -47,7 +48,9 @@ const START_TIME: Duration = ms(30_000);
 /// The time within which a main process that exits counts as a launcher.
 const LAUNCH_TIME: Duration = ms(250);
 /// The longest time that leftover processes get unless somebody has asked for more.
-const CLEANUP_TIME: Duration = ms(5000);
+const CLEANUP_TIME: Duration = ms(90_000);
+/// The same if no request, warning or start has led to the exit.
+const SHORT_CLEANUP_TIME: Duration = SECOND;
 
 /// The time after SIGQUIT in which STOPPING=1 turns that signal into a stop request.
 const QUIT_ANSWER_TIME: Duration = ms(10_000);
@@ -137,6 +140,10 @@ struct World {
     /// The time at which the main process has exited, until it has a successor.
     main_exited_at: Option<Time>,
     is_named: bool,
+    /// The time at which the start has timed out.
+    timed_out_at: Option<Time>,
+    /// `true` if the program has exited during a handover.
+    has_failed_handover: bool,
     /// The time at which the program has exited without a successor.
     exited_at: Option<Time>,
 }
@@ -162,6 +169,8 @@ impl World {
             draining_since: None,
             main_exited_at: None,
             is_named: false,
+            timed_out_at: None,
+            has_failed_handover: false,
             exited_at: None,
             state,
         }
@@ -242,8 +251,10 @@ impl World {
         let follows_quit = self
             .last_quit
             .is_some_and(|at| self.now <= at + QUIT_ANSWER_TIME);
-        let may_answer =
-            self.warned_at.is_none() && self.exited_at.is_none() && !self.is_restart_requested;
+        let may_answer = self.warned_at.is_none()
+            && self.exited_at.is_none()
+            && self.timed_out_at.is_none()
+            && !self.is_restart_requested;
         if notification == Notification::Stopping && follows_quit && may_answer {
             self.is_stop_requested = true;
         }
@@ -331,6 +342,7 @@ impl World {
         let may_have_failed_to_start = self
             .main_exited_at
             .is_some_and(|at| !self.is_named || at < LAUNCH_TIME);
+        self.has_failed_handover = self.main_exited_at.is_some();
         self.main_exited_at = None;
         self.exited_at = Some(self.now);
 
@@ -341,6 +353,7 @@ impl World {
 
         let may_be_final = status == SUCCESS
             && self.warned_at.is_none()
+            && self.timed_out_at.is_none()
             && (is_finished || self.last_quit.is_some());
         assert!(may_be_final || !stops, "{FAILURE_IS_RESTARTED}");
 
@@ -350,6 +363,7 @@ impl World {
             .is_some_and(|at| self.last_activity < at + SECOND);
         let must_be_final = status == SUCCESS
             && !self.has_been_warned
+            && self.timed_out_at.is_none()
             && !self.is_restart_requested
             && (answers_quit || (is_finished && !may_have_failed_to_start));
         assert!(stops || self.is_final || !must_be_final, "{END_IS_FINAL}");
@@ -414,6 +428,7 @@ impl World {
                 }
                 Effect::Postpone if self.warned_at.is_some() => self.warned_at = Some(self.now),
                 Effect::Show(condition) => self.condition = condition,
+                Effect::ExplainLateStart(_) => self.timed_out_at = Some(self.now),
                 Effect::Send(Signal::KILL) => self.is_killed = true,
                 Effect::Send(Signal::QUIT) => self.last_quit = Some(self.now),
                 _ => {}
@@ -503,7 +518,8 @@ impl World {
         self.apply(Action::WritePidFile);
 
         // --stop-timeout is a hard limit.
-        if self.state.rules.wrapper.stop_timeout.is_some() && self.state.stop_deadline.is_some() {
+        let is_stopping = self.state.stop_deadline.is_some() || self.timed_out_at.is_some();
+        if self.state.rules.wrapper.stop_timeout.is_some() && is_stopping {
             return;
         }
         let was_warned = self.warned_at.is_some();
@@ -520,12 +536,27 @@ impl World {
 
     /// Asserts that the program is killed if it does nothing from now on.
     fn fall_silent(mut self) {
-        let may_save = self.is_restart_requested && self.warned_at.is_none();
+        let may_save =
+            self.is_restart_requested && self.warned_at.is_none() && self.timed_out_at.is_none();
         let stop_timeout = self.state.rules.wrapper.stop_timeout.unwrap_or_default();
         let longest_excuse = GRACE.max(self.allowed_silence).max(stop_timeout);
 
         // SIGQUIT may wait a second for its probe. The warning and the kill take an interval each.
         self.wait_until(self.now + SECOND + longest_excuse + 2 * INTERVAL);
+
+        // A start that times out is followed by a shutdown, which has the whole time for a stop.
+        if let (Some(timed_out_at), None) = (self.timed_out_at, self.exited_at) {
+            let kill_at = timed_out_at + self.state.rules.wrapper.stop_timeout.unwrap_or(GRACE);
+            self.wait_until(kill_at.max(self.extended_until).max(self.now));
+
+            let has_earlier_limit = self.state.stop_deadline.is_some_and(|at| at < kill_at);
+            let was_hurried = self.is_killed && self.now < kill_at && !has_earlier_limit;
+            assert!(!was_hurried, "{LATE_START_HAS_TIME}");
+            assert!(
+                self.is_killed,
+                "{SILENT_IS_KILLED}: after its start timeout"
+            );
+        }
 
         // A requested stop or a drain may take any time, unless --stop-timeout limits it.
         let is_shutting_down = self.is_stop_requested || may_save || self.draining_since.is_some();
@@ -546,7 +577,16 @@ impl World {
         assert!(!self.is_reported_healthy(), "{STATUS_IS_TRUE}: exited");
 
         let stop_timeout = self.state.rules.wrapper.stop_timeout.unwrap_or_default();
-        let limit = self.now + CLEANUP_TIME.max(stop_timeout);
+        let may_have_server = self.is_stop_requested
+            || self.is_restart_requested
+            || self.has_been_warned
+            || self.timed_out_at.is_some()
+            || self.has_failed_handover;
+        let limit = if may_have_server {
+            self.now + CLEANUP_TIME.max(stop_timeout)
+        } else {
+            self.now + SHORT_CLEANUP_TIME
+        };
         self.wait_until(limit.max(self.extended_until));
         assert!(self.is_over() && !self.is_killed, "{CLEANUP_ENDS}");
     }
@@ -559,8 +599,9 @@ impl World {
     /// Asserts that the program is left alone if it is healthy from now on.
     fn stay_healthy(mut self) {
         // A limit that the user has set applies to a healthy program too. The health of a program
-        // that is to be restarted no longer counts.
+        // that is to be restarted, or whose start has timed out, no longer counts.
         if self.state.stop_deadline.is_some()
+            || self.timed_out_at.is_some()
             || self.is_restart_requested
             || self.is_request_delayed
         {
@@ -671,6 +712,7 @@ fn no_sequence_of_acts_breaks_a_promise() {
         (1, "--watchdog --check true"),
         (1, "--watchdog --ready --restart on-failure"),
         (2, "--check true --ready"),
+        (2, "--watchdog --ready --stop-timeout 100s"),
         (2, "--check true --check-every 60s"),
         (1, "--check true --stop-timeout 100s"),
         (1, "--check true --pid-file x --restart on-failure"),

@@ -47,13 +47,13 @@ fn pid_file_is_not_explained_once_it_has_named_a_daemon() {
 }
 
 #[test]
-fn daemon_gets_the_time_of_a_stop_but_at_least_a_second() {
+fn daemon_gets_thirty_seconds_or_the_stop_timeout_but_at_least_a_second() {
     for (arguments, expected_ms) in [
-        ("", 5000),
+        ("", 30_000),
         ("--stop-timeout 1h", 3_600_000),
         ("--stop-timeout 2s", 2000),
         ("--stop-timeout 200ms", 1000),
-        ("--keep-leftovers", 5000),
+        ("--keep-leftovers", 30_000),
     ] {
         let time_ms = time_to_save(daemonized(arguments), &[]);
         assert_eq!(time_ms, expected_ms, "{arguments}");
@@ -61,25 +61,41 @@ fn daemon_gets_the_time_of_a_stop_but_at_least_a_second() {
 }
 
 #[test]
-fn daemon_of_a_launcher_that_names_itself_gets_the_time_of_a_stop() {
+fn daemon_of_a_launcher_that_names_itself_gets_the_same_time() {
     let mut program = Program::first("--pid-file x");
     program.handle(20, Event::MainNamed);
     program.handle(100, Event::Handover);
 
-    assert_eq!(time_to_save(program, &[]), 5000);
+    assert_eq!(time_to_save(program, &[]), 30_000);
 }
 
 #[test]
-fn daemon_that_has_to_show_health_gets_the_time_only_if_it_has() {
-    for (option, sign) in [
-        ("--check true", PASSED),
-        ("--ready", Event::Notified(Ready)),
-        ("--watchdog", Event::Notified(Watchdog)),
-    ] {
-        let program = daemonized(&format!("{option} --stop-timeout 1min"));
+fn daemon_with_a_check_gets_the_time_only_if_that_has_passed() {
+    let program = daemonized("--check true --interval 5s");
 
-        assert_eq!(time_to_save(program.clone(), &[]), 1000, "{option}");
-        assert_eq!(time_to_save(program, &[sign]), 60_000, "{option}");
+    assert_eq!(time_to_save(program.clone(), &[]), 1000);
+    assert_eq!(
+        time_to_save(program.clone(), &[Event::Notified(Ready)]),
+        1000
+    );
+    assert_eq!(time_to_save(program, &[PASSED]), 30_000);
+}
+
+#[test]
+fn daemon_gets_the_time_whatever_ready_or_watchdog_say() {
+    for (option, sign) in [("--ready", Ready), ("--watchdog", Watchdog)] {
+        let program = daemonized(option);
+
+        assert_eq!(time_to_save(program.clone(), &[]), 30_000, "{option}");
+        assert_eq!(time_to_save(program, &[Event::Notified(sign)]), 30_000);
+    }
+}
+
+#[test]
+fn daemon_gets_the_time_after_a_late_start_although_no_check_has_run() {
+    for options in ["--ready", "--ready --check true"] {
+        let program = daemonized(&format!("{options} --start-timeout 4s"));
+        assert_eq!(time_to_save(program, &[Event::Tick]), 30_000, "{options}");
     }
 }
 
@@ -87,7 +103,8 @@ fn daemon_that_has_to_show_health_gets_the_time_only_if_it_has() {
 fn warned_daemon_gets_at_most_one_interval() {
     for (arguments, expected_ms) in [
         ("--check true --interval 20s --stop-timeout 1min", 20_000),
-        ("--check true --interval 20s", 5000),
+        ("--check true --interval 1min", 30_000),
+        ("--check true --interval 20s", 20_000),
         ("--check true --interval 500ms", 1000),
         // Without a check, the reason for a warning is the loss of quorum.
         ("--quorum --interval 3s --stop-timeout 1min", 3000),
