@@ -38,7 +38,7 @@ const FUNCTIONS: [Function; 12] = [
     function(
         "sam_initialize",
         "initialize",
-        "NO_MEMORY LIBRARY NOT_SUPPORTED TIMEOUT TRY_AGAIN ACCESS",
+        "NO_MEMORY LIBRARY NOT_SUPPORTED TIMEOUT TRY_AGAIN ACCESS NO_SPACE",
     ),
     function("sam_register", "register", "LIBRARY NOT_SUPPORTED"),
     function("sam_start", "start", "LIBRARY"),

@@ -245,7 +245,7 @@ fn commands_of_the_operations_guide_work() {
         "for _ in {1..600}; do grep -q 'is done' daemon.log && break; sleep 0.1; done";
     require_programs(&["pkg-config"]);
     let reader = Reader::new();
-    // The forced stop needs a running program, and is left to drop_in/test_forced_stop.py.
+    // The forced stops need a running program, and are left to drop_in/test_forced_stop.py.
     let mut shell_blocks = blocks(&read("docs/operations.md"), "sh");
     shell_blocks.retain(|block| !block.contains("kill -KILL $pid"));
     // Write the metrics to the home directory, and let the daemon exit after it has worked three

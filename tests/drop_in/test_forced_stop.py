@@ -1,4 +1,4 @@
-"""The command with which docs/operations.md stops a program by force."""
+"""The commands with which docs/operations.md stops a program by force."""
 
 import os
 import re
@@ -8,7 +8,7 @@ from signal import SIGKILL
 import pytest
 from harness.basics import capture, read, sh
 from harness.paths import PREFIX, PYTHON, REPOSITORY
-from harness.processes import is_alive
+from harness.processes import is_alive, wait_for_end
 from harness.python_package import run_python
 from harness.run import Run
 
@@ -32,9 +32,15 @@ def under_sam_run(env):
     return Run("", [PYTHON, "-c", STUCK_SERVER], env)
 
 
-@pytest.mark.parametrize("start", [with_the_library, under_sam_run])
-def test_forced_stop_leaves_no_process_and_frees_the_port(start):
-    command = re.search(r"by force.*?```sh\n(.*?)```", read(f"{REPOSITORY}/docs/operations.md"), re.DOTALL)[1]
+def printed_command(words):
+    """Returns the first block of commands after `words` in the section about stopping."""
+    section = read(f"{REPOSITORY}/docs/operations.md").partition("\n## Stop a program\n")[2]
+    return re.search(rf"{re.escape(words)}.*?```sh\n(.*?)```", section, re.DOTALL)[1]
+
+
+@pytest.mark.parametrize(("start", "words"), [(with_the_library, "uses the library"), (under_sam_run, "Under `sam-run`")])
+def test_forced_stop_leaves_no_process_and_frees_the_port(start, words):
+    command = printed_command(words)
     name = f"forced-{os.getpid()}"
     run = start({"SAM_NAME": name})
     master, worker, port = map(int, run.line().split())
@@ -44,6 +50,9 @@ def test_forced_stop_leaves_no_process_and_frees_the_port(start):
 
     assert (result.returncode, result.stderr) == (0, "")
     run.ends(-SIGKILL, "stopping: SIGTERM")
+    if start is under_sam_run:
+        # The program outlives a killed supervisor by half a second.
+        wait_for_end(master, worker)
     assert not is_alive(master)
     assert not is_alive(worker)
     assert "restarted" not in run.log()
