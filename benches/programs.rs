@@ -89,6 +89,8 @@ impl Programs {
             .current_dir(&self.directory)
             .env_remove("LD_LIBRARY_PATH")
             .env_remove("SAM_STANDBY");
+        // The figures must not depend on whether the benchmark itself runs in a unit of systemd.
+        command.env_remove("INVOCATION_ID").env_remove("MANAGERPID");
         // Some of the programs crash in a loop, and must be restarted at once.
         command.env("SAM_RESTART_DELAY", "0");
         if library == Library::LibsamRs {

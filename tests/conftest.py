@@ -38,6 +38,11 @@ def pytest_configure(config):
     # inside a line of output, and the tests of buffered output have no buffer.
     os.environ.pop("PYTHONUNBUFFERED", None)
 
+    # CI runners and desktop terminals are often units of systemd. With these variables, each supervisor would have a
+    # witness as a further child. They are removed here, because fixtures of any scope start programs.
+    for name in ["INVOCATION_ID", "MANAGERPID"]:
+        os.environ.pop(name, None)
+
     # Orphans become children of this process, so that none is lost.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 

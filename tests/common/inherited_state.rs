@@ -31,6 +31,19 @@ pub(super) unsafe fn complete_path() {
     unsafe { env::set_var("PATH", path) };
 }
 
+/// Hides that the tests run in a unit of systemd, as CI runners and desktop terminals often do.
+/// Each supervisor would otherwise have a witness as a further child.
+///
+/// # Safety
+///
+/// The process must have only one thread.
+pub(super) unsafe fn hide_systemd() {
+    for name in ["INVOCATION_ID", "MANAGERPID"] {
+        // SAFETY: no other thread can read the environment.
+        unsafe { env::remove_var(name) };
+    }
+}
+
 /// Keeps child processes from inheriting ignored signals, such as SIGHUP under nohup(1).
 ///
 /// execve(2) resets a signal that is handled but not one that is ignored, so each ignored signal

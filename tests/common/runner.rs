@@ -13,7 +13,7 @@ use std::{env, process::ExitCode};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
 use super::canary;
-use super::inherited_state::{complete_path, reset_process_state};
+use super::inherited_state::{complete_path, hide_systemd, reset_process_state};
 
 /// A test: its name, and a function that panics on failure.
 pub type Test = (String, Box<dyn Fn() + Send>);
@@ -135,7 +135,10 @@ pub fn run_modules(mut modules: Vec<Module>) -> ExitCode {
 
     reset_process_state();
     // SAFETY: the canary is the first thread that this program starts.
-    unsafe { complete_path() };
+    unsafe {
+        complete_path();
+        hide_systemd();
+    }
     canary::start();
     capture_panic_messages();
 
