@@ -7,6 +7,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{Received, Signal};
 use crate::supervisor::log_event::ForwardOutcome::{Forwarded, Shared, Withheld};
 use crate::supervisor::machine::{Effect, Event, Machine};
+use crate::wrapper::StopSignal;
 
 /// Returns the event for `signal`. `is_default` is `true` if the program had left it at `SIG_DFL`.
 fn arrival_of(signal: Signal, is_default: bool) -> Event {
@@ -26,8 +27,9 @@ fn signal_is_forwarded_unless_the_instance_already_has_it() {
         // A signal from another process is forwarded.
         (false, false, false, Signal::HUP, 1500, Forwarded),
         (false, false, false, Signal::INT, 9000, Forwarded),
-        // The terminal has sent this one to the instance too.
+        // The terminal or systemd has sent this one to the instance too.
         (false, true, true, Signal::INT, 9000, Shared),
+        (false, false, true, Signal::TERM, 9000, Shared),
         // With SAM_FORWARD_SIGNALS=0, a signal is withheld unless it comes from the kernel.
         (true, false, false, Signal::HUP, 1500, Withheld),
         (true, true, false, Signal::HUP, 9000, Forwarded),
@@ -58,6 +60,34 @@ fn signal_is_forwarded_unless_the_instance_already_has_it() {
         }
         assert_eq!(first, expected, "{signal} at {now} ms");
         assert!(!logs_anything(&second), "{signal} was logged twice");
+    }
+}
+
+#[test]
+fn wrapper_is_told_after_each_stop_signal_whether_it_was_forwarded() {
+    for signal in [Signal::TERM, Signal::QUIT] {
+        for shared in [false, true] {
+            let mut machine = wrapped(Recovery::Restart);
+            let received = Received {
+                ends_program: true,
+                ..Received::by_supervisor(signal)
+            };
+            let event = Event::Signal { received, shared };
+
+            let effects = actions(machine.step(1010, event, &started(1001)));
+
+            let note = Effect::NoteStopSignal(StopSignal {
+                signal,
+                was_forwarded: !shared,
+            });
+            // The guard relies on the order: it looks for the signal when it finds the note.
+            let expected = if shared {
+                vec![note]
+            } else {
+                vec![Effect::Forward(received), note]
+            };
+            assert_eq!(effects, expected, "{signal}, shared: {shared}");
+        }
     }
 }
 
