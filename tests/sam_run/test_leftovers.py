@@ -131,6 +131,24 @@ def test_filter_that_reads_from_a_fifo_writes_the_last_lines_of_the_server() -> 
     run.says("saved")
 
 
+def test_server_that_reads_from_a_pipe_gets_sigterm_while_its_shell_waits_for_it() -> None:
+    script = 'trap : TERM; sleep 1000 | sh -c "$1"'
+    run = Run("", sh('"$@"; echo over', *sh(script, SERVER)))
+    run.says("ready")
+
+    assert run.end_by(SIGTERM) == -SIGTERM
+
+    run.says("saved")
+
+
+def test_filter_that_handles_sigterm_is_spared_for_the_whole_stop_timeout() -> None:
+    pipeline = '''"$@" | sh -c 'trap exit TERM; while read -r line; do echo $line; done'; echo over'''
+    run = Run("--stop-timeout 1h", sh(pipeline, *sh(SLOW_SERVER)))
+    run.says("ready")
+    os.kill(run.pid, SIGTERM)
+    finish_slow_save(run, 3600)
+
+
 def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:
     run = Run("--restart never", sh('true | sh -c "$1" & wait', f"trap 'exit' TERM; {IDLE}"))
     run.says("ready")

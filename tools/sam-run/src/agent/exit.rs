@@ -247,6 +247,9 @@ impl Agent {
                     process::exit_as(status);
                 }
 
+                if self.state.has_default_time_after_request() {
+                    leftovers.terminate_possible_servers(now, &mut self.log);
+                }
                 leftovers.advance(now, &mut self.log);
                 if owes_sigterm {
                     // On a busy host, searching /proc for the filters can use up their time.

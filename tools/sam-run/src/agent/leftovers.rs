@@ -42,6 +42,7 @@ pub struct Leftovers {
     pub cleanup: Cleanup,
     began: Time,
     has_explained_wait: bool,
+    has_terminated_possible_servers: bool,
     /// The last time at which a process that has got SIGTERM was still running, and may have been
     /// writing to a filter. `None` once the filters have got SIGTERM too.
     last_writer: Option<Time>,
@@ -66,6 +67,7 @@ impl Leftovers {
             cleanup,
             began: now,
             has_explained_wait: false,
+            has_terminated_possible_servers: false,
             last_writer: Some(now),
             terminated: Vec::new(),
             has_hidden: false,
@@ -111,6 +113,21 @@ impl Leftovers {
     /// Returns `true` until [`Self::advance`] has sent SIGTERM to the filters, or has found none.
     pub fn owes_sigterm_to_filters(&self) -> bool {
         self.last_writer.is_some()
+    }
+
+    /// Sends SIGTERM to the filters that handle it, once their grace is over, even if other processes
+    /// are still running. Such a filter may be a server that reads from a pipe, and the others may be
+    /// waiting for its exit.
+    pub fn terminate_possible_servers(&mut self, now: Time, log: &mut Log) {
+        if self.has_terminated_possible_servers || now < self.began + MAX_FILTER_GRACE {
+            return;
+        }
+        self.has_terminated_possible_servers = true;
+
+        let is_due = |pid| {
+            is_filter(pid) && Status::of(pid).is_some_and(|status| status.handles(Signal::TERM))
+        };
+        self.send_sigterm(&descendants(&self.helpers), is_due, "", log);
     }
 
     /// Sends SIGTERM to the processes whose turn has come, and explains a long wait.

@@ -48,6 +48,12 @@ impl State {
         }
     }
 
+    /// Returns `true` if a request has given the leftovers more time than its sender may allow:
+    /// only the default, rather than what the user or the program has asked for.
+    pub fn has_default_time_after_request(&self) -> bool {
+        self.is_told_to_exit() && self.stop_deadline.is_none() && self.extension.is_none()
+    }
+
     /// Returns the cleanup for a main process that exits `now` with `status`.
     pub(super) fn plan_cleanup(&self, now: Time, status: ExitStatus) -> Cleanup {
         if self.is_told_to_exit() {
