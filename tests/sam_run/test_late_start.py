@@ -145,12 +145,22 @@ def test_sam_restart_names_the_limit():
     assert 0 < int(re.search(r"for up to (\d+) s more", command.log())[1]) <= 85
 
 
-def test_sigquit_is_forwarded_and_the_log_does_not_rule_out_the_restart():
+def test_stop_meanwhile_sends_no_second_signal():
+    run, _ = timed_out("--pid-file none")
+
+    os.kill(run.pid, SIGTERM)
+    run.logged("program has its stop signal already")
+    # A pending SIGTERM would kill the server when it unblocks its signals.
+    write("saved", "")
+
+    run.ends(0, "the supervisor ends")
+
+
+def test_sigquit_meanwhile_stops_the_program_for_good_as_the_log_says():
     run, _ = timed_out("--pid-file none")
 
     os.kill(run.pid, SIGQUIT)
     run.says("SIGQUIT")
     write("saved", "")
 
-    run.logged("restarted as instance 2")
-    assert "no restart will follow" not in run.log()
+    run.ends(0, "no restart will follow if it exits")

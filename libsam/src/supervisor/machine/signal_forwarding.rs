@@ -46,7 +46,7 @@ impl Machine {
         cx: &mut EventContext,
     ) {
         let is_new_stop_request = if received.ends_program {
-            self.note_termination(received, cx)
+            self.note_termination(received, cx.now)
         } else {
             false
         };
@@ -214,8 +214,8 @@ impl Machine {
     }
 
     /// Remembers a termination signal. Returns `true` if it changes what follows the next exit.
-    fn note_termination(&mut self, received: Received, cx: &EventContext) -> bool {
-        self.watch.stop_requested_at = Some(cx.now);
+    fn note_termination(&mut self, received: Received, now: MonotonicTime) -> bool {
+        self.watch.stop_requested_at = Some(now);
 
         let was_final = self.end_is_final();
         if self.is_final(received.signal) {
@@ -224,16 +224,14 @@ impl Machine {
             return !was_final;
         }
         // A later SIGQUIT must not take the place of a final signal, or cancel a restart.
-        let is_late_start =
-            self.rules.settings.wrapper.is_some() && cx.view.late_start_until.is_some();
-        if was_final || self.watch.pending_restart.is_some() || is_late_start {
+        if was_final || self.watch.pending_restart.is_some() {
             return false;
         }
 
         // This is a SIGQUIT, which the program may survive.
         self.termination = Some(received);
         let is_first_quit = self.quit_at.is_none();
-        self.quit_at = Some(cx.now);
+        self.quit_at = Some(now);
         is_first_quit
     }
 

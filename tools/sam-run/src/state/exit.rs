@@ -31,7 +31,7 @@ impl State {
         }));
 
         if self.is_late_start() {
-            self.effects.push(Effect::ShowLateStart(None));
+            self.end_late_start(now, status);
         }
 
         let cleanup = self.plan_cleanup(now, status);

@@ -4,6 +4,7 @@
 //! The program may have been serving all the same, for example if an option is wrong. So it gets the
 //! stop signal and time to save its data, unless the user has chosen a hang signal.
 
+use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::{Lapse, SHUTDOWN_TIME};
 
 use super::{Effect, Fault, Phase, State, Time};
@@ -17,6 +18,9 @@ impl State {
             self.kill(now, START_TIMEOUT, reason);
             return;
         }
+
+        // The exit that follows is no answer to an earlier SIGQUIT, such as one for a thread dump.
+        self.quit.note_warning();
 
         let time = self.rules.wrapper.stop_timeout.unwrap_or(SHUTDOWN_TIME);
         let deadline = self.within_stop_timeout(now + time);
@@ -46,6 +50,14 @@ impl State {
         let is_later = self.end_of_late_start().is_some_and(|end| end < until);
         if is_later && self.rules.wrapper.stop_timeout.is_none() {
             self.schedule_late_kill(until);
+        }
+    }
+
+    /// Handles the exit of the main process during a late start.
+    pub(super) fn end_late_start(&mut self, now: Time, status: ExitStatus) {
+        self.effects.push(Effect::ShowLateStart(None));
+        if self.quit.is_answered_by(status, now) {
+            self.request_stop(now);
         }
     }
 

@@ -21,9 +21,10 @@ impl State {
         };
 
         if self.rules.is_stop_request(signal) {
+            let effect = self.delivery_of_stop(forwarded);
             self.finish_probe(now, Probe::NoAnswer);
             self.request_stop(now);
-            self.effects.push(Effect::Send(forwarded));
+            self.effects.push(effect);
             self.effects.push(Effect::Continue);
         } else if self.may_be_stop_request(signal) {
             self.on_quit(now);
@@ -31,6 +32,21 @@ impl State {
             self.deferred_signals.push(forwarded);
         } else {
             self.effects.push(Effect::Send(forwarded));
+        }
+    }
+
+    /// Returns the effect that passes a new request to stop on to the program as `signal`.
+    ///
+    /// Many servers abandon their graceful shutdown at the second stop signal, and a service
+    /// manager's own start timeout tends to expire together with that of sam-run.
+    fn delivery_of_stop(&self, signal: Signal) -> Effect {
+        let has_signal = self.is_late_start() && signal == self.rules.wrapper.stop_signal;
+        if has_signal && !self.is_stop_requested {
+            Effect::Log(
+                "program has its stop signal already, and gets another only if the request is repeated",
+            )
+        } else {
+            Effect::Send(signal)
         }
     }
 
@@ -48,11 +64,9 @@ impl State {
     }
 
     /// Returns `true` for a SIGQUIT whose meaning depends on the program's reaction. Once a restart
-    /// has been requested or the start has timed out, the program exits anyway, so its exit says
-    /// nothing about the signal.
+    /// has been requested, the program exits anyway, so its exit says nothing about the signal.
     fn may_be_stop_request(&self, signal: Signal) -> bool {
-        let exits_anyway = self.restart != PlannedRestart::None || self.is_late_start();
-        self.rules.is_ambiguous_quit(signal) && !exits_anyway
+        self.rules.is_ambiguous_quit(signal) && self.restart == PlannedRestart::None
     }
 
     fn on_signal_after_exit(&mut self, now: Time, signal: Signal) {

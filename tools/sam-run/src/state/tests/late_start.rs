@@ -3,7 +3,7 @@
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, Lapse, RestartRequest};
 
-use super::fixtures::{ONE_DAY_MS, Program, QUIT, SHUTDOWN_MS, SUCCESS, TERM};
+use super::fixtures::{CRASH, ONE_DAY_MS, Program, QUIT, SHUTDOWN_MS, SUCCESS, TERM};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Ready};
 use crate::state::Effect::{Continue, ExplainLateStart, Log, Send, ShowLateStart, Start, Stop};
@@ -106,20 +106,45 @@ fn extension_postpones_the_kill_unless_there_is_a_stop_timeout() {
 }
 
 #[test]
-fn sigquit_is_only_forwarded_and_does_not_prevent_the_restart() {
-    let mut program = timed_out("--check true");
+fn exit_that_answers_a_sigquit_during_the_shutdown_is_final() {
+    for (status, is_final) in [(SUCCESS, true), (CRASH, false)] {
+        let mut program = timed_out("--check true");
+        assert_eq!(program.handle(11_000, QUIT), [Send(Signal::QUIT), Continue]);
 
-    assert_eq!(program.handle(11_000, QUIT), [Send(Signal::QUIT)]);
+        let effects = program.exits(12_000, status);
 
-    assert_eq!(program.exits(12_000, SUCCESS), [ShowLateStart(None)]);
-    assert!(!program.report.has_judged_quit);
+        assert_eq!(effects.contains(&Stop), is_final, "{status}");
+    }
+}
+
+#[test]
+fn thread_dump_before_the_timeout_does_not_prevent_the_restart() {
+    let mut program = Program::instance(2, "--ready --start-timeout 10s");
+    program.handle(TIMEOUT_MS - 1, QUIT);
+    program.tick(TIMEOUT_MS);
+
+    assert_eq!(program.exits(TIMEOUT_MS, SUCCESS), [ShowLateStart(None)]);
+}
+
+#[test]
+fn only_a_repeated_request_to_stop_sends_the_stop_signal_again() {
+    let mut program = timed_out("");
+
+    assert!(matches!(
+        program.handle(11_000, TERM)[..],
+        [Stop, Log(_), Continue]
+    ));
+    assert_eq!(program.handle(12_000, TERM), [Send(Signal::TERM), Continue]);
 }
 
 #[test]
 fn request_to_stop_or_restart_does_not_move_the_kill() {
     let restart = Event::RestartRequested(RestartRequest::Unwarned);
     for (request, effects) in [
-        (TERM, &[Stop, Send(Signal::TERM), Continue][..]),
+        (
+            Event::Signal(Signal::INT),
+            &[Stop, Send(Signal::INT), Continue][..],
+        ),
         (restart, &[Start]),
     ] {
         let mut program = Program::first("--ready --start-timeout 10s");

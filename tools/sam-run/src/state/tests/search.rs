@@ -353,8 +353,10 @@ impl World {
 
         let may_be_final = status == SUCCESS
             && self.warned_at.is_none()
-            && self.timed_out_at.is_none()
-            && (is_finished || self.last_quit.is_some());
+            && match self.timed_out_at {
+                Some(timed_out_at) => self.last_quit.is_some_and(|at| at >= timed_out_at),
+                None => is_finished || self.last_quit.is_some(),
+            };
         assert!(may_be_final || !stops, "{FAILURE_IS_RESTARTED}");
 
         // A later sign of health may show that the program has survived SIGQUIT.
