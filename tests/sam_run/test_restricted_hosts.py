@@ -1,4 +1,4 @@
-"""sam-run on a host without pidfds, with a /proc that denies facts, and with a mount that hangs."""
+"""sam-run on a host without pidfds, with a /proc that denies facts, a mount that hangs, or a limit on tasks."""
 
 import os
 from pathlib import Path
@@ -27,6 +27,7 @@ from harness.run import (
     python_server,
 )
 from harness.servers import IS_ROOT, NOBODY
+from harness.units import as_own_user, manager_variables, witness_of
 
 from .restarting import begin_restart
 
@@ -171,3 +172,16 @@ def test_agent_that_waits_for_a_hung_mount_is_not_kept() -> None:
     run.logged("restarted as instance 3")
 
     wait_for_end(agent)
+
+
+def test_witness_gives_way_to_a_restarted_program_under_a_task_limit() -> None:
+    as_user = as_own_user()
+    run = Run("", sh("echo $$; exec sleep 1000"), {**manager_variables(), "SAM_LOG": "off"}, [*as_user, public_copy(SAM_RUN)])
+    program = int(run.line())
+    witness_of(run.pid)
+    # This leaves room for the supervisor, the guard, the agent and the program.
+    assert capture(*as_user, "prlimit", f"--pid={run.pid}", "--nproc=4").returncode == 0
+
+    os.kill(program, SIGKILL)
+
+    assert int(run.line()) != program

@@ -56,8 +56,8 @@ struct Recipient {
 
 #[derive(Clone, Copy)]
 enum State {
-    /// The witness is forked once there is a recipient, so that it cannot take the program's place
-    /// under a limit on tasks.
+    /// The witness is forked once there is a recipient, so that the program comes first under a
+    /// limit on tasks.
     Planned,
     Running(Pid),
     /// There is no witness, and there will be none.
@@ -160,6 +160,15 @@ impl Witness {
     pub fn note_exit(&mut self, pid: Pid) {
         if self.pid() == Some(pid) {
             self.state = State::Absent;
+        }
+    }
+
+    /// Kills the witness, if there is one, and plans another for the next recipient.
+    pub fn give_way(&mut self) {
+        if self.pid().is_some() {
+            self.kill();
+            self.state = State::Planned;
+            self.recipient = None;
         }
     }
 

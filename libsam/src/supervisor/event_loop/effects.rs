@@ -56,7 +56,10 @@ impl Supervisor {
             Effect::Send(signal) => self.send(signal, events),
             Effect::Forward(received) => self.forward(received, events),
             Effect::Inspect => self.inspect(events),
-            Effect::CleanUp(id) => self.clean_up(id),
+            Effect::CleanUp(id) => {
+                self.make_room_for_wrapped_program();
+                self.clean_up(id);
+            }
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
             Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
@@ -99,6 +102,14 @@ impl Supervisor {
                 self.launch(id, warn_signal)
             }
             result => result,
+        }
+    }
+
+    /// Frees the task of the witness if a wrapper has exited without starting its program. The cause
+    /// may be a limit on tasks, which the supervisor's own fork has not reached.
+    fn make_room_for_wrapped_program(&mut self) {
+        if self.machine.rules.settings.wrapper.is_some() && self.children.view().program.is_none() {
+            self.witness.give_way();
         }
     }
 
