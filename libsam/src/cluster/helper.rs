@@ -79,6 +79,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
     loop {
         mailbox.mark_responsive();
         let state = mailbox.requested_state();
+        let was_exiting = mailbox.is_supervisor_exiting();
         let mut failure = None;
         if rules.policy.quorum {
             failure = update_quorum(&mut quorum, mailbox).err();
@@ -122,7 +123,7 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 
         let timeout = outage.map_or(SIGN_OF_LIFE_PERIOD, |outage| outage.pause(now));
         if quorum.is_none() && cmap.is_none() {
-            sleep_until_retry(mailbox, state, timeout);
+            sleep_until_retry(mailbox, state, was_exiting, timeout);
             continue;
         }
 
@@ -134,10 +135,18 @@ fn main_loop(mailbox: &Mailbox, supervisor: Pid, rules: Rules) {
 }
 
 /// Sleeps for `pause`, or until the supervisor requests another state than `state`, for which a
-/// call of the program may be waiting. A new heartbeat is not worth an attempt to connect.
-fn sleep_until_retry(mailbox: &Mailbox, state: Option<CmapState>, pause: Duration) {
+/// call of the program may be waiting, or announces its exit. A new heartbeat is not worth an attempt
+/// to connect.
+fn sleep_until_retry(
+    mailbox: &Mailbox,
+    state: Option<CmapState>,
+    was_exiting: bool,
+    pause: Duration,
+) {
     let retry_at = clock::now() + pause;
-    while mailbox.requested_state() == state && clock::now() < retry_at {
+    let has_news =
+        || mailbox.requested_state() != state || mailbox.is_supervisor_exiting() != was_exiting;
+    while !has_news() && clock::now() < retry_at {
         sleep(mailbox, None, None, retry_at.saturating_since(clock::now()));
     }
 }
