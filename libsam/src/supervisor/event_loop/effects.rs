@@ -259,8 +259,9 @@ impl Supervisor {
         // and for a newly forked log writer or witness, which also hold the sockets.
         self.reporter.report(&self.machine, &self.children);
         self.children.reap_killed_spare();
-        self.reporter.log.finish();
+        // A new witness also holds the log writer's socket, so that the writer could not exit.
         self.witness.release_sockets();
+        self.reporter.log.finish();
     }
 
     /// Exempts the supervisor's current orphans from SAM_KILL_GROUP, before the wrapper is killed.
