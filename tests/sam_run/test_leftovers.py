@@ -131,22 +131,32 @@ def test_filter_that_reads_from_a_fifo_writes_the_last_lines_of_the_server() -> 
     run.says("saved")
 
 
-def test_server_that_reads_from_a_pipe_gets_sigterm_while_its_shell_waits_for_it() -> None:
-    script = 'trap : TERM; sleep 1000 | sh -c "$1"'
-    run = Run("", sh('"$@"; echo over', *sh(script, SERVER)))
+@pytest.mark.parametrize("writer", ["sleep 1000", "(trap '' TERM; exec sleep 4)"], ids=["gone", "slow"])
+@pytest.mark.parametrize("reader", [SERVER, "echo ready; exec sleep 1000"], ids=["server", "worker"])
+def test_reader_of_a_pipe_gets_sigterm_while_its_shell_waits_for_it(writer: str, reader: str) -> None:
+    script = f'trap "echo cleaned" TERM; {writer} | sh -c "$1"'
+    run = Run("", sh('"$@"; echo over', *sh(script, reader)))
     run.says("ready")
 
     assert run.end_by(SIGTERM) == -SIGTERM
 
-    run.says("saved")
+    assert run.output() == ("saved\ncleaned\n" if reader == SERVER else "cleaned\n")
 
 
-def test_filter_that_handles_sigterm_is_spared_for_the_whole_stop_timeout() -> None:
-    pipeline = '''"$@" | sh -c 'trap exit TERM; while read -r line; do echo $line; done'; echo over'''
-    run = Run("--stop-timeout 1h", sh(pipeline, *sh(SLOW_SERVER)))
+@pytest.mark.parametrize(("options", "longest_s", "pipeline"), [
+    ("", 90, '"$@" | sh -c "$0" | cat'),
+    # Nothing shows that the server writes to this filter.
+    ("--stop-timeout 1h", 3600, 'sh -c "$3" 3>&1 >/dev/null | sh -c "$0"'),
+])
+def test_filter_that_handles_sigterm_is_spared_while_the_server_saves(options: str, longest_s: int, pipeline: str) -> None:
+    log_filter = "trap exit TERM; while read -r line; do echo $line; done"
+    server = SLOW_SERVER.replace("echo", "echo >&3") if options else SLOW_SERVER
+    run = Run(options, ["sh", "-c", f"{pipeline}; echo over", log_filter, *sh(server)])
     run.says("ready")
+
     os.kill(run.pid, SIGTERM)
-    finish_slow_save(run, 3600)
+
+    finish_slow_save(run, longest_s)
 
 
 def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:

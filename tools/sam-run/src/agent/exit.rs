@@ -247,8 +247,8 @@ impl Agent {
                     process::exit_as(status);
                 }
 
-                if self.state.has_default_time_after_request() {
-                    leftovers.terminate_possible_servers(now, &mut self.log);
+                if self.state.has_default_cleanup_time(now) {
+                    leftovers.terminate_idle_filters(now, &mut self.log);
                 }
                 leftovers.advance(now, &mut self.log);
                 if owes_sigterm {

@@ -15,6 +15,7 @@ use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM};
 use nix::unistd::{Pid, getpgrp, getpid};
 
+use super::idle_filters::IdleFilters;
 use crate::log::Log;
 use crate::named::{Named, ProcessList};
 use crate::state::{Cleanup, Time};
@@ -42,11 +43,11 @@ pub struct Leftovers {
     pub cleanup: Cleanup,
     began: Time,
     has_explained_wait: bool,
-    has_terminated_possible_servers: bool,
     /// The last time at which a process that has got SIGTERM was still running, and may have been
     /// writing to a filter. `None` once the filters have got SIGTERM too.
     last_writer: Option<Time>,
     terminated: Vec<Pid>,
+    idle_filters: IdleFilters,
     /// `true` if /proc hides one of the leftovers, whose children are then unknown.
     has_hidden: bool,
     /// The agent's own helpers, such as an aborted check, which cleans up after itself.
@@ -67,9 +68,9 @@ impl Leftovers {
             cleanup,
             began: now,
             has_explained_wait: false,
-            has_terminated_possible_servers: false,
             last_writer: Some(now),
             terminated: Vec::new(),
+            idle_filters: IdleFilters::default(),
             has_hidden: false,
             helpers,
         };
@@ -79,6 +80,7 @@ impl Leftovers {
             leftovers.has_hidden = all.iter().any(|&pid| is_hidden(pid));
             let hint = if may_be_daemon { DAEMON_HINT } else { "" };
             leftovers.send_sigterm(&all, |pid| !is_filter(pid), hint, log);
+            leftovers.idle_filters = IdleFilters::new(now, all, &leftovers.terminated);
         } else {
             // Without /proc, only the program's process group can be reached. The agent is a member
             // of that group, but has blocked both signals.
@@ -115,19 +117,13 @@ impl Leftovers {
         self.last_writer.is_some()
     }
 
-    /// Sends SIGTERM to the filters that handle it, once their grace is over, even if other processes
-    /// are still running. Such a filter may be a server that reads from a pipe, and the others may be
-    /// waiting for its exit.
-    pub fn terminate_possible_servers(&mut self, now: Time, log: &mut Log) {
-        if self.has_terminated_possible_servers || now < self.began + MAX_FILTER_GRACE {
-            return;
+    /// Sends SIGTERM to the filters that have no writer, even if other processes are still running.
+    pub fn terminate_idle_filters(&mut self, now: Time, log: &mut Log) {
+        let idle = self.idle_filters.take(now, MAX_FILTER_GRACE);
+        if !idle.is_empty() {
+            let is_due = |pid| idle.contains(&pid);
+            self.send_sigterm(&descendants(&self.helpers), is_due, "", log);
         }
-        self.has_terminated_possible_servers = true;
-
-        let is_due = |pid| {
-            is_filter(pid) && Status::of(pid).is_some_and(|status| status.handles(Signal::TERM))
-        };
-        self.send_sigterm(&descendants(&self.helpers), is_due, "", log);
     }
 
     /// Sends SIGTERM to the processes whose turn has come, and explains a long wait.
@@ -207,7 +203,13 @@ impl Leftovers {
 
     /// Sends SIGTERM to each process of `family` that `is_due` and has not had that signal yet, and
     /// SIGCONT in case it is stopped. `hint` is appended to the log line.
-    fn send_sigterm(&mut self, family: &[Pid], is_due: fn(Pid) -> bool, hint: &str, log: &mut Log) {
+    fn send_sigterm(
+        &mut self,
+        family: &[Pid],
+        is_due: impl Fn(Pid) -> bool,
+        hint: &str,
+        log: &mut Log,
+    ) {
         // Look at all processes before the first one exits and takes others with it.
         let due = family.iter().copied();
         let due = due.filter(|&pid| !self.terminated.contains(&pid) && is_due(pid));

@@ -48,10 +48,10 @@ impl State {
         }
     }
 
-    /// Returns `true` if a request has given the leftovers more time than its sender may allow:
-    /// only the default, rather than what the user or the program has asked for.
-    pub fn has_default_time_after_request(&self) -> bool {
-        self.is_told_to_exit() && self.stop_deadline.is_none() && self.extension.is_none()
+    /// Returns `true` unless the user or the program has asked for the time that the leftovers have.
+    pub fn has_default_cleanup_time(&self, now: Time) -> bool {
+        let is_extended = self.extension.is_some_and(|excuse| now < excuse.until);
+        self.rules.wrapper.stop_timeout.is_none() && !is_extended
     }
 
     /// Returns the cleanup for a main process that exits `now` with `status`.

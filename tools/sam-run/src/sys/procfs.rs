@@ -5,6 +5,7 @@
 //! blocks while its process is stuck in execve(2).
 
 use std::collections::{HashMap, HashSet};
+use std::os::fd::RawFd;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io, iter};
@@ -105,10 +106,20 @@ pub fn is_dead(pid: Pid) -> bool {
 /// `NotFound` if standard input is closed, and `PermissionDenied` without the right to trace the
 /// process, which even root lacks in most containers if the process runs as another user.
 pub fn input_of(pid: Pid) -> io::Result<PathBuf> {
+    target_of(pid, libc::STDIN_FILENO)
+}
+
+/// Returns what standard output and standard error refer to, as far as /proc shows that.
+pub fn outputs_of(pid: Pid) -> impl Iterator<Item = PathBuf> {
+    let outputs = [libc::STDOUT_FILENO, libc::STDERR_FILENO].into_iter();
+    outputs.filter_map(move |fd| target_of(pid, fd).ok())
+}
+
+fn target_of(pid: Pid, fd: RawFd) -> io::Result<PathBuf> {
     if is_mid_exec(&read(pid, "status")) {
         return Err(io::ErrorKind::WouldBlock.into());
     }
-    fs::read_link(format!("/proc/{pid}/fd/0"))
+    fs::read_link(format!("/proc/{pid}/fd/{fd}"))
 }
 
 /// How and when a process came about.
