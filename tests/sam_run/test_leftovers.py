@@ -143,6 +143,21 @@ def test_reader_of_a_pipe_gets_sigterm_while_its_shell_waits_for_it(writer: str,
     assert run.output() == ("saved\ncleaned\n" if reader == SERVER else "cleaned\n")
 
 
+def test_reader_of_a_terminal_gets_sigterm_while_its_parent_waits_for_it() -> None:
+    code = """import os, signal, subprocess
+signal.signal(signal.SIGTERM, lambda *_: None)
+_master, terminal = os.openpty()
+child = subprocess.Popen(["sleep", "1000"], stdin=terminal, stdout=terminal)
+print("ready", flush=True)
+print(child.wait())"""
+    run = Run("", sh('"$@"; echo over', PYTHON, "-c", code))
+    run.says("ready")
+
+    assert run.end_by(SIGTERM) == -SIGTERM
+
+    run.says(str(-SIGTERM))
+
+
 @pytest.mark.parametrize(("options", "longest_s", "pipeline"), [
     ("", 90, '"$@" | sh -c "$0" | cat'),
     # Nothing shows that the server writes to this filter.

@@ -3,6 +3,7 @@
 //! Such a process may be a server or a worker that reads from a pipe or a here-document. If the other
 //! leftovers are waiting for its exit, sparing it for their sake would use up their time to save.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::unistd::Pid;
@@ -44,8 +45,10 @@ impl IdleFilters {
             .copied()
             .flat_map(procfs::outputs_of)
             .collect();
+        // What is written to a terminal does not become its input.
+        let is_fed = |input: PathBuf| outputs.contains(&input) && !input.starts_with("/dev");
         for filter in &mut self.filters {
-            if procfs::input_of(filter.pid).is_ok_and(|input| outputs.contains(&input)) {
+            if procfs::input_of(filter.pid).is_ok_and(is_fed) {
                 filter.last_fed = now;
             }
         }
