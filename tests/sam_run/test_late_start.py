@@ -156,11 +156,11 @@ def test_stop_meanwhile_sends_no_second_signal():
     run.ends(0, "the supervisor ends")
 
 
-def test_sigquit_meanwhile_stops_the_program_for_good_as_the_log_says():
+def test_sigquit_meanwhile_stops_the_program_for_good_but_the_start_has_still_failed():
     run, _ = timed_out("--pid-file none")
 
     os.kill(run.pid, SIGQUIT)
     run.says("SIGQUIT")
     write("saved", "")
 
-    run.ends(0, "no restart will follow if it exits")
+    run.ends(124, "no restart will follow if it exits")

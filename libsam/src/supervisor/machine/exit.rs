@@ -300,14 +300,16 @@ impl Machine {
             uses_rust_api && self.has_refused_start && exit.status == ExitStatus::Exited(1);
         let is_false_success = exit.status == ExitStatus::Exited(0)
             && (settings.wrapper.is_some() || exit.ended_after_warning);
-        let hides_failure = is_false_success || exit.stopped_after_late_start;
+        // A SIGQUIT during a late start may have asked for a thread dump, so it excuses nothing.
+        let hides_failure = (is_false_success && !exit.on_request)
+            || (exit.stopped_after_late_start && !self.end_is_final());
         match exit.reason {
             Some(WarnReason::Aborted) => ExitStatus::Killed {
                 signal: Signal::ABRT,
                 core: false,
             },
             Some(WarnReason::Silent | WarnReason::NotStarted | WarnReason::Unhealthy)
-                if hides_failure && !exit.on_request =>
+                if hides_failure =>
             {
                 ExitStatus::Exited(EXIT_AFTER_HANG)
             }
