@@ -3,7 +3,7 @@
 import os
 import socket
 from pathlib import Path
-from signal import SIGABRT, SIGKILL, SIGUSR1
+from signal import SIGABRT, SIGUSR1
 
 import pytest
 from harness.basics import sh
