@@ -143,6 +143,13 @@ def test_reader_of_a_pipe_gets_sigterm_while_its_shell_waits_for_it(writer: str,
     assert run.output() == ("saved\ncleaned\n" if reader == SERVER else "cleaned\n")
 
 
+def test_filter_that_has_closed_its_input_may_finish_its_work() -> None:
+    run = Run("", sh('"$@" | sh -c "cat; exec </dev/null; sleep 4; echo uploaded"; echo over', *sh(SERVER)))
+    run.says("ready")
+    run.end_by(SIGTERM)
+    run.says("saved", "uploaded")
+
+
 def test_reader_of_a_terminal_gets_sigterm_while_its_parent_waits_for_it() -> None:
     code = """import os, signal, subprocess
 signal.signal(signal.SIGTERM, lambda *_: None)

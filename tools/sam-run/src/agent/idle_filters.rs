@@ -3,7 +3,7 @@
 //! Such a process may be a server or a worker that reads from a pipe or a here-document. If the other
 //! leftovers are waiting for its exit, sparing it for their sake would use up their time to save.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::unistd::Pid;
@@ -45,8 +45,7 @@ impl IdleFilters {
             .copied()
             .flat_map(procfs::outputs_of)
             .collect();
-        // What is written to a terminal does not become its input.
-        let is_fed = |input: PathBuf| outputs.contains(&input) && !input.starts_with("/dev");
+        let is_fed = |input: PathBuf| outputs.contains(&input) && !is_device(&input);
         for filter in &mut self.filters {
             if procfs::input_of(filter.pid).is_ok_and(is_fed) {
                 filter.last_fed = now;
@@ -58,5 +57,22 @@ impl IdleFilters {
         let pids = idle.map(|filter| filter.pid).collect();
         self.filters.retain(|filter| !is_idle(filter));
         pids
+    }
+}
+
+/// Returns `true` for a device such as a terminal, whose output does not become its input.
+fn is_device(path: &Path) -> bool {
+    path.starts_with("/dev") && !path.starts_with("/dev/shm")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fifo_in_dev_shm_is_not_a_device() {
+        assert!(is_device(Path::new("/dev/pts/3")));
+        assert!(!is_device(Path::new("/dev/shm/log")));
+        assert!(!is_device(Path::new("pipe:[4711]")));
     }
 }

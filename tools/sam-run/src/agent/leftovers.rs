@@ -121,7 +121,8 @@ impl Leftovers {
     pub fn terminate_idle_filters(&mut self, now: Time, log: &mut Log) {
         let idle = self.idle_filters.take(now, MAX_FILTER_GRACE);
         if !idle.is_empty() {
-            let is_due = |pid| idle.contains(&pid);
+            // One that has closed its input is probably finishing its work.
+            let is_due = |pid| idle.contains(&pid) && is_filter(pid);
             self.send_sigterm(&descendants(&self.helpers), is_due, "", log);
         }
     }
