@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from harness.basics import PATIENCE, cleanup, wait_for
 
+CLIENT_THREADS = 4
+
 
 def free_port() -> int:
     """Returns a port below those that the kernel gives to clients (ip_local_port_range), so that none takes it."""
@@ -51,7 +53,9 @@ def unix_socket(kind: int = socket.SOCK_STREAM) -> socket.socket:
 
 @contextlib.contextmanager
 def clients(port: int, question: bytes, answer: bytes) -> Iterator[dict[str, int]]:
-    """Asks a server all the time, and counts what the clients see. None may be refused."""
+    """Asks a server all the time, and counts what the clients see. None may be refused.
+
+    The clients are being answered before the block begins, and again after it has ended."""
     counts = {"answered": 0, "cut off": 0, "refused": 0}
     done = threading.Event()
 
@@ -66,10 +70,30 @@ def clients(port: int, question: bytes, answer: bytes) -> Iterator[dict[str, int
                 counts["refused"] += 1
             except OSError:
                 counts["cut off"] += 1
-    with ThreadPoolExecutor(4) as threads, contextlib.ExitStack() as stack:
-        stack.callback(done.set)
-        for _ in range(4):
-            threads.submit(client)
-        yield counts
+
+    def check() -> None:
+        # result() raises the exception that has ended a thread.
+        for future in futures:
+            if future.done():
+                future.result()
+        assert counts["refused"] == 0, counts
+
+    def wait_for_new_answer() -> None:
+        # Each thread may still have to count an answer that it got earlier.
+        earlier = counts["answered"] + CLIENT_THREADS
+
+        def is_answered() -> bool:
+            check()
+            return counts["answered"] > earlier
+        wait_for("an answer to the clients", is_answered)
+
+    with ThreadPoolExecutor(CLIENT_THREADS) as threads:
+        futures = [threads.submit(client) for _ in range(CLIENT_THREADS)]
+        try:
+            wait_for_new_answer()
+            yield counts
+            wait_for_new_answer()
+        finally:
+            done.set()
     print(f"    {counts}")
-    assert counts["refused"] == 0 and counts["answered"], counts
+    check()

@@ -32,8 +32,7 @@ def test_new_version_takes_over_the_socket_and_no_client_is_refused():
     wait_for("the old version", lambda: ask(port, b"", b"version 1"))
     run.shown()
 
-    with clients(port, b"", b"version") as counts:
-        wait_for("the clients", lambda: counts["answered"])
+    with clients(port, b"", b"version"):
         install(2)
         result = capture(*sh(command.replace("NAME", str(run.pid))), env={"PATH": f"{PREFIX}/bin:{os.defpath}"})
         assert result.returncode == 0, result.stderr
