@@ -158,7 +158,13 @@ def finished_pauses_of_checks(code):
     """Starts a check with a timeout of 2 s, and returns a function that lists the number of sleeps in each pause."""
     check = shlex.quote(f"exec {shlex.join(program(code))}")
     start(ONE_CPU + REAL_TIME, f"--interval 1h --check-timeout 2s --check {check}", ["sleep", "1000"])
-    return lambda: [count for pid, count in Counter(read("sleeps").split()).items() if not is_alive(int(pid))]
+
+    def pauses():
+        finished = [pid for pid in Counter(read("sleeps").split()) if not is_alive(int(pid))]
+        # A check may have slept again between that reading and its exit.
+        sleeps = Counter(read("sleeps").split())
+        return [sleeps[pid] for pid in finished]
+    return pauses
 
 
 def test_pause_of_a_check_is_shorter_just_before_its_timeout():
