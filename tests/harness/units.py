@@ -60,6 +60,11 @@ def holding_forks() -> dict[str, str]:
     return {"LD_PRELOAD": build_preload("held_fork")}
 
 
+def waiting_for_killed_witness() -> dict[str, str]:
+    """Returns the variable that keeps a supervisor from giving up on a killed witness that is slow to exit."""
+    return {"LD_PRELOAD": build_preload("stopped_clock")}
+
+
 def request_hold(name: str) -> None:
     """Holds the next process of this name that forks, or the next witness, until `release`."""
     Path(f"hold-{name}").touch()
@@ -157,9 +162,9 @@ class UnitOfProcess1(Unit):
     # Runs the unit in a session of its own, and passes each line of its input to the builtin kill.
     MANAGER = 'setsid "$@" & while read -r arguments; do kill $arguments; done; wait $!'
 
-    def __init__(self, command: list[str]) -> None:
+    def __init__(self, command: list[str], env: dict[str, str] | None = None) -> None:
         *unshare, _sam_run = sam_run_in_pid_namespace("--fork", "--kill-child", "--mount-proc")
-        super().__init__([*unshare, *sh(self.MANAGER, *command)], stdin=subprocess.PIPE)
+        super().__init__([*unshare, *sh(self.MANAGER, *command)], env, stdin=subprocess.PIPE)
 
     def variables(self) -> dict[str, str]:
         return INVOCATION

@@ -36,11 +36,14 @@ from harness.units import (
     under_sam_run,
     wait_for_hold,
     wait_until_established,
+    waiting_for_killed_witness,
 )
 
 HOW_TO_STOP = "an exit with status 0 does not stop the program for good"
 # How many seconds the supervisor waits for the witness to be signalled too.
 SIGNAL_TIMEOUT = 0.1
+# For how many seconds after a signal from systemd the agent takes an exit for a part of the unit's stop.
+NOTICE_TIME = 2
 
 COMMANDS = {"heartbeats": program, "callback": lambda: program("callback"), "sam-run": under_sam_run}
 with_every_command = pytest.mark.parametrize("command", COMMANDS, indirect=True)
@@ -196,7 +199,7 @@ def test_witness_is_not_killed_as_a_leftover_and_serves_the_next_instance(comman
 
 
 def test_witness_is_reaped_before_the_supervisor_exits(command):
-    unit = Unit(command)
+    unit = Unit(command, waiting_for_killed_witness())
     witness = unit.witness()
 
     os.kill(unit.supervisor, SIGTERM)
@@ -342,15 +345,23 @@ def test_exit_with_status_0_outside_a_stop_still_gets_advice(cause):
 def test_exit_with_status_0_long_after_a_thread_dump_still_gets_advice(whole_unit):
     run = acting("--watchdog --interval 10s", manager_variables(), QUIT="out('dump')", USR1="leave()")
     wait_until_established(run.pid)
+    _supervisor, guard, agent, main = run.chain()
+
     if whole_unit:
         signal_whole_unit(run.pid, SIGQUIT)
+        run.logged(f"(pid {main}) too")
     else:
         os.kill(run.pid, SIGQUIT)
     run.says("dump")
-    # A heartbeat that comes more than a second after the signal shows that the program keeps running.
-    time.sleep(2.5)
+    # The times count from when the agent learns of the signal.
+    wait_for_sleep(run.pid, guard, agent)
 
-    os.kill(run.program(), SIGUSR1)
+    # A heartbeat that comes more than a second after the signal shows that the program keeps running. The agent's clock
+    # counts only a second of a long stall, so a stall must not use up more than one of these steps.
+    for _ in range(NOTICE_TIME + 1):
+        time.sleep(1)
+        wait_for_sleep(agent, main)
+    os.kill(main, SIGUSR1)
 
     run.says("up")
-    assert HOW_TO_STOP in run.log()
+    run.logged(HOW_TO_STOP)
