@@ -10,7 +10,7 @@ from signal import SIGKILL, SIGTERM, SIGWINCH
 
 import pytest
 from harness.basics import capture, read, require, require_real_time, wait_for
-from harness.processes import children, is_alive, is_pending, name_of, wait_for_sleep
+from harness.processes import children, is_alive, is_pending, name_of, wait_for_end
 from harness.servers import AS_USER
 from harness.units import (
     NEW_INSTANCE_AGE,
@@ -50,6 +50,15 @@ def can_bind(kind, address):
     return False
 
 
+def held_witness(unit):
+    """Waits until the new witness is held, and returns its pid."""
+    wait_for_hold()
+    # The witness does not have its name yet. It is the only other child once the log writer has got its own.
+    wait_for("the log writer's name", lambda: len(children(unit.supervisor)) == 2)
+    [witness] = set(children(unit.supervisor)) - {unit.main}
+    return witness
+
+
 def with_held_witness(kind, *options):
     """Starts a program that has a socket of this kind. Returns its unit, the witness, and the socket's address."""
     request_hold("sam-witness")
@@ -61,11 +70,7 @@ def with_held_witness(kind, *options):
         unit = Unit(program("close", *options), variables, pass_fds=[server.fileno()])
         address = server.getsockname()
 
-    wait_for_hold()
-    # The witness does not have its name yet. It is the only other child once the log writer has got its own.
-    wait_for("the log writer's name", lambda: len(children(unit.supervisor)) == 2)
-    [witness] = set(children(unit.supervisor)) - {unit.main}
-    return unit, witness, address
+    return unit, held_witness(unit), address
 
 
 def is_killed(pid):
@@ -100,12 +105,15 @@ def test_new_witness_does_not_keep_a_listening_socket_during_a_stop():
 
 
 def test_witness_that_may_not_wait_for_signals_exits_instead_of_spinning():
-    unit = UnitOfProcess1(program("without-sigwait"))
+    # Without the hold, a witness that has exited would look like one that was never forked.
+    request_hold("sam-witness")
+    unit = UnitOfProcess1(program("without-sigwait"), holding_forks())
+    witness = held_witness(unit)
 
-    # The supervisor forks the witness before it sleeps for the first time.
-    wait_for_sleep(unit.supervisor)
-    wait_for("the exit of the witness", lambda: children(unit.supervisor) == [unit.main])
+    release()
 
+    wait_for_end(witness)
+    wait_for("the witness to be reaped", lambda: children(unit.supervisor) == [unit.main])
     unit.terminate(unit.supervisor)
     unit.gets_only(SIGTERM)
 
