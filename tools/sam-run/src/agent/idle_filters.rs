@@ -3,6 +3,7 @@
 //! Such a process may be a server or a worker that reads from a pipe or a here-document. If the other
 //! leftovers are waiting for its exit, sparing it for their sake would use up their time to save.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -35,19 +36,17 @@ impl IdleFilters {
 
     /// Returns the filters that have had no writer for `grace`, each only once.
     pub fn take(&mut self, now: Time, grace: Duration) -> Vec<Pid> {
-        if self.filters.is_empty() {
-            return Vec::new();
-        }
-
-        let outputs: Vec<_> = self
-            .family
+        let input_of = |pid| procfs::input_of(pid).ok().filter(|input| !is_device(input));
+        let inputs: Vec<_> = self
+            .filters
             .iter()
-            .copied()
-            .flat_map(procfs::outputs_of)
+            .map(|filter| input_of(filter.pid))
             .collect();
-        let is_fed = |input: PathBuf| outputs.contains(&input) && !is_device(&input);
-        for filter in &mut self.filters {
-            if procfs::input_of(filter.pid).is_ok_and(is_fed) {
+
+        let wanted = inputs.iter().flatten().cloned().collect();
+        let unfed = without_writer(wanted, &mut self.family, procfs::outputs_of);
+        for (filter, input) in self.filters.iter_mut().zip(inputs) {
+            if input.is_some_and(|input| !unfed.contains(&input)) {
                 filter.last_fed = now;
             }
         }
@@ -60,6 +59,33 @@ impl IdleFilters {
     }
 }
 
+/// Returns those of `inputs` that no member of `family` has as an output.
+///
+/// Looking at a process costs several reads of /proc. So the search ends once each input has a writer,
+/// and moves the writers to the front of `family` for the next search.
+fn without_writer<Outputs: IntoIterator<Item = PathBuf>>(
+    mut inputs: HashSet<PathBuf>,
+    family: &mut [Pid],
+    mut outputs_of: impl FnMut(Pid) -> Outputs,
+) -> HashSet<PathBuf> {
+    let mut writers = 0;
+    for index in 0..family.len() {
+        let count = inputs.len();
+        if count == 0 {
+            break;
+        }
+
+        for output in outputs_of(family[index]) {
+            inputs.remove(&output);
+        }
+        if inputs.len() < count {
+            family.swap(writers, index);
+            writers += 1;
+        }
+    }
+    inputs
+}
+
 /// Returns `true` for a device such as a terminal, whose output does not become its input.
 fn is_device(path: &Path) -> bool {
     path.starts_with("/dev") && !path.starts_with("/dev/shm")
@@ -68,6 +94,32 @@ fn is_device(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Searches a family in which each process writes to a pipe that is numbered like itself. Returns
+    /// the pipes without a writer, and the number of processes that were looked at.
+    fn search(pipes: &[i32], family: &mut [Pid]) -> (HashSet<PathBuf>, usize) {
+        let mut looks = 0;
+        let inputs = pipes.iter().copied().map(pipe).collect();
+        let unfed = without_writer(inputs, family, |pid| {
+            looks += 1;
+            [pipe(pid.as_raw())]
+        });
+        (unfed, looks)
+    }
+
+    fn pipe(number: i32) -> PathBuf {
+        format!("pipe:[{number}]").into()
+    }
+
+    #[test]
+    fn repeated_search_looks_only_at_the_writers_while_each_input_has_one() {
+        let mut family: Vec<_> = (1..=100).map(Pid::from_raw).collect();
+
+        assert_eq!(search(&[], &mut family), ([].into(), 0));
+        assert_eq!(search(&[40, 90], &mut family), ([].into(), 90));
+        assert_eq!(search(&[40, 90], &mut family), ([].into(), 2));
+        assert_eq!(search(&[1, 101], &mut family), ([pipe(101)].into(), 100));
+    }
 
     #[test]
     fn fifo_in_dev_shm_is_not_a_device() {
