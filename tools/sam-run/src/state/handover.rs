@@ -161,10 +161,11 @@ impl State {
     }
 
     /// Returns `true` if the daemon of a launch may be serving although the pid file has not named
-    /// it. One that has been killed, or has failed every check, counts as hung instead.
+    /// it. One that has been killed, or has failed every check without sending READY=1, counts as
+    /// hung instead.
     pub(super) fn may_have_unnamed_daemon(&self) -> bool {
-        let lacks_check = self.rules.check && !self.health.has_passed_check;
-        let is_hung = self.is_killed() || lacks_check;
+        let has_shown_health = self.health.has_passed_check || self.health.has_sent_ready;
+        let is_hung = self.is_killed() || (self.rules.check && !has_shown_health);
 
         // No check has run before a late start, because checks wait for READY=1.
         !is_hung || self.is_late_start()

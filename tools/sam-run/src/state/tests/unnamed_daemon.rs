@@ -70,13 +70,13 @@ fn daemon_of_a_launcher_that_names_itself_gets_the_same_time() {
 }
 
 #[test]
-fn daemon_with_a_check_gets_the_time_only_if_that_has_passed() {
+fn daemon_with_a_check_gets_the_time_only_after_a_pass_or_ready() {
     let program = daemonized("--check true --interval 5s");
 
     assert_eq!(time_to_save(program.clone(), &[]), 1000);
     assert_eq!(
         time_to_save(program.clone(), &[Event::Notified(Ready)]),
-        1000
+        30_000
     );
     assert_eq!(time_to_save(program, &[PASSED]), 30_000);
 }
