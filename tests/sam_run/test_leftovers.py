@@ -181,6 +181,75 @@ def test_filter_that_handles_sigterm_is_spared_while_the_server_saves(options: s
     finish_slow_save(run, longest_s)
 
 
+@pytest.mark.parametrize("loop", [
+    "while :; do while read -r line; do echo $line; done < <(echo ready; exec sleep 1000); sleep 1000; done",
+    "echo ready | while read -r line; do sh -c 'echo ready; exec sleep 1000' </dev/null; sleep 1000 </dev/null; done",
+    """seq 9 | xargs -n 1 sh -c "trap 'exit 0' TERM; echo ready; sleep 1000 & wait" """,
+], ids=["shell that has left its loop", "next worker of a loop", "next worker of xargs"])
+def test_straggler_gets_sigterm_instead_of_being_killed(loop: str) -> None:
+    run = Run("", ["bash", "-c", f"{loop} & exec sleep 1000"])
+    run.says("ready")
+
+    assert run.stop() == -SIGTERM
+
+    assert "has not exited in time" not in run.log()
+
+
+# Takes a number of seconds and a notification. That long after SIGTERM, it leaves a straggler, which tells how long it has
+# outlived its parent when it gets SIGTERM too.
+SERVER_WITH_STRAGGLER = f"""
+import os, signal, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("ready", flush=True)
+signal.sigwait([signal.SIGTERM])
+{NOTIFY}
+time.sleep(float(sys.argv[2]))
+forked_at = time.monotonic()
+if os.fork() == 0:
+    print(time.monotonic() - forked_at if signal.sigtimedwait([signal.SIGTERM], float(sys.argv[3])) else "spared")
+"""
+
+
+def stop_with_straggler(options: str, *, notification: str = "STATUS=", save_s: float = 1, work_s: float = 1000) -> str:
+    server = [PYTHON, "-c", SERVER_WITH_STRAGGLER, notification, str(save_s), str(work_s)]
+    run = Run(options, [*AS_USER, *sh('"$@"; echo over', *server)])
+    run.says("ready")
+    assert run.stop() == -SIGTERM
+    return run.line()
+
+
+def test_straggler_gets_five_seconds_after_the_exit_of_a_slow_server() -> None:
+    assert float(stop_with_straggler("", save_s=6)) >= 5
+
+
+def test_straggler_gets_five_seconds_after_the_end_of_an_extension() -> None:
+    # The extension lasts for at least 3 s after the fork, unless the host stalls for a second.
+    assert float(stop_with_straggler("", notification="EXTEND_TIMEOUT_USEC=5000000")) >= 3 + 5
+
+
+def test_straggler_is_spared_with_a_stop_timeout() -> None:
+    assert stop_with_straggler("--stop-timeout 1h", work_s=7) == "spared"
+
+
+def test_child_of_a_filter_gets_five_seconds_after_that_filter() -> None:
+    log_filter = "trap 'sleep 4 </dev/null && echo uploaded & exit' TERM"
+    run = Run("", sh('true | sh -c "$1" & exec sleep 1000', f"{log_filter}; {IDLE}"))
+    run.says("ready")
+    run.stop()
+    run.says("uploaded")
+
+
+def test_extension_after_an_unrequested_exit_spares_a_filter_without_a_visible_writer() -> None:
+    start_filter = "import subprocess; cat = subprocess.Popen(['cat'], stdin=subprocess.PIPE, text=True)"
+    code = f"{start_filter}\n{SLOW_NOTIFYING_SERVER}\nsys.stdout.flush(); cat.communicate('filtered\\n')"
+    run = Run("", [*AS_USER, *sh('"$@"; echo over', PYTHON, "-c", code, "EXTEND_TIMEOUT_USEC=600000000")])
+    run.says("ready")
+
+    os.kill(run.pid, SIGHUP)
+
+    run.says("saved", "filtered")
+
+
 def test_filter_that_does_not_exit_by_itself_gets_sigterm_too() -> None:
     run = Run("--restart never", sh('true | sh -c "$1" & wait', f"trap 'exit' TERM; {IDLE}"))
     run.says("ready")

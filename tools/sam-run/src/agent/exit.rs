@@ -251,6 +251,11 @@ impl Agent {
                     leftovers.terminate_idle_filters(now, &mut self.log);
                 }
                 leftovers.advance(now, &mut self.log);
+
+                let gone_since = leftovers.terminated_gone_since();
+                if gone_since.is_some_and(|since| self.state.are_stragglers_due(now, since)) {
+                    leftovers.terminate_stragglers(&mut self.log);
+                }
                 if owes_sigterm {
                     // On a busy host, searching /proc for the filters can use up their time.
                     self.state.allow_time_after_sigterm(self.clock.now());
@@ -279,7 +284,9 @@ impl Agent {
             }
         }
 
-        let mut effects = self.state.handle(self.clock.now(), Event::Exited(status));
+        // The steps above may have taken some of the time that the leftovers should get.
+        let now = self.clock.now();
+        let mut effects = self.state.handle(now, Event::Exited(status));
         if access_hint.is_some() {
             // With --restart on-failure, the exit of a helper would leave the program down.
             effects.retain(|&effect| effect != Effect::ExplainHowToStop);

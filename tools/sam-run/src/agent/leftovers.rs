@@ -3,7 +3,8 @@
 //! One of them may be the real server, started by a shell or by `npm start`, with data to save.
 //! Another may be a filter such as tee(1), with the program's last lines still to write. So they
 //! get SIGTERM and some time before SIGKILL. A filter gets its SIGTERM only some time after the
-//! other processes have exited, by when it has usually exited by itself.
+//! other processes have exited, by when it has usually exited by itself. Last come the *stragglers*,
+//! which are new or have stopped being filters, such as the next worker of a shell loop.
 
 use std::io;
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub struct Leftovers {
     /// writing to a filter. `None` once the filters have got SIGTERM too.
     last_writer: Option<Time>,
     terminated: Vec<Pid>,
+    /// The time since which all of `terminated` are known to be gone.
+    terminated_gone_since: Option<Time>,
     idle_filters: IdleFilters,
     /// `true` if /proc hides one of the leftovers, whose children are then unknown.
     has_hidden: bool,
@@ -70,6 +73,7 @@ impl Leftovers {
             has_explained_wait: false,
             last_writer: Some(now),
             terminated: Vec::new(),
+            terminated_gone_since: None,
             idle_filters: IdleFilters::default(),
             has_hidden: false,
             helpers,
@@ -127,6 +131,20 @@ impl Leftovers {
         }
     }
 
+    /// Returns since when all processes that have got SIGTERM are gone, as of the last call of
+    /// [`Self::advance`].
+    pub fn terminated_gone_since(&self) -> Option<Time> {
+        self.terminated_gone_since
+    }
+
+    /// Sends SIGTERM to all that are left.
+    pub fn terminate_stragglers(&mut self, log: &mut Log) {
+        self.send_sigterm(&descendants(&self.helpers), |_| true, "", log);
+
+        // Even if none was found, the next search of /proc has to wait for its turn.
+        self.terminated_gone_since = None;
+    }
+
     /// Sends SIGTERM to the processes whose turn has come, and explains a long wait.
     pub fn advance(&mut self, now: Time, log: &mut Log) {
         if !self.has_explained_wait && now >= self.began + EXPLANATION_DELAY {
@@ -141,11 +159,19 @@ impl Leftovers {
             self.send_sigterm(&orphans, is_hidden, "", log);
         }
 
+        // A pid that is free may go to another process, which has not had SIGTERM.
+        self.terminated.retain(|&pid| exists(pid));
+        let is_any_running = !self.terminated.iter().copied().all(procfs::is_dead);
+        if is_any_running {
+            self.terminated_gone_since = None;
+        } else {
+            self.terminated_gone_since.get_or_insert(now);
+        }
+
         let Some(last_writer) = &mut self.last_writer else {
             return;
         };
-        let is_running = |&pid: &Pid| exists(pid) && !procfs::is_dead(pid);
-        if self.terminated.iter().any(is_running) {
+        if is_any_running {
             *last_writer = now;
         }
         if now >= filter_deadline(self.began, *last_writer, self.cleanup.until) {
@@ -224,6 +250,7 @@ impl Leftovers {
             }
 
             self.terminated.push(named.pid);
+            self.terminated_gone_since = None;
             let result = process.send(Signal::TERM);
             if result.is_ok() {
                 let _ = process.send(Signal::CONT);

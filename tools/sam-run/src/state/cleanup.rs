@@ -21,6 +21,10 @@ const SERVER_TIME: Duration = Duration::from_secs(30);
 /// The default time after a request to stop or restart, if all leftovers are dead already.
 const DEAD_TIME_AFTER_REQUEST: Duration = Duration::from_secs(5);
 
+/// The time for the final work of leftovers that have not had SIGTERM, once all others are gone. Any
+/// less would cut off a filter that has closed its input, and the processes that it has started.
+const STRAGGLER_GRACE: Duration = Duration::from_secs(5);
+
 /// The shortest time from the SIGTERM for filters to SIGKILL. That SIGTERM is due at least half of
 /// [`SHORT_TIME`] before the kill. This time must be shorter, or a postponed kill would postpone
 /// the SIGTERM too.
@@ -50,8 +54,19 @@ impl State {
 
     /// Returns `true` unless the user or the program has asked for the time that the leftovers have.
     pub fn has_default_cleanup_time(&self, now: Time) -> bool {
-        let is_extended = self.extension.is_some_and(|excuse| now < excuse.until);
-        self.rules.wrapper.stop_timeout.is_none() && !is_extended
+        self.rules.wrapper.stop_timeout.is_none() && now >= self.end_of_extension()
+    }
+
+    /// Returns `true` if all leftovers should get SIGTERM, given that those which have had it are
+    /// gone since `gone_since`.
+    pub fn are_stragglers_due(&self, now: Time, gone_since: Time) -> bool {
+        let grace_began = gone_since.max(self.end_of_extension());
+        self.has_default_cleanup_time(now) && now >= grace_began + STRAGGLER_GRACE
+    }
+
+    /// Returns the end of the time for a shutdown that the program has asked for, or else zero.
+    fn end_of_extension(&self) -> Time {
+        self.extension.map_or(Time::ZERO, |excuse| excuse.until)
     }
 
     /// Returns the cleanup for a main process that exits `now` with `status`.
@@ -73,8 +88,7 @@ impl State {
     /// Returns the cleanup after a request to stop or restart. A leftover may be the real server, so
     /// it gets all the time that the program was granted.
     fn cleanup_after_request(&self, now: Time) -> Cleanup {
-        let extended_until = self.extension.map_or(Time::ZERO, |excuse| excuse.until);
-        let default = extended_until.max(now + SHUTDOWN_TIME);
+        let default = self.end_of_extension().max(now + SHUTDOWN_TIME);
         Cleanup {
             until: self.stop_deadline.unwrap_or(default),
             until_if_dead: self.stop_deadline.unwrap_or(now + DEAD_TIME_AFTER_REQUEST),

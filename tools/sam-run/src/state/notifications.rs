@@ -152,6 +152,8 @@ impl State {
         }
 
         let may_be_stopping = self.is_told_to_exit()
+            || self.has_exited()
+            || self.is_late_start()
             || self.stopping.is_some()
             || self.quit.is_pending()
             || self.warning != Warning::None;

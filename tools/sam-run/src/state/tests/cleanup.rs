@@ -238,3 +238,41 @@ fn extension_for_a_job_does_not_delay_the_restart_after_a_crash() {
 
     assert_eq!(program.state.cleanup_deadline(), Some(ms(2000)));
 }
+
+#[test]
+fn stragglers_are_due_five_seconds_after_the_others_unless_there_is_a_stop_timeout() {
+    for (arguments, is_due) in [("", true), ("--stop-timeout 1h", false)] {
+        let mut program = Program::first(arguments);
+        program.handle(0, TERM);
+        program.exits(0, SUCCESS);
+
+        assert!(!program.state.are_stragglers_due(ms(6999), ms(2000)));
+        assert_eq!(program.state.are_stragglers_due(ms(7000), ms(2000)), is_due);
+    }
+}
+
+#[test]
+fn time_for_stragglers_begins_no_earlier_than_the_end_of_an_extension() {
+    for (gone_ms, due_ms) in [(1000, 25_000), (30_000, 35_000)] {
+        let mut program = Program::first("");
+        program.handle(0, TERM);
+        program.exits(0, SUCCESS);
+        program.notifies(0, Extend(ms(20_000)));
+
+        let is_due = |time_ms| program.state.are_stragglers_due(ms(time_ms), ms(gone_ms));
+        assert!(!is_due(due_ms - 1), "{gone_ms}");
+        assert!(is_due(due_ms), "{gone_ms}");
+    }
+}
+
+#[test]
+fn extension_after_an_unrequested_exit_replaces_the_default_time_while_it_lasts() {
+    let mut program = Program::first("");
+    program.exits(0, killed_by(Signal::HUP));
+    assert!(program.state.has_default_cleanup_time(ms(1000)));
+
+    program.notifies(1000, Extend(ms(10_000)));
+
+    assert!(!program.state.has_default_cleanup_time(ms(10_999)));
+    assert!(program.state.has_default_cleanup_time(ms(11_000)));
+}

@@ -106,6 +106,17 @@ fn extension_postpones_the_kill_unless_there_is_a_stop_timeout() {
 }
 
 #[test]
+fn extension_replaces_the_default_time_of_the_leftovers_while_it_lasts() {
+    let mut program = timed_out("");
+    program.notifies(20_000, Extend(ms(10_000)));
+
+    program.exits(21_000, SUCCESS);
+
+    assert!(!program.state.has_default_cleanup_time(ms(29_999)));
+    assert!(program.state.has_default_cleanup_time(ms(30_000)));
+}
+
+#[test]
 fn exit_that_answers_a_sigquit_during_the_shutdown_is_final() {
     for (status, is_final) in [(SUCCESS, true), (CRASH, false)] {
         let mut program = timed_out("--check true");
