@@ -7,52 +7,64 @@ therefore not be written, and what was open at that time must not be closed.
 from __future__ import annotations
 
 import contextlib
-import io
 import logging
-import os
-import stat
-import sys
 import weakref
-from _io import _IOBase
-from collections.abc import Iterable
+from dataclasses import dataclass
 from logging.handlers import BufferingHandler
-from typing import Any
 
-from . import _heap
+from . import _compressed, _heap, _indexed, _threads
+from ._files import File, flush, is_regular, plain
 
-# The base class of all file objects. A test for io.IOBase is much slower, because that class is abstract.
-File = _IOBase
 
-# These write the end of their data only when they are closed. Without it, nothing that is appended could be read.
-COMPRESSED_FILES = {"gzip": "GzipFile", "bz2": "BZ2File", "lzma": "LZMAFile", "compression.zstd": "ZstdFile"}
+@dataclass
+class Own:
+    """What an instance has opened itself."""
+
+    files: list[File]
+    # Empty if the program has another thread, which could change one while its index is being written.
+    indexed: list[object]
+
+    def leave_to_other_threads(self) -> None:
+        """Drops the references to their compressed files, because a thread may rely on a finalizer to close one."""
+        self.files = _compressed.without_those_of_other_threads(self.files)
+
+    def save_indexes(self) -> None:
+        _indexed.save(self.indexed, self.files)
 
 
 class Inherited:
-    """The files and log handlers that exist at `register`. The references are weak, so that they can still be freed."""
+    """The files, indexed files and log handlers that exist at `register`.
 
-    def __init__(self, files: list[File]) -> None:
+    The references are weak, so that they can still be freed.
+    """
+
+    def __init__(self, files: list[File], indexed: list[object]) -> None:
         """Flushes the plain files, so that all that is later found in their buffers belongs to the instance."""
-        self.files = weakref.WeakValueDictionary({id(file): file for file in files})
+        self.objects = weakref.WeakValueDictionary({id(item): item for item in [*files, *indexed]})
         self.flushed_files = weakref.WeakValueDictionary({id(file): file for file in flush(plain(files))})
 
         self.handlers = weakref.WeakValueDictionary({id(handler): handler for handler in log_handlers()})
         self.records = {id(record): record for buffer in record_buffers() for record in buffer}
 
-    def own_files(self) -> list[File]:
-        """Returns the files that this instance has opened."""
-        return [file for file in _heap.find_newer(File, oldest=self) if id(file) not in self.files]
+    def find_own(self) -> Own:
+        indexed_kinds = () if _threads.top_frames_of_other_threads() else _indexed.kinds()
+        found = _heap.find_newer((File, *indexed_kinds), oldest=self)
+
+        own = [item for item in found if id(item) not in self.objects]
+        return Own(_heap.only(File, own), _heap.only(indexed_kinds, own))
 
 
-def write_out(inherited: Inherited, own_files: list[File]) -> None:
-    """Begins with the regular files, because a log handler or a pipe may block."""
-    flush(plain(own_files))
+def write_out(inherited: Inherited, own: Own) -> None:
+    """Begins with the regular files, because a log handler or a pipe may block. Leaves out the indexes."""
+    flush(plain(own.files))
 
     shut_down_logging(inherited)
 
     # A text file may be on top of a compressed file, which is itself on top of another file.
-    flush(own_files)
-    close_compressed(own_files)
-    flush([*inherited.flushed_files.values(), *own_files])
+    own.leave_to_other_threads()
+    flush(own.files)
+    _compressed.close(own.files)
+    flush([*inherited.flushed_files.values(), *own.files])
 
 
 def write_out_regular_files(inherited: Inherited) -> None:
@@ -60,54 +72,16 @@ def write_out_regular_files(inherited: Inherited) -> None:
     # These need no search, so they are safe even if the search runs out of time or memory.
     flush(inherited.flushed_files.values())
 
-    own_files = inherited.own_files()
-    flush(plain(own_files))
+    own = inherited.find_own()
+    flush(plain(own.files))
 
     # A text file may be on top of a compressed file, which is itself on top of another file.
-    regular_files = flush(filter(is_regular, own_files))
-    close_compressed(regular_files)
+    own.leave_to_other_threads()
+    regular_files = flush(filter(is_regular, own.files))
+    _compressed.close(regular_files)
     flush([*inherited.flushed_files.values(), *regular_files])
 
-
-def is_regular(file: File) -> bool:
-    """Returns True if `file` is a regular file, or is on top of one."""
-    with contextlib.suppress(Exception):
-        return stat.S_ISREG(os.fstat(file.fileno()).st_mode)
-    return False
-
-
-def flush(files: Iterable[File]) -> list[File]:
-    """Returns the files that it has flushed. One that is closed or broken must not keep it from the others."""
-    flushed = []
-    for file in files:
-        with contextlib.suppress(Exception):
-            if file.writable():
-                file.flush()
-                flushed.append(file)
-    return flushed
-
-
-def plain(files: Iterable[File]) -> list[File]:
-    """Returns the regular files that `open` has opened for writing only.
-
-    Flushing any other file could block, run the program's code, or discard what has been read ahead.
-    """
-    found = []
-    for file in files:
-        with contextlib.suppress(OSError, ValueError):
-            buffer: Any = file.buffer if type(file) is io.TextIOWrapper else file
-            is_standard = type(buffer) is io.BufferedWriter and type(buffer.raw) is io.FileIO
-            if is_standard and stat.S_ISREG(os.fstat(buffer.fileno()).st_mode):
-                found.append(file)
-    return found
-
-
-def close_compressed(files: Iterable[File]) -> None:
-    kinds = tuple(getattr(sys.modules.get(module), name, ()) for module, name in COMPRESSED_FILES.items())
-    for file in files:
-        with contextlib.suppress(Exception):
-            if issubclass(type(file), kinds) and file.writable():
-                file.close()
+    own.save_indexes()
 
 
 def log_handlers() -> list[logging.Handler]:

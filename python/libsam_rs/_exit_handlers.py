@@ -13,7 +13,7 @@ import time
 from types import FrameType
 from typing import Callable, NoReturn
 
-from . import _buffers, _deadline
+from . import _buffers, _deadline, _files
 from ._fork import flush_streams
 from ._library import (
     libsam_with_gil,
@@ -28,6 +28,8 @@ POLL_S = 0.002
 FLUSH_TIMEOUT_S = 2
 # How long the search for the files may take. Its time grows with the number of objects.
 SEARCH_TIMEOUT_S = 10
+# How long databases and archives may take to write their index, whose size has no limit.
+INDEX_TIMEOUT_S = 10
 
 kept_frames: list[FrameType] = []
 
@@ -75,12 +77,15 @@ def flush_and_exit(inherited: _buffers.Inherited) -> NoReturn:
         replace_interval_with_alarm(SEARCH_TIMEOUT_S)
 
         # These need no search, so they are safe even if the search runs out of time or memory.
-        _buffers.flush(inherited.flushed_files.values())
-        own_files = inherited.own_files()
+        _files.flush(inherited.flushed_files.values())
+        own = inherited.find_own()
 
         signal.alarm(FLUSH_TIMEOUT_S)
-        _buffers.write_out(inherited, own_files)
+        _buffers.write_out(inherited, own)
         flush_streams()
+
+        signal.alarm(INDEX_TIMEOUT_S)
+        own.save_indexes()
     finally:
         # Python does not tell an exit handler the status.
         os._exit(1)

@@ -8,7 +8,7 @@ import signal
 import sys
 
 from . import _read_ahead
-from ._buffers import File
+from ._files import File
 from ._library import libc, libsam, libsam_with_gil
 
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import _thread
 import atexit
 import contextlib
+import functools
+import operator
 import os
 import signal
 import threading
@@ -47,9 +50,23 @@ def keep_program_from_exiting() -> None:
 
 
 def limit_time(status: int) -> None:
-    # Unlike SIGALRM, a timer keeps the status. RuntimeError means that no thread can be started.
-    with contextlib.suppress(RuntimeError):
-        threading.Timer(TIMEOUT_S, os._exit, [status]).start()
+    # Unlike SIGALRM, a timer keeps the status. The errors mean that no thread can be started.
+    with contextlib.suppress(RuntimeError, MemoryError):
+        start_timer(status)
 
     # The timer needs the GIL. If it never gets that, this deadline makes the instance count as hung.
     _deadline.replace_all(TIMEOUT_S)
+
+
+def start_timer(status: int) -> None:
+    """Starts a thread that exits the process with `status` when time is up.
+
+    threading.Timer would wait for its thread to begin, which never happens if there is no memory for the first frame.
+    This thread calls only C functions. So it needs no frame, and does not count as a thread of the program either.
+    """
+    # Unlike time.sleep, this lock is replaced by gevent only together with the thread.
+    never_released = _thread.allocate_lock()
+    never_released.acquire()
+
+    steps = [functools.partial(never_released.acquire, timeout=TIMEOUT_S), functools.partial(os._exit, status)]
+    _thread.start_new_thread(list, (map(operator.methodcaller("__call__"), steps),))

@@ -17,6 +17,7 @@ from . import (
     _failure,
     _fork,
     _heap,
+    _indexed,
     _inherited,
     _library,
     _log_files,
@@ -25,6 +26,7 @@ from . import (
     _threads,
     _tqdm,
 )
+from ._files import File
 from ._instance import Instance
 from ._library import Error, check, libsam
 from ._settings import MAX_INTERVAL_MS
@@ -134,8 +136,8 @@ def register(
     _inherited.warn_of_multiprocessing()
 
     socket_files = _inherited.socket_files()
-    log_handlers, files = find_files()
-    buffers = _buffers.Inherited(files)
+    log_handlers, files, indexed = find_files()
+    buffers = _buffers.Inherited(files, indexed)
     _openmp.pause_runtimes()
 
     # Unlike os.getpid, this is right even if /proc belongs to another PID namespace.
@@ -167,12 +169,12 @@ def register(
     return instance
 
 
-def find_files() -> tuple[list[logging.FileHandler], list[_buffers.File]]:
-    """Returns all file handlers, including those of no logger, and all files. One search serves for both."""
-    found = _heap.find((logging.FileHandler, _buffers.File))
-    handlers = [handler for handler in found if issubclass(type(handler), logging.FileHandler)]
-    files = [file for file in found if issubclass(type(file), _buffers.File)]
-    return _log_files.intact(handlers), files
+def find_files() -> tuple[list[logging.FileHandler], list[File], list[object]]:
+    """Returns all file handlers, including those of no logger, all files, and all indexed files, from a single search."""
+    indexed_kinds = _indexed.kinds()
+    found = _heap.find((logging.FileHandler, File, *indexed_kinds))
+    handlers = _log_files.intact(_heap.only(logging.FileHandler, found))
+    return handlers, _heap.only(File, found), _heap.only(indexed_kinds, found)
 
 
 def initialize(session: Session) -> None:
@@ -194,7 +196,7 @@ def initialize(session: Session) -> None:
     open_session = session
 
 
-def start_supervisor(files: list[_buffers.File]) -> int:
+def start_supervisor(files: list[File]) -> int:
     """Returns the instance id in each instance, and never returns in the supervisor."""
     code, instance_id = _fork.fork_instances(files)
     causes = {

@@ -1,13 +1,16 @@
-"""Checks the threads that exist at `register`, none of which a fork copies."""
+"""Inspects the other threads, above all those that exist at `register`, none of which a fork copies."""
 
 from __future__ import annotations
 
 import glob
+import inspect
 import re
 import sys
 import threading
 import time
+import traceback
 import warnings
+from types import FrameType
 
 from ._library import Error, libc
 
@@ -15,10 +18,26 @@ from ._library import Error, libc
 THREAD_EXIT_TIMEOUT_S = 0.25
 
 
+def top_frames_of_other_threads() -> dict[int, FrameType]:
+    """Returns the innermost frame of each other thread that runs Python code, by the identifier of the thread."""
+    # gevent and eventlet make `threading` list their greenlets, which do survive a fork. They replace neither of these.
+    # The first call releases the GIL, so in the other order the frames could be outdated.
+    this_thread = libc.pthread_self()
+    return {identifier: frame for identifier, frame in sys._current_frames().items() if identifier != this_thread}
+
+
+def locals_of_other_threads() -> list[object]:
+    """Returns the values of the local variables of all functions that are running in other threads."""
+    frames = [frame for top in top_frames_of_other_threads().values() for frame, _ in traceback.walk_stack(top)]
+
+    # The locals of a module's frame are its globals.
+    functions = [frame for frame in frames if frame.f_code.co_flags & inspect.CO_OPTIMIZED]
+    return [value for frame in functions for value in list(frame.f_locals.values())]
+
+
 def other_threads() -> dict[int, threading.Thread | None]:
     """Returns the other threads that run Python code. The value is None if `threading` has not started the thread."""
-    # gevent and eventlet make `threading` list their greenlets, which do survive a fork. They replace neither of these.
-    identifiers = sys._current_frames().keys() - {libc.pthread_self()}
+    identifiers = list(top_frames_of_other_threads())
 
     known = {thread.ident: thread for thread in threading.enumerate()}
     return {identifier: known.get(identifier) for identifier in identifiers}

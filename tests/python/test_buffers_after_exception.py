@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 import textwrap
+import time
 from pathlib import Path
 
 import pytest
@@ -200,21 +201,18 @@ def test_forked_worker_does_not_write_the_output_of_the_instance_again():
 
 def test_standard_output_waits_for_a_reader_that_is_slower_than_the_time_limit():
     run = run_once("""
-        def read_late():
-            time.sleep(3)
-            os.read(reader, 1 << 20)
-
         shorten_the_time_limit()
-        reader, writer = os.pipe()
-        fill(writer)
-        sys.stdout = open(writer, "w")
+        fill(1)
         print("buffered")
-        start(read_late)
         with instance:
-            sys.exit(3)
+            sys.exit("full")
     """)
+    run.logged("full")
 
-    assert_kept(run, 3)
+    time.sleep(3)
+
+    assert run.output().lstrip("\0") == "buffered\n"
+    assert_kept(run, 1)
 
 
 def test_status_and_other_files_survive_a_thread_that_holds_the_lock_of_a_file():
@@ -311,7 +309,7 @@ def test_thread_that_keeps_writing_changes_neither_the_status_nor_earlier_lines(
                 has_written.set()
 
         def write_after_the_close():
-            while not archive.closed:
+            while not below_archive.closed:
                 time.sleep(0.01)
             archive.write(b"late")
 
@@ -322,6 +320,8 @@ def test_thread_that_keeps_writing_changes_neither_the_status_nor_earlier_lines(
 
         threading.excepthook = lambda _: os._exit(5)
         lines, archive, slow = open("lines", "wb"), gzip.open("archive", "wb"), WaitsForTheFailure("slow", "w")
+        # The property `archive.closed` would make the archive a local variable of the thread for a moment.
+        below_archive = archive.fileobj
         archive.write(b"kept")
         has_written = threading.Event()
         late_writer = start(write_after_the_close)
@@ -344,6 +344,27 @@ def test_file_is_kept_if_no_thread_can_be_started():
     """)
 
     assert_kept(run, 3)
+
+
+def test_instance_that_has_used_up_its_address_space_is_restarted():
+    run = run_python("""
+        import resource
+
+        leak = []
+        with sam.register(None) as instance:
+            if instance.id <= 6:
+                # The C library keeps this thread's stack, so that a later thread starts but has no memory to run in.
+                (thread := threading.Thread()).start()
+                thread.join()
+
+                with open("/proc/self/statm") as file:
+                    limit = int(file.read().split()[0]) * resource.getpagesize() + (20 << 20)
+                resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
+                while True:
+                    leak.append(bytes(10_000))
+    """)
+
+    run.ends(0, "restarted as instance 7")
 
 
 def test_file_is_kept_if_the_supervisor_has_died():

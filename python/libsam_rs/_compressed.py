@@ -1,0 +1,44 @@
+"""Closes compressed files, which write the end of their data only then."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Iterable
+
+from . import _heap, _threads
+from ._files import File, without_text_layer
+
+CLASSES = {"gzip": "GzipFile", "bz2": "BZ2File", "lzma": "LZMAFile", "compression.zstd": "ZstdFile"}
+
+
+def among(files: Iterable[File]) -> list[File]:
+    return _heap.only(_heap.imported_classes(CLASSES), files)
+
+
+def close(files: Iterable[File]) -> None:
+    for file in among(files):
+        with contextlib.suppress(Exception):
+            if file.writable():
+                file.close()
+
+
+def without_those_of_other_threads(files: list[File]) -> list[File]:
+    """Leaves out the compressed files that another thread may be writing, and the text files on top of them.
+
+    A close would make such a file look complete, and a flush beside a write can corrupt it. A file in append mode is
+    not left out, because nothing that follows an unfinished stream can be read.
+    """
+    candidates = {id(file) for file in among(files) if not is_in_append_mode(file)}
+    if not candidates:
+        return files
+
+    held = candidates & {id(without_text_layer(value)) for value in _threads.locals_of_other_threads()}
+    return [file for file in files if id(without_text_layer(file)) not in held]
+
+
+def is_in_append_mode(file: File) -> bool:
+    with contextlib.suppress(Exception):
+        return bool(fcntl.fcntl(file.fileno(), fcntl.F_GETFL) & os.O_APPEND)
+    return False

@@ -1,0 +1,59 @@
+"""Saves the *indexed files*, `dbm.dumb` databases and `ZipFile`s, which rely on a finalizer to write their index."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import Any
+
+from . import _heap
+from ._files import File, flush, is_regular, without_text_layer
+
+DATABASE = {"dbm.dumb": "_Database"}
+ARCHIVE = {"zipfile": "ZipFile"}
+ARCHIVE_MEMBER = {"zipfile": "_ZipWriteFile"}
+
+
+def kinds() -> tuple[type, ...]:
+    return _heap.imported_classes(DATABASE | ARCHIVE)
+
+
+def save(indexed: list[Any], files: list[File]) -> None:
+    """Begins with the archives, because a large database can use up the time. `files` are those of the instance."""
+    # One that is closed or broken must not keep the others from being saved.
+    for archive in _heap.only(_heap.imported_classes(ARCHIVE), indexed):
+        with contextlib.suppress(Exception):
+            close_archive(archive, files)
+
+    for database in _heap.only(_heap.imported_classes(DATABASE), indexed):
+        with contextlib.suppress(Exception):
+            sync_database(database)
+
+
+def close_archive(archive: Any, files: list[File]) -> None:
+    if archive.mode == "r" or not is_regular(archive.fp):
+        return
+
+    # An archive refuses to close while one of its members is open for writing.
+    for member in _heap.only(_heap.imported_classes(ARCHIVE_MEMBER), files):
+        if member._zipfile is archive:
+            flush(file for file in files if without_text_layer(file) is member)
+            member.close()
+    archive.close()
+
+
+def sync_database(database: Any) -> None:
+    """Replaces the index only with a complete one.
+
+    By itself, `sync` first renames the index to the backup file. The time limit, a full disk or a lack of descriptors
+    would then lose keys that the old index still had. So the new index is written to the backup file instead, and
+    the database must not be used afterwards.
+    """
+    index, backup = database._dirfile, database._bakfile
+    is_closed = index is None
+    if is_closed or not database._modified:
+        return
+
+    database._dirfile = backup
+    database.sync()
+    os.replace(backup, index)

@@ -1,0 +1,145 @@
+"""The `dbm.dumb` databases and the ZIP archives of a failed instance."""
+
+import dbm.dumb
+import shelve
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from .failing import each_failure, fail_after
+
+# The second value changes the entry in the index, but only in memory.
+CHANGE_SHELF = """
+shelf = shelve.Shelf(dbm.dumb.open("shelf"))
+shelf["job"] = "queued"
+shelf["job"] = "done, with a longer result"
+"""
+
+
+def shelf_contents():
+    with shelve.Shelf(dbm.dumb.open("shelf", "r")) as shelf:
+        return dict(shelf)
+
+
+def create_archive():
+    with zipfile.ZipFile("archive", "w") as archive:
+        archive.writestr("old", "old")
+
+
+def members():
+    with zipfile.ZipFile("archive") as archive:
+        return {name: archive.read(name).decode() for name in archive.namelist()}
+
+
+@pytest.mark.parametrize("before", ["", "import gc; gc.freeze()"], ids=["not frozen", "frozen"])
+@each_failure
+def test_shelf_and_archive_keep_their_changes(failure, before):
+    create_archive()
+
+    fail_after(f"""{CHANGE_SHELF}
+archive = zipfile.ZipFile("archive", "a")
+archive.writestr("new", "new")
+""", failure, before)
+
+    assert shelf_contents() == {"job": "done, with a longer result"}
+    assert members() == {"old": "old", "new": "new"}
+
+
+@each_failure
+def test_archive_with_an_open_member_keeps_all_members(failure):
+    create_archive()
+
+    fail_after("""
+        archive = zipfile.ZipFile("archive", "a")
+        member = io.TextIOWrapper(archive.open("new", "w"))
+        member.write("new")
+    """, failure)
+
+    assert members() == {"old": "old", "new": "new"}
+
+
+@each_failure
+def test_nothing_is_saved_for_a_reader_a_pipe_or_what_was_inherited(failure):
+    create_archive()
+    with shelve.Shelf(dbm.dumb.open("shelf")) as shelf:
+        shelf["job"] = "done"
+    Path("shelf.bak").write_text("outdated")
+
+    run = fail_after("""
+        unchanged, closed = dbm.dumb.open("shelf"), dbm.dumb.open("closed")
+        closed["key"] = "value"
+        closed.close()
+        reader = Archive("archive")
+        piped = Archive(open(os.pipe()[1], "wb"), "w")
+    """, failure, before="""
+        class Archive(zipfile.ZipFile):
+            def close(self):
+                say("closed")
+
+        inherited_archive = Archive("inherited", "w")
+        inherited_database = dbm.dumb.open("inherited")
+        inherited_database["key"] = "value"
+        inherited_database.sync = lambda: say("synced")
+    """)
+
+    assert run.output() == ""
+    assert shelf_contents() == {"job": "done"}
+
+
+@pytest.mark.parametrize("thread", ["start(pause)", "import _thread; _thread.start_new_thread(pause, ()); paused.acquire()"],
+                         ids=["threading", "_thread"])
+@each_failure
+def test_nothing_is_saved_beside_another_thread(failure, thread):
+    run = fail_after(f"""{CHANGE_SHELF}
+archive = zipfile.ZipFile("archive", "w")
+archive.close = shelf.dict.sync = lambda: say("saved")
+{thread}
+""", failure)
+
+    assert run.output() == ""
+
+
+@each_failure
+def test_cache_of_a_shelf_is_not_written_back(failure):
+    fail_after("""
+        shelf = shelve.Shelf(dbm.dumb.open("shelf"), writeback=True)
+        shelf["jobs"] = []
+        shelf["jobs"].append("half done")
+    """, failure)
+
+    assert shelf_contents() == {"jobs": []}
+
+
+@pytest.mark.parametrize("obstacle", [
+    "resource.setrlimit(resource.RLIMIT_NOFILE, (0, 0))",
+    "resource.setrlimit(resource.RLIMIT_FSIZE, (5000, 5000))",
+    "shelf.dict._chmod = lambda _: time.sleep(1000)",
+], ids=["no descriptors", "no space", "no time"])
+@each_failure
+def test_sync_that_cannot_finish_leaves_the_old_index(failure, obstacle):
+    fail_after(f"""
+        shelf = shelve.Shelf(dbm.dumb.open("shelf"))
+        for number in range(1000):
+            shelf[str(number)] = number
+
+        # Printing the exception must not need a descriptor.
+        sys.excepthook = sys.__excepthook__ = lambda kind, *_: print(kind.__name__, file=sys.stderr)
+        sam._last_flush.TIMEOUT_S = sam._exit_handlers.INDEX_TIMEOUT_S = 2
+        {obstacle}
+    """, failure, before="import resource", status=None)
+
+    assert shelf_contents() == {str(number): number for number in range(1000)}
+
+
+def test_log_handler_can_still_write_to_its_archive():
+    fail_after("""
+        class Handler(logging.Handler):
+            def close(self):
+                archive.writestr("log", "records")
+
+        archive = zipfile.ZipFile("archive", "w")
+        logging.root.addHandler(Handler())
+    """, "KeyboardInterrupt")
+
+    assert members() == {"log": "records"}
