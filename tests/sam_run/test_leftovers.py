@@ -195,22 +195,23 @@ def test_straggler_gets_sigterm_instead_of_being_killed(loop: str) -> None:
     assert "has not exited in time" not in run.log()
 
 
-# Takes a number of seconds and a notification. That long after SIGTERM, it leaves a straggler, which tells how long it has
-# outlived its parent when it gets SIGTERM too.
+# After SIGTERM, sends a notification, saves for some seconds, and leaves a straggler that works for some seconds more.
 SERVER_WITH_STRAGGLER = f"""
 import os, signal, sys, time
+save_s, work_s = map(float, sys.argv[2:])
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 print("ready", flush=True)
 signal.sigwait([signal.SIGTERM])
+began = time.monotonic()
 {NOTIFY}
-time.sleep(float(sys.argv[2]))
-forked_at = time.monotonic()
+time.sleep(save_s)
 if os.fork() == 0:
-    print(time.monotonic() - forked_at if signal.sigtimedwait([signal.SIGTERM], float(sys.argv[3])) else "spared")
+    print(time.monotonic() - began if signal.sigtimedwait([signal.SIGTERM], work_s) else "spared")
 """
 
 
-def stop_with_straggler(options: str, *, notification: str = "STATUS=", save_s: float = 1, work_s: float = 1000) -> str:
+def stop_with_straggler(options: str, *, notification: str = "STATUS=", save_s: float = 0, work_s: float = 1000) -> str:
+    """Returns the seconds from the server's SIGTERM to that of the straggler, or "spared"."""
     server = [PYTHON, "-c", SERVER_WITH_STRAGGLER, notification, str(save_s), str(work_s)]
     run = Run(options, [*AS_USER, *sh('"$@"; echo over', *server)])
     run.says("ready")
@@ -219,24 +220,28 @@ def stop_with_straggler(options: str, *, notification: str = "STATUS=", save_s: 
 
 
 def test_straggler_gets_five_seconds_after_the_exit_of_a_slow_server() -> None:
-    assert float(stop_with_straggler("", save_s=6)) >= 5
+    assert float(stop_with_straggler("", save_s=6)) >= 6 + 5
 
 
 def test_straggler_gets_five_seconds_after_the_end_of_an_extension() -> None:
-    # The extension lasts for at least 3 s after the fork, unless the host stalls for a second.
-    assert float(stop_with_straggler("", notification="EXTEND_TIMEOUT_USEC=5000000")) >= 3 + 5
+    assert float(stop_with_straggler("", notification="EXTEND_TIMEOUT_USEC=4000000")) >= 4 + 5
 
 
 def test_straggler_is_spared_with_a_stop_timeout() -> None:
     assert stop_with_straggler("--stop-timeout 1h", work_s=7) == "spared"
 
 
-def test_child_of_a_filter_gets_five_seconds_after_that_filter() -> None:
-    log_filter = "trap 'sleep 4 </dev/null && echo uploaded & exit' TERM"
-    run = Run("", sh('true | sh -c "$1" & exec sleep 1000', f"{log_filter}; {IDLE}"))
+def test_straggler_gets_five_seconds_after_the_sigterm_of_a_filter() -> None:
+    # The filter starts the straggler at the end of its input, and then stays until SIGTERM kills it.
+    log_filter = "echo ready; read -r line; sleep 1000 </dev/null & exec sleep 1000"
+    run = Run("", sh('sleep 1000 | sh -c "$1" & exec sleep 1000', log_filter))
     run.says("ready")
+    run.processes(sleeping=2)
+    began = time.monotonic()
+
     run.stop()
-    run.says("uploaded")
+
+    assert time.monotonic() - began >= 2.5 + 5
 
 
 def test_extension_after_an_unrequested_exit_spares_a_filter_without_a_visible_writer() -> None:

@@ -16,6 +16,7 @@ use libsam::engine::signal::Signal;
 use nix::sys::signal::{SIGCONT, SIGKILL, SIGTERM};
 use nix::unistd::{Pid, getpgrp, getpid};
 
+use super::clock::Clock;
 use super::idle_filters::IdleFilters;
 use crate::log::Log;
 use crate::named::{Named, ProcessList};
@@ -131,9 +132,17 @@ impl Leftovers {
         }
     }
 
-    /// Returns since when all processes that have got SIGTERM are gone, as of the last call of
-    /// [`Self::advance`].
-    pub fn terminated_gone_since(&self) -> Option<Time> {
+    /// Returns since when all processes that have got SIGTERM are known to be gone.
+    pub fn terminated_gone_since(&mut self, clock: &Clock) -> Option<Time> {
+        // A pid that is free may go to another process, which has not had SIGTERM.
+        self.terminated.retain(|&pid| exists(pid));
+
+        if is_any_running(&self.terminated) {
+            self.terminated_gone_since = None;
+        } else {
+            // The clock is read last, so that a stall cannot shorten the time of the stragglers.
+            self.terminated_gone_since.get_or_insert(clock.now());
+        }
         self.terminated_gone_since
     }
 
@@ -159,19 +168,10 @@ impl Leftovers {
             self.send_sigterm(&orphans, is_hidden, "", log);
         }
 
-        // A pid that is free may go to another process, which has not had SIGTERM.
-        self.terminated.retain(|&pid| exists(pid));
-        let is_any_running = !self.terminated.iter().copied().all(procfs::is_dead);
-        if is_any_running {
-            self.terminated_gone_since = None;
-        } else {
-            self.terminated_gone_since.get_or_insert(now);
-        }
-
         let Some(last_writer) = &mut self.last_writer else {
             return;
         };
-        if is_any_running {
+        if is_any_running(&self.terminated) {
             *last_writer = now;
         }
         if now >= filter_deadline(self.began, *last_writer, self.cleanup.until) {
@@ -279,6 +279,10 @@ fn filter_deadline(began: Time, last_writer: Time, kill_deadline: Time) -> Time 
 fn is_reused(pid: Pid, family: &[Pid]) -> bool {
     let parent = Status::of(pid).and_then(|status| status.parent());
     parent.is_some_and(|parent| parent != getpid() && !family.contains(&parent))
+}
+
+fn is_any_running(pids: &[Pid]) -> bool {
+    pids.iter().any(|&pid| exists(pid) && !procfs::is_dead(pid))
 }
 
 fn is_hidden(pid: Pid) -> bool {
