@@ -7,6 +7,7 @@ therefore not be written, and what was open at that time must not be closed.
 from __future__ import annotations
 
 import contextlib
+import io
 import logging
 import weakref
 from dataclasses import dataclass
@@ -24,12 +25,9 @@ class Own:
     # Empty if the program has another thread, which could change one while its index is being written.
     indexed: list[object]
 
-    def leave_to_other_threads(self) -> None:
+    def leave_to_other_threads(self, inherited: Inherited) -> None:
         """Drops the references to their compressed files, because a thread may rely on a finalizer to close one."""
-        self.files = _compressed.without_those_of_other_threads(self.files)
-
-    def save_indexes(self) -> None:
-        _indexed.save(self.indexed, self.files)
+        self.files = _compressed.without_those_of_other_threads(self.files, inherited.descriptors())
 
 
 class Inherited:
@@ -46,6 +44,10 @@ class Inherited:
         self.handlers = weakref.WeakValueDictionary({id(handler): handler for handler in log_handlers()})
         self.records = {id(record): record for buffer in record_buffers() for record in buffer}
 
+    def descriptors(self) -> set[int]:
+        """Returns the descriptors of the files that are still open."""
+        return {file.fileno() for file in self.objects.values() if type(file) is io.FileIO and not file.closed}
+
     def find_own(self) -> Own:
         indexed_kinds = () if _threads.top_frames_of_other_threads() else _indexed.kinds()
         found = _heap.find_newer((File, *indexed_kinds), oldest=self)
@@ -61,7 +63,7 @@ def write_out(inherited: Inherited, own: Own) -> None:
     shut_down_logging(inherited)
 
     # A text file may be on top of a compressed file, which is itself on top of another file.
-    own.leave_to_other_threads()
+    own.leave_to_other_threads(inherited)
     flush(own.files)
     _compressed.close(own.files)
     flush([*inherited.flushed_files.values(), *own.files])
@@ -76,12 +78,12 @@ def write_out_regular_files(inherited: Inherited) -> None:
     flush(plain(own.files))
 
     # A text file may be on top of a compressed file, which is itself on top of another file.
-    own.leave_to_other_threads()
+    own.leave_to_other_threads(inherited)
     regular_files = flush(filter(is_regular, own.files))
     _compressed.close(regular_files)
     flush([*inherited.flushed_files.values(), *regular_files])
 
-    own.save_indexes()
+    _indexed.save(own.indexed)
 
 
 def log_handlers() -> list[logging.Handler]:

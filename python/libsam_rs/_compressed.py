@@ -24,13 +24,13 @@ def close(files: Iterable[File]) -> None:
                 file.close()
 
 
-def without_those_of_other_threads(files: list[File]) -> list[File]:
+def without_those_of_other_threads(files: list[File], inherited_descriptors: set[int]) -> list[File]:
     """Leaves out the compressed files that another thread may be writing, and the text files on top of them.
 
-    A close would make such a file look complete, and a flush beside a write can corrupt it. A file in append mode is
-    not left out, because nothing that follows an unfinished stream can be read.
+    A close would make such a file look complete, and a flush beside a write can corrupt it. A file that later instances
+    continue is not left out, because nothing that follows an unfinished stream can be read.
     """
-    candidates = {id(file) for file in among(files) if not is_in_append_mode(file)}
+    candidates = {id(file) for file in among(files) if not is_continued(file, inherited_descriptors)}
     if not candidates:
         return files
 
@@ -38,7 +38,9 @@ def without_those_of_other_threads(files: list[File]) -> list[File]:
     return [file for file in files if id(without_text_layer(file)) not in held]
 
 
-def is_in_append_mode(file: File) -> bool:
+def is_continued(file: File, inherited_descriptors: set[int]) -> bool:
+    """Returns True if `file` is in append mode, or on top of a file whose offset all instances share."""
     with contextlib.suppress(Exception):
-        return bool(fcntl.fcntl(file.fileno(), fcntl.F_GETFL) & os.O_APPEND)
+        descriptor = file.fileno()
+        return descriptor in inherited_descriptors or bool(fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_APPEND)
     return False

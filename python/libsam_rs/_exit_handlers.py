@@ -13,7 +13,7 @@ import time
 from types import FrameType
 from typing import Callable, NoReturn
 
-from . import _buffers, _deadline, _files
+from . import _buffers, _deadline, _files, _indexed
 from ._fork import flush_streams
 from ._library import (
     libsam_with_gil,
@@ -85,7 +85,7 @@ def flush_and_exit(inherited: _buffers.Inherited) -> NoReturn:
         flush_streams()
 
         signal.alarm(INDEX_TIMEOUT_S)
-        own.save_indexes()
+        _indexed.save(own.indexed)
     finally:
         # Python does not tell an exit handler the status.
         os._exit(1)

@@ -7,38 +7,36 @@ import os
 from typing import Any
 
 from . import _heap
-from ._files import File, flush, is_regular, without_text_layer
+from ._files import is_regular
 
 DATABASE = {"dbm.dumb": "_Database"}
 ARCHIVE = {"zipfile": "ZipFile"}
-ARCHIVE_MEMBER = {"zipfile": "_ZipWriteFile"}
 
 
 def kinds() -> tuple[type, ...]:
     return _heap.imported_classes(DATABASE | ARCHIVE)
 
 
-def save(indexed: list[Any], files: list[File]) -> None:
-    """Begins with the archives, because a large database can use up the time. `files` are those of the instance."""
+def save(indexed: list[Any]) -> None:
+    """Begins with the archives, because a large database can use up the time."""
     # One that is closed or broken must not keep the others from being saved.
     for archive in _heap.only(_heap.imported_classes(ARCHIVE), indexed):
         with contextlib.suppress(Exception):
-            close_archive(archive, files)
+            close_archive(archive)
 
     for database in _heap.only(_heap.imported_classes(DATABASE), indexed):
         with contextlib.suppress(Exception):
             sync_database(database)
 
 
-def close_archive(archive: Any, files: list[File]) -> None:
+def close_archive(archive: Any) -> None:
     if archive.mode == "r" or not is_regular(archive.fp):
         return
 
-    # An archive refuses to close while one of its members is open for writing.
-    for member in _heap.only(_heap.imported_classes(ARCHIVE_MEMBER), files):
-        if member._zipfile is archive:
-            flush(file for file in files if without_text_layer(file) is member)
-            member.close()
+    # An archive refuses to close while a member is being written. That keeps a new one from looking complete, but
+    # in append mode the old members need their index. It overwrites the unfinished member.
+    if archive.mode == "a":
+        archive._writing = False
     archive.close()
 
 

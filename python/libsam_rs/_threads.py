@@ -27,12 +27,24 @@ def top_frames_of_other_threads() -> dict[int, FrameType]:
 
 
 def locals_of_other_threads() -> list[object]:
-    """Returns the values of the local variables of all functions that are running in other threads."""
-    frames = [frame for top in top_frames_of_other_threads().values() for frame, _ in traceback.walk_stack(top)]
+    """Returns the values of the local variables of all functions that are running in other threads.
 
-    # The locals of a module's frame are its globals.
-    functions = [frame for frame in frames if frame.f_code.co_flags & inspect.CO_OPTIMIZED]
-    return [value for frame in functions for value in list(frame.f_locals.values())]
+    Returns none without the GIL, because reading the variables of a running thread can then crash the interpreter.
+    """
+    is_gil_enabled = getattr(sys, "_is_gil_enabled", lambda: True)
+    if not is_gil_enabled():
+        return []
+
+    frames = [frame for top in top_frames_of_other_threads().values() for frame, _ in traceback.walk_stack(top)]
+    return [value for frame in frames for value in locals_of(frame)]
+
+
+def locals_of(frame: FrameType) -> list[object]:
+    """Leaves out what `f_locals` shows besides: a module's globals, and the variables of an enclosing function."""
+    is_function = frame.f_code.co_flags & inspect.CO_OPTIMIZED
+    if not is_function:
+        return []
+    return [value for name, value in list(frame.f_locals.items()) if name not in frame.f_code.co_freevars]
 
 
 def other_threads() -> dict[int, threading.Thread | None]:

@@ -69,15 +69,16 @@ def test_file_that_another_thread_leaves_to_its_finalizer_is_complete(failure):
 
 
 @each_failure
-def test_file_to_which_another_thread_appends_is_closed(failure):
-    fail_after("""
+@pytest.mark.parametrize(("before", "target"), [("", "'log'"), ("raw = open('log', 'wb')", "raw")], ids=["own", "inherited"])
+def test_file_to_which_another_thread_appends_is_closed(failure, before, target):
+    fail_after(f"""
         def append():
-            with gzip.open("log", "at") as file:
+            with gzip.open({target}, "at") as file:
                 file.write("first ")
                 pause()
 
         start(append)
-    """, failure)
+    """, failure, before)
 
     with gzip.open("log", "at") as file:
         file.write("second")
@@ -90,12 +91,31 @@ def test_file_that_another_thread_merely_knows_is_closed(failure):
         def know(files):
             exec("pause()", globals())
 
-        in_globals, in_list = gzip.open("in_globals", "wt"), gzip.open("in_list", "wt")
-        in_globals.write("kept"), in_list.write("kept")
+        def enclose(file):
+            return lambda: (pause(), file)
+
+        names = ["global", "in a list", "in a closure"]
+        in_globals, in_list, in_closure = [gzip.open(name, "wt") for name in names]
+        in_globals.write("kept"), in_list.write("kept"), in_closure.write("kept")
         start(lambda: know([in_list]))
+        start(enclose(in_closure))
     """, failure)
 
-    assert contents("in_globals") == contents("in_list") == b"kept"
+    assert contents("global") == contents("in a list") == contents("in a closure") == b"kept"
+
+
+def test_variables_of_other_threads_are_not_read_without_the_gil():
+    fail_after("""
+        def export():
+            with gzip.open("export", "wt") as file:
+                file.write("half")
+                pause()
+
+        sys._is_gil_enabled = lambda: False
+        start(export)
+    """, "ValueError")
+
+    assert contents("export") == b"half"
 
 
 def test_local_file_of_the_failing_thread_is_closed_with_identifiers_as_under_gevent():

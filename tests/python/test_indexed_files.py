@@ -47,16 +47,19 @@ archive.writestr("new", "new")
 
 
 @each_failure
-def test_archive_with_an_open_member_keeps_all_members(failure):
+def test_unfinished_member_neither_looks_complete_nor_costs_the_old_ones(failure):
     create_archive()
 
     fail_after("""
-        archive = zipfile.ZipFile("archive", "a")
-        member = io.TextIOWrapper(archive.open("new", "w"))
-        member.write("new")
+        archives = [zipfile.ZipFile("archive", "a"), zipfile.ZipFile("new archive", "w")]
+        archives[0].writestr("new", "new")
+        unfinished = [archive.open("unfinished", "w") for archive in archives]
+        for member in unfinished:
+            member.write(bytes(100_000))
     """, failure)
 
     assert members() == {"old": "old", "new": "new"}
+    assert not zipfile.is_zipfile("new archive")
 
 
 @each_failure
