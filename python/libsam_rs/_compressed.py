@@ -39,7 +39,7 @@ def without_those_of_other_threads(files: list[File], inherited_descriptors: set
 
 
 def is_continued(file: File, inherited_descriptors: set[int]) -> bool:
-    """Returns True if `file` is in append mode, or on top of a file whose offset all instances share."""
+    """Returns True if `file` is in append mode, or writes to one of these descriptors, whose offset is shared."""
     with contextlib.suppress(Exception):
         descriptor = file.fileno()
         return descriptor in inherited_descriptors or bool(fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_APPEND)

@@ -34,7 +34,7 @@ def close_archive(archive: Any) -> None:
         return
 
     # An archive refuses to close while a member is being written. That keeps a new one from looking complete, but
-    # in append mode the old members need their index. It overwrites the unfinished member.
+    # in append mode the old members need their index. The index overwrites the unfinished member.
     if archive.mode == "a":
         archive._writing = False
     archive.close()

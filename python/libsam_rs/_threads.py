@@ -44,7 +44,17 @@ def locals_of(frame: FrameType) -> list[object]:
     is_function = frame.f_code.co_flags & inspect.CO_OPTIMIZED
     if not is_function:
         return []
-    return [value for name, value in list(frame.f_locals.items()) if name not in frame.f_code.co_freevars]
+
+    variables = frame.f_locals
+    values = [value for name, value in list(variables.items()) if name not in frame.f_code.co_freevars]
+
+    # Before Python 3.13, this is a snapshot that stays with the frame, and would keep the thread from finalizing a file.
+    # The thread needs it only for a tracer, or if a result of `locals` adds to the references of the frame, the
+    # variable and the argument.
+    is_unused_snapshot = sys.version_info < (3, 13) and frame.f_trace is None and sys.getrefcount(variables) == 3
+    if is_unused_snapshot:
+        variables.clear()
+    return values
 
 
 def other_threads() -> dict[int, threading.Thread | None]:

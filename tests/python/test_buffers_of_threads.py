@@ -44,14 +44,12 @@ def test_compressed_file_of_another_thread_is_neither_flushed_nor_closed(failure
 @each_failure
 def test_file_that_another_thread_leaves_to_its_finalizer_is_complete(failure):
     fail_after("""
-        def export():
+        def publish():
             file = bz2.open("draft", "wb")
             file.write(b"whole")
             paused.release()
             is_flushing.wait()
-
-        def publish():
-            export()
+            del file
             os.rename("draft", "export")
             is_published.set()
 
@@ -102,6 +100,34 @@ def test_file_that_another_thread_merely_knows_is_closed(failure):
     """, failure)
 
     assert contents("global") == contents("in a list") == contents("in a closure") == b"kept"
+
+
+@pytest.mark.parametrize("work", [
+    "variables = locals(); wait_for_the_flush(); say(variables['name'])",
+    "sys._getframe().f_trace = lambda *_: wait_for_the_flush(); sys.settrace(lambda *_: None)",
+], ids=["result of locals", "tracer"])
+def test_other_thread_keeps_its_variables(work):
+    run = fail_after(f"""
+        def wait_for_the_flush():
+            paused.release()
+            is_flushing.wait()
+
+        def work(name):
+            {work}
+            say(name)
+            is_done.set()
+
+        class Slow(io.FileIO):
+            def flush(self):
+                is_flushing.set()
+                is_done.wait()
+
+        is_flushing, is_done = threading.Event(), threading.Event()
+        slow, archive = Slow("slow", "w"), gzip.open("archive", "wb")
+        start(lambda: work("kept"))
+    """, "ValueError")
+
+    assert set(run.output().split()) == {"kept"}
 
 
 def test_variables_of_other_threads_are_not_read_without_the_gil():
