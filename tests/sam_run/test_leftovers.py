@@ -232,11 +232,10 @@ def test_straggler_is_spared_with_a_stop_timeout() -> None:
 
 
 def test_straggler_gets_five_seconds_after_the_sigterm_of_a_filter() -> None:
-    # The filter starts the straggler at the end of its input, and then stays until SIGTERM kills it.
-    log_filter = "echo ready; read -r line; sleep 1000 </dev/null & exec sleep 1000"
-    run = Run("", sh('sleep 1000 | sh -c "$1" & exec sleep 1000', log_filter))
+    server = [PYTHON, "-c", SERVER_WITH_STRAGGLER, "STATUS=", "0", "1000"]
+    run = Run("", [*AS_USER, *sh('{ "$@" >&3 | sleep 1000; } 3>&1; echo over', *server)])
     run.says("ready")
-    run.processes(sleeping=2)
+    run.processes(sleeping=1)
     began = time.monotonic()
 
     run.stop()

@@ -252,7 +252,7 @@ impl Agent {
                 }
                 leftovers.advance(now, &mut self.log);
 
-                let gone_since = leftovers.terminated_gone_since(&self.clock);
+                let gone_since = leftovers.poll_terminated(&self.clock);
                 if gone_since.is_some_and(|since| self.state.are_stragglers_due(now, since)) {
                     leftovers.terminate_stragglers(&mut self.log);
                 }

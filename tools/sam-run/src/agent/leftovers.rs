@@ -132,8 +132,8 @@ impl Leftovers {
         }
     }
 
-    /// Returns since when all processes that have got SIGTERM are known to be gone.
-    pub fn terminated_gone_since(&mut self, clock: &Clock) -> Option<Time> {
+    /// Looks at the processes that have got SIGTERM, and returns since when all are known to be gone.
+    pub fn poll_terminated(&mut self, clock: &Clock) -> Option<Time> {
         // A pid that is free may go to another process, which has not had SIGTERM.
         self.terminated.retain(|&pid| exists(pid));
 
