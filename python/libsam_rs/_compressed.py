@@ -34,12 +34,12 @@ def without_those_of_other_threads(files: list[File], inherited_descriptors: set
     if not candidates:
         return files
 
-    held = candidates & {id(without_text_layer(value)) for value in _threads.locals_of_other_threads()}
+    held = candidates & {id(without_text_layer(file)) for file in _threads.local_files_of_other_threads()}
     return [file for file in files if id(without_text_layer(file)) not in held]
 
 
 def is_continued(file: File, inherited_descriptors: set[int]) -> bool:
-    """Returns True if `file` is in append mode, or writes to one of these descriptors, whose offset is shared."""
+    """Returns True if `file` is in append mode, or writes to one of `inherited_descriptors`, whose offset is shared."""
     with contextlib.suppress(Exception):
         descriptor = file.fileno()
         return descriptor in inherited_descriptors or bool(fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_APPEND)

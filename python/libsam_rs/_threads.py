@@ -12,6 +12,7 @@ import traceback
 import warnings
 from types import FrameType
 
+from ._files import File
 from ._library import Error, libc
 
 # How long to wait for the threads that a fork handler has stopped. The kernel lists them a little longer.
@@ -26,8 +27,8 @@ def top_frames_of_other_threads() -> dict[int, FrameType]:
     return {identifier: frame for identifier, frame in sys._current_frames().items() if identifier != this_thread}
 
 
-def locals_of_other_threads() -> list[object]:
-    """Returns the values of the local variables of all functions that are running in other threads.
+def local_files_of_other_threads() -> list[File]:
+    """Returns the files among the local variables of all functions that are running in other threads.
 
     Returns none without the GIL, because reading the variables of a running thread can then crash the interpreter.
     """
@@ -36,25 +37,25 @@ def locals_of_other_threads() -> list[object]:
         return []
 
     frames = [frame for top in top_frames_of_other_threads().values() for frame, _ in traceback.walk_stack(top)]
-    return [value for frame in frames for value in locals_of(frame)]
+
+    # The locals of a module's frame are its globals.
+    functions = [frame for frame in frames if frame.f_code.co_flags & inspect.CO_OPTIMIZED]
+    return [file for frame in functions for file in local_files(frame)]
 
 
-def locals_of(frame: FrameType) -> list[object]:
-    """Leaves out what `f_locals` shows besides: a module's globals, and the variables of an enclosing function."""
-    is_function = frame.f_code.co_flags & inspect.CO_OPTIMIZED
-    if not is_function:
-        return []
-
+def local_files(frame: FrameType) -> list[File]:
+    """Returns the files among the variables of a function, without those of an enclosing function."""
     variables = frame.f_locals
-    values = [value for name, value in list(variables.items()) if name not in frame.f_code.co_freevars]
+    files = {name: value for name, value in list(variables.items()) if issubclass(type(value), File)}
 
-    # Before Python 3.13, this is a snapshot that stays with the frame, and would keep the thread from finalizing a file.
-    # The thread needs it only for a tracer, or if a result of `locals` adds to the references of the frame, the
-    # variable and the argument.
-    is_unused_snapshot = sys.version_info < (3, 13) and frame.f_trace is None and sys.getrefcount(variables) == 3
-    if is_unused_snapshot:
-        variables.clear()
-    return values
+    # Before Python 3.13, `variables` is a snapshot that stays with the frame, and would keep the thread from finalizing
+    # its files. The other entries must remain, because the thread may use the snapshot, as a result of `locals` or in
+    # a tracer.
+    if sys.version_info < (3, 13):
+        for name in files:
+            variables.pop(name, None)
+
+    return [file for name, file in files.items() if name not in frame.f_code.co_freevars]
 
 
 def other_threads() -> dict[int, threading.Thread | None]:

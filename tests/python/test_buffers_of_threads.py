@@ -104,8 +104,8 @@ def test_file_that_another_thread_merely_knows_is_closed(failure):
 
 @pytest.mark.parametrize("work", [
     "variables = locals(); wait_for_the_flush(); say(variables['name'])",
-    "sys._getframe().f_trace = lambda *_: wait_for_the_flush(); sys.settrace(lambda *_: None)",
-], ids=["result of locals", "tracer"])
+    "sys.setprofile(lambda *_: is_flushing.is_set() or wait_for_the_flush()); len(name)",
+], ids=["result of locals", "profiler"])
 def test_other_thread_keeps_its_variables(work):
     run = fail_after(f"""
         def wait_for_the_flush():

@@ -54,8 +54,7 @@ def test_unfinished_member_neither_looks_complete_nor_costs_the_old_ones(failure
         archives = [zipfile.ZipFile("archive", "a"), zipfile.ZipFile("new archive", "w")]
         archives[0].writestr("new", "new")
         unfinished = [archive.open("unfinished", "w") for archive in archives]
-        for member in unfinished:
-            member.write(bytes(100_000))
+        unfinished[0].write(bytes(100_000)), unfinished[1].write(b"half")
     """, failure)
 
     assert members() == {"old": "old", "new": "new"}
