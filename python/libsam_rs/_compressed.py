@@ -7,7 +7,7 @@ import fcntl
 import os
 from collections.abc import Iterable
 
-from . import _heap, _threads
+from . import _heap, _thread_variables
 from ._files import File, without_text_layer
 
 CLASSES = {"gzip": "GzipFile", "bz2": "BZ2File", "lzma": "LZMAFile", "compression.zstd": "ZstdFile"}
@@ -34,7 +34,7 @@ def without_those_of_other_threads(files: list[File], inherited_descriptors: set
     if not candidates:
         return files
 
-    held = candidates & {id(without_text_layer(file)) for file in _threads.local_files_of_other_threads()}
+    held = candidates & {id(without_text_layer(value)) for value in _thread_variables.values()}
     return [file for file in files if id(without_text_layer(file)) not in held]
 
 

@@ -21,12 +21,12 @@ def is_regular(file: File) -> bool:
     return False
 
 
-def without_text_layer(file: Any) -> Any:
-    """Returns the binary file below a text file, and any other file as it is."""
-    if issubclass(type(file), io.TextIOWrapper):
+def without_text_layer(value: Any) -> Any:
+    """Returns the binary file below a text file, and any other value as it is."""
+    if issubclass(type(value), io.TextIOWrapper):
         with contextlib.suppress(Exception):
-            return file.buffer
-    return file
+            return value.buffer
+    return value
 
 
 def flush(files: Iterable[File]) -> list[File]:

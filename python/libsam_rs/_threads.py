@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import glob
-import inspect
 import re
 import sys
 import threading
 import time
-import traceback
 import warnings
 from types import FrameType
 
-from ._files import File
 from ._library import Error, libc
 
 # How long to wait for the threads that a fork handler has stopped. The kernel lists them a little longer.
@@ -25,37 +22,6 @@ def top_frames_of_other_threads() -> dict[int, FrameType]:
     # The first call releases the GIL, so in the other order the frames could be outdated.
     this_thread = libc.pthread_self()
     return {identifier: frame for identifier, frame in sys._current_frames().items() if identifier != this_thread}
-
-
-def local_files_of_other_threads() -> list[File]:
-    """Returns the files among the local variables of all functions that are running in other threads.
-
-    Returns none without the GIL, because reading the variables of a running thread can then crash the interpreter.
-    """
-    is_gil_enabled = getattr(sys, "_is_gil_enabled", lambda: True)
-    if not is_gil_enabled():
-        return []
-
-    frames = [frame for top in top_frames_of_other_threads().values() for frame, _ in traceback.walk_stack(top)]
-
-    # The locals of a module's frame are its globals.
-    functions = [frame for frame in frames if frame.f_code.co_flags & inspect.CO_OPTIMIZED]
-    return [file for frame in functions for file in local_files(frame)]
-
-
-def local_files(frame: FrameType) -> list[File]:
-    """Returns the files among the variables of a function, without those of an enclosing function."""
-    variables = frame.f_locals
-    files = {name: value for name, value in list(variables.items()) if issubclass(type(value), File)}
-
-    # Before Python 3.13, `variables` is a snapshot that stays with the frame, and would keep the thread from finalizing
-    # its files. The other entries must remain, because the thread may use the snapshot, as a result of `locals` or in
-    # a tracer.
-    if sys.version_info < (3, 13):
-        for name in files:
-            variables.pop(name, None)
-
-    return [file for name, file in files.items() if name not in frame.f_code.co_freevars]
 
 
 def other_threads() -> dict[int, threading.Thread | None]:

@@ -46,10 +46,11 @@ def test_file_that_another_thread_leaves_to_its_finalizer_is_complete(failure):
     fail_after("""
         def publish():
             file = bz2.open("draft", "wb")
-            file.write(b"whole")
+            write = file.write
+            write(b"whole")
             paused.release()
             is_flushing.wait()
-            del file
+            del file, write
             os.rename("draft", "export")
             is_published.set()
 
@@ -103,18 +104,20 @@ def test_file_that_another_thread_merely_knows_is_closed(failure):
 
 
 @pytest.mark.parametrize("work", [
-    "variables = locals(); wait_for_the_flush(); say(variables['name'])",
-    "sys.setprofile(lambda *_: is_flushing.is_set() or wait_for_the_flush()); len(name)",
-], ids=["result of locals", "profiler"])
+    "variables = locals(); wait_for_the_flush(); say(variables['file'].name)",
+    "exec('name = file.name'); wait_for_the_flush(); say(eval('name') if sys.version_info < (3, 13) else file.name)",
+    "sys._getframe().f_trace = lambda *_: wait_for_the_flush(); sys.settrace(lambda *_: None)",
+    "sys.setprofile(lambda frame, *_: is_flushing.is_set() or wait_for_the_flush()); len('')",
+], ids=["result of locals", "exec", "tracer", "profiler"])
 def test_other_thread_keeps_its_variables(work):
     run = fail_after(f"""
         def wait_for_the_flush():
             paused.release()
             is_flushing.wait()
 
-        def work(name):
+        def work(file):
             {work}
-            say(name)
+            say(file.name)
             is_done.set()
 
         class Slow(io.FileIO):
@@ -124,7 +127,7 @@ def test_other_thread_keeps_its_variables(work):
 
         is_flushing, is_done = threading.Event(), threading.Event()
         slow, archive = Slow("slow", "w"), gzip.open("archive", "wb")
-        start(lambda: work("kept"))
+        start(lambda: work(open("kept", "w")))
     """, "ValueError")
 
     assert set(run.output().split()) == {"kept"}

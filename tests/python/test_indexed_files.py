@@ -54,7 +54,10 @@ def test_unfinished_member_neither_looks_complete_nor_costs_the_old_ones(failure
         archives = [zipfile.ZipFile("archive", "a"), zipfile.ZipFile("new archive", "w")]
         archives[0].writestr("new", "new")
         unfinished = [archive.open("unfinished", "w") for archive in archives]
-        unfinished[0].write(bytes(100_000)), unfinished[1].write(b"half")
+
+        # An index is found only near the end of the file. The long member shows that the rest is cut off.
+        unfinished[0].write(bytes(100_000))
+        unfinished[1].write(b"half")
     """, failure)
 
     assert members() == {"old": "old", "new": "new"}
