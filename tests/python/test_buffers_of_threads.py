@@ -53,6 +53,7 @@ def test_file_that_another_thread_leaves_to_its_finalizer_is_complete(failure):
             del file, write
             os.rename("draft", "export")
             is_published.set()
+            pause()
 
         class Slow(io.FileIO):
             def flush(self):
