@@ -46,7 +46,7 @@ def release_snapshot(frame: FrameType) -> None:
     """
     snapshot = frame.f_locals
 
-    # Three references come from the frame, the variable and the argument. A further one is a result of `locals`.
+    # Three references come from the frame, the variable and the argument. A result of `locals` would be a fourth.
     is_in_use = sys.getrefcount(snapshot) > 3
     if is_in_use:
         return
