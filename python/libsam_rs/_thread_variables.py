@@ -7,9 +7,11 @@ import sys
 import traceback
 from types import FrameType
 
+from . import _collector
 from ._threads import top_frames_of_other_threads
 
 
+@_collector.paused()
 def values() -> list[object]:
     """Returns the values of the local variables of all functions that are running in other threads.
 

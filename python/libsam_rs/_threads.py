@@ -10,6 +10,7 @@ import time
 import warnings
 from types import FrameType
 
+from . import _collector
 from ._library import Error, libc
 
 # How long to wait for the threads that a fork handler has stopped. The kernel lists them a little longer.
@@ -21,7 +22,9 @@ def top_frames_of_other_threads() -> dict[int, FrameType]:
     # gevent and eventlet make `threading` list their greenlets, which do survive a fork. They replace neither of these.
     # The first call releases the GIL, so in the other order the frames could be outdated.
     this_thread = libc.pthread_self()
-    return {identifier: frame for identifier, frame in sys._current_frames().items() if identifier != this_thread}
+    with _collector.paused():
+        # In a variable, the dictionary would form a cycle with this frame, and keep the callers' files alive.
+        return {identifier: frame for identifier, frame in sys._current_frames().items() if identifier != this_thread}
 
 
 def other_threads() -> dict[int, threading.Thread | None]:
