@@ -131,6 +131,9 @@ def test_sync_that_cannot_finish_leaves_the_old_index(failure, obstacle):
         # Printing the exception must not need a descriptor.
         sys.excepthook = sys.__excepthook__ = lambda kind, *_: print(kind.__name__, file=sys.stderr)
         sam._last_flush.TIMEOUT_S = sam._exit_handlers.INDEX_TIMEOUT_S = 2
+
+        # The alarm of the previous step must not stand in for that of the index.
+        sam._exit_handlers.FLUSH_TIMEOUT_S = 1000
         {obstacle}
     """, failure, before="import resource", status=None)
 
