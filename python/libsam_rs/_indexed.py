@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 from typing import Any
 
 from . import _heap
@@ -14,17 +15,22 @@ ARCHIVE = {"zipfile": "ZipFile"}
 
 
 def kinds() -> tuple[type, ...]:
-    return _heap.imported_classes(DATABASE | ARCHIVE)
+    return real_classes(DATABASE | ARCHIVE)
+
+
+def real_classes(names: dict[str, str]) -> tuple[type, ...]:
+    """Leaves out a proxy that stands in for a class, because the search cannot ask one for its subclasses."""
+    return tuple(_heap.only(type, _heap.imported_classes(names)))
 
 
 def save(indexed: list[Any]) -> None:
     """Begins with the archives, because a large database can use up the time."""
     # One that is closed or broken must not keep the others from being saved.
-    for archive in _heap.only(_heap.imported_classes(ARCHIVE), indexed):
+    for archive in _heap.only(real_classes(ARCHIVE), indexed):
         with contextlib.suppress(Exception):
             close_archive(archive)
 
-    for database in _heap.only(_heap.imported_classes(DATABASE), indexed):
+    for database in _heap.only(real_classes(DATABASE), indexed):
         with contextlib.suppress(Exception):
             sync_database(database)
 
@@ -33,11 +39,21 @@ def close_archive(archive: Any) -> None:
     if archive.mode == "r" or not is_regular(archive.fp):
         return
 
+    # In append mode, an archive that is not closed loses its old members.
+    if archive.mode != "a" and may_discard_itself(archive):
+        return
+
     # An archive refuses to close while a member is being written. That keeps a new one from looking complete, but
     # in append mode the old members need their index. The index overwrites the unfinished member.
     if archive.mode == "a":
         archive._writing = False
     archive.close()
+
+
+def may_discard_itself(archive: Any) -> bool:
+    """Returns True if the class of `archive` has its own way to handle a failure, after which `close` may publish it."""
+    kind, base = type(archive), sys.modules["zipfile"].ZipFile
+    return kind.__exit__ is not base.__exit__ or kind.__del__ is not base.__del__
 
 
 def sync_database(database: Any) -> None:

@@ -1,6 +1,7 @@
 """The `dbm.dumb` databases and the ZIP archives of a failed instance."""
 
 import dbm.dumb
+import gzip
 import shelve
 import zipfile
 from pathlib import Path
@@ -151,3 +152,75 @@ def test_log_handler_can_still_write_to_its_archive():
     """, "KeyboardInterrupt")
 
     assert members() == {"log": "records"}
+
+
+@pytest.mark.parametrize("method", ["__exit__", "__del__"])
+@each_failure
+def test_subclass_that_handles_a_failure_itself_is_closed_only_in_append_mode(failure, method):
+    create_archive()
+
+    run = fail_after(f"""
+        class Careful(zipfile.ZipFile):
+            def {method}(self, *error):
+                pass
+
+        class Backup(Careful):
+            def close(self):
+                super().close()
+                say("published", self.filename)
+
+        archives = [Backup("archive", "a"), Backup("written", "w"), Backup("created", "x")]
+        for archive in archives:
+            archive.writestr("new", "new")
+    """, failure)
+
+    assert run.output() == "published archive\n"
+    assert members() == {"old": "old", "new": "new"}
+
+
+@each_failure
+def test_subclass_finishes_its_archive_in_its_own_close(failure):
+    fail_after("""
+        class Wheel(zipfile.ZipFile):
+            def close(self):
+                self.writestr("RECORD", "list")
+                super().close()
+
+        archive = Wheel("archive", "w")
+    """, failure)
+
+    assert members() == {"RECORD": "list"}
+
+
+# Like those of wrapt, this proxy passes for a class with isinstance and issubclass.
+PROXY = """
+class Proxy:
+    __class__ = type
+
+    def __init__(self, wrapped):
+        self.wrapped = wrapped
+
+    def __call__(self, *arguments):
+        return self.wrapped(*arguments)
+
+    def __subclasscheck__(self, kind):
+        return issubclass(kind, self.wrapped)
+"""
+
+
+@pytest.mark.parametrize("proxy", ["Proxy(zipfile.ZipFile)", "mock.Mock(spec=type)"])
+@each_failure
+def test_proxy_for_zipfile_prevents_neither_register_nor_the_flush(failure, proxy):
+    fail_after(CHANGE_SHELF, failure, before=f"from unittest import mock\n{PROXY}\nzipfile.ZipFile = {proxy}")
+
+    assert shelf_contents() == {"job": "done, with a longer result"}
+
+
+@each_failure
+def test_compressed_file_is_closed_behind_a_proxy_for_its_class(failure):
+    fail_after("""
+        file = gzip.GzipFile("compressed", "wb")
+        file.write(b"kept")
+    """, failure, before=f"{PROXY}\ngzip.GzipFile = Proxy(gzip.GzipFile)")
+
+    assert gzip.decompress(Path("compressed").read_bytes()) == b"kept"
