@@ -38,7 +38,11 @@ class Inherited:
 
     def __init__(self, files: list[File], indexed: list[object]) -> None:
         """Flushes the plain files, so that all that is later found in their buffers belongs to the instance."""
-        self.objects = weakref.WeakValueDictionary({id(item): item for item in [*files, *indexed]})
+        # An ndbm database allows no weak reference. If it is freed, a new one that gets its id counts as inherited.
+        self.ndbm_ids = {id(database) for database in _heap.only(_indexed.ndbm_kinds(), indexed)}
+        others = [item for item in [*files, *indexed] if id(item) not in self.ndbm_ids]
+        self.objects = weakref.WeakValueDictionary({id(item): item for item in others})
+
         self.flushed_files = weakref.WeakValueDictionary({id(file): file for file in flush(plain(files))})
 
         self.handlers = weakref.WeakValueDictionary({id(handler): handler for handler in log_handlers()})
@@ -52,7 +56,9 @@ class Inherited:
         indexed_kinds = () if _threads.top_frames_of_other_threads() else _indexed.kinds()
         found = _heap.find_newer((File, *indexed_kinds), oldest=self)
 
-        own = [item for item in found if id(item) not in self.objects]
+        # Any other kind of object may have reused the id of a database.
+        inherited_ndbm_ids = self.ndbm_ids & {id(database) for database in _heap.only(_indexed.ndbm_kinds(), found)}
+        own = [item for item in found if id(item) not in self.objects and id(item) not in inherited_ndbm_ids]
         return Own(_heap.only(File, own), _heap.only(indexed_kinds, own))
 
 

@@ -1,4 +1,4 @@
-"""Saves the *indexed files*, `dbm.dumb` databases and `ZipFile`s, which rely on a finalizer to write their index."""
+"""Saves the *indexed files*, which rely on a finalizer to write their index: `ZipFile`s, and dumb and ndbm databases."""
 
 from __future__ import annotations
 
@@ -10,17 +10,26 @@ from typing import Any
 from . import _heap
 from ._files import is_regular
 
-DATABASE = {"dbm.dumb": "_Database"}
+DUMB_DATABASE = {"dbm.dumb": "_Database"}
 ARCHIVE = {"zipfile": "ZipFile"}
 
 
 def kinds() -> tuple[type, ...]:
-    return real_classes(DATABASE | ARCHIVE)
+    return (*real_classes(DUMB_DATABASE | ARCHIVE), *ndbm_kinds())
 
 
 def real_classes(names: dict[str, str]) -> tuple[type, ...]:
     """Leaves out a proxy that stands in for a class, because the search cannot ask one for its subclasses."""
     return tuple(_heap.only(type, _heap.imported_classes(names)))
+
+
+def ndbm_kinds() -> tuple[type, ...]:
+    """Returns the class of ndbm databases, for which their module has no name, if the program has imported it."""
+    if "_dbm" not in sys.modules:
+        return ()
+
+    # With any other metaclass, `repr` could run the program's code.
+    return tuple(kind for kind in object.__subclasses__() if type(kind) is type and repr(kind) == "<class '_dbm.dbm'>")
 
 
 def save(indexed: list[Any]) -> None:
@@ -30,7 +39,12 @@ def save(indexed: list[Any]) -> None:
         with contextlib.suppress(Exception):
             close_archive(archive)
 
-    for database in _heap.only(real_classes(DATABASE), indexed):
+    # These have no `sync`.
+    for database in _heap.only(ndbm_kinds(), indexed):
+        with contextlib.suppress(Exception):
+            database.close()
+
+    for database in _heap.only(real_classes(DUMB_DATABASE), indexed):
         with contextlib.suppress(Exception):
             sync_database(database)
 

@@ -1,4 +1,4 @@
-"""The `dbm.dumb` databases and the ZIP archives of a failed instance."""
+"""The `dbm.dumb` and `dbm.ndbm` databases and the ZIP archives of a failed instance."""
 
 import dbm.dumb
 import gzip
@@ -7,6 +7,9 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from harness import python_package
+from harness.basics import capture, require
+from harness.paths import PYTHON
 
 from .failing import each_failure, fail_after
 
@@ -224,3 +227,67 @@ def test_compressed_file_is_closed_behind_a_proxy_for_its_class(failure):
     """, failure, before=f"{PROXY}\ngzip.GzipFile = Proxy(gzip.GzipFile)")
 
     assert gzip.decompress(Path("compressed").read_bytes()) == b"kept"
+
+
+@pytest.fixture
+def ndbm(monkeypatch):
+    """Runs the programs with the system's Python if the one under test lacks ndbm, as those of conda-forge do."""
+    check = "import dbm.ndbm, sys; assert sys.version_info >= (3, 10)"
+    usable = [python for python in [python_package.INTERPRETER, PYTHON] if capture(python, "-c", check).returncode == 0]
+    require(usable, "dbm.ndbm is missing, or Python is older than 3.10")
+    monkeypatch.setattr(python_package, "INTERPRETER", usable[0])
+
+
+# Some of the library's pages are on disk afterwards, and some only in its cache.
+FILL_NDBM = """
+database = dbm.ndbm.open("database", "c")
+for number in range(3000):
+    database[str(number)] = "x" * 200
+"""
+
+
+def ndbm_keys():
+    """Returns how many of the keys of FILL_NDBM can be read. The file may be in a format that pytest's Python lacks."""
+    program = "import dbm.ndbm; database = dbm.ndbm.open('database'); print(sum(str(n) in database for n in range(3000)))"
+    return int(capture(python_package.INTERPRETER, "-c", program).stdout or 0)
+
+
+@pytest.mark.usefixtures("ndbm")
+@pytest.mark.parametrize("before", ["", "import dbm.ndbm, gc; gc.freeze()"], ids=["imported later", "frozen"])
+@each_failure
+def test_ndbm_database_keeps_its_keys(failure, before):
+    fail_after(f"import dbm.ndbm\n{FILL_NDBM}", failure, before)
+
+    assert ndbm_keys() == 3000
+
+
+@pytest.mark.usefixtures("ndbm")
+@pytest.mark.parametrize(("before", "work"), [(FILL_NDBM, "pass"), ("", FILL_NDBM + "start(pause)")],
+                         ids=["inherited", "beside a thread"])
+@each_failure
+def test_ndbm_database_is_left_alone(failure, before, work):
+    fail_after(f"""{work}
+for path in pathlib.Path().glob("database*"):
+    pathlib.Path(f"copy of {{path}}").write_bytes(path.read_bytes())
+""", failure, before=f"import dbm.ndbm, pathlib\n{before}")
+
+    paths = list(Path().glob("database*"))
+    assert paths
+    assert [path for path in paths if path.read_bytes() != Path(f"copy of {path}").read_bytes()] == []
+
+
+@pytest.mark.usefixtures("ndbm")
+def test_inherited_ndbm_database_is_still_closed_when_the_instance_drops_it():
+    fail_after("del database", "ValueError", before=f"import dbm.ndbm\n{FILL_NDBM}")
+
+    assert ndbm_keys() == 3000
+
+
+def test_file_that_has_the_id_of_a_freed_ndbm_database_is_flushed():
+    fail_after("""
+        file = open("rows", "w")
+        file.write("row")
+        instance._inherited.ndbm_ids.add(id(file))
+    """, "ValueError")
+
+    assert Path("rows").read_text() == "row"
