@@ -123,9 +123,9 @@ Enhances:       pacemaker
 %description    -n sam-tools
 sam-run, which supervises programs that do not use libsam; sam-restart, which
 restarts such a program on request; sam-status, which lists what libsam
-supervises on this machine; their completions; the Pacemaker resource agent
-ocf:libsam:supervised; and the page about the environment variables of programs
-that use libsam.
+supervises on this machine; sam-stop, which stops any of those programs; their
+completions; the Pacemaker resource agent ocf:libsam:supervised; and the page
+about the environment variables of programs that use libsam.
 
 %if %{with static_tools}
 %package        -n sam-run-static
@@ -158,9 +158,9 @@ Provides:       bundled(crate(unicode-width)) = 0.2.3
 Provides:       bundled(crate(zmij)) = 1.0.23
 
 %description    -n sam-run-static
-sam-run, sam-restart and sam-status as single files, which run in every
-container and on every machine of the same architecture. They need neither a C
-library nor a shell there.
+sam-run, sam-restart, sam-status and sam-stop as single files, which run in
+every container and on every machine of the same architecture. They need neither
+a C library nor a shell there.
 %endif
 
 %prep
@@ -236,6 +236,7 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_bindir}/sam-restart
 %{_bindir}/sam-run
 %{_bindir}/sam-status
+%{_bindir}/sam-stop
 %dir %{_prefix}/lib/ocf
 %dir %{_prefix}/lib/ocf/resource.d
 %{_prefix}/lib/ocf/resource.d/libsam
@@ -244,6 +245,7 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_mandir}/man7/sam_environment.7*
 %{_mandir}/man8/sam-restart.8*
 %{_mandir}/man8/sam-status.8*
+%{_mandir}/man8/sam-stop.8*
 %{_datadir}/bash-completion/completions/sam-*
 %{_datadir}/fish/vendor_completions.d/sam-*
 %{_datadir}/zsh/site-functions/_sam-*

@@ -57,6 +57,7 @@ const SAM_RUN: &str = "man1/sam-run.1";
 const ENVIRONMENT: &str = "man7/sam_environment.7";
 const SAM_RESTART: &str = "man8/sam-restart.8";
 const SAM_STATUS: &str = "man8/sam-status.8";
+const SAM_STOP: &str = "man8/sam-stop.8";
 const RESOURCE_AGENT: &str = "man7/ocf_libsam_supervised.7";
 
 fn library_page(name: &str) -> String {
@@ -73,7 +74,7 @@ fn library_pages() -> BTreeSet<String> {
 /// Returns all pages except the alias sam_overview(8).
 fn all_pages() -> BTreeSet<String> {
     let mut pages = library_pages();
-    pages.extend([SAM_RESTART, SAM_RUN, SAM_STATUS].map(str::to_owned));
+    pages.extend([SAM_RESTART, SAM_RUN, SAM_STATUS, SAM_STOP].map(str::to_owned));
     pages.extend([ENVIRONMENT, RESOURCE_AGENT].map(str::to_owned));
     pages
 }
@@ -128,6 +129,7 @@ fn tools_pages_explain_the_options_that_help_lists() {
         ("bin/sam-restart", SAM_RESTART),
         ("bin/sam-run", SAM_RUN),
         ("bin/sam-status", SAM_STATUS),
+        ("bin/sam-stop", SAM_STOP),
     ] {
         let help = output(cmd!(prefix().join(tool), "--help"));
         let documentation = section(page, "OPTIONS");

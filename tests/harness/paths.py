@@ -12,6 +12,7 @@ PREFIX = os.path.abspath(os.environ.get("SAM_PREFIX") or f"{TARGET}/prefix")
 SAM_RESTART = os.path.join(PREFIX, "bin/sam-restart")
 SAM_RUN = os.path.join(PREFIX, "bin/sam-run")
 SAM_STATUS = os.path.join(PREFIX, "bin/sam-status")
+SAM_STOP = os.path.join(PREFIX, "bin/sam-stop")
 # The directory of the static tools.
 STATIC = os.path.abspath(os.environ.get("STATIC") or f"{TARGET}/release/static")
 ROOT = os.path.join(TARGET, "programs")

@@ -52,7 +52,7 @@ def context(static_server, working_directory):
                            f"-L{PREFIX}/lib", "-lsam"])
     shutil.copy(STATIC_SERVER, "context/server")
     shutil.copy(f"{PREFIX}/lib/libsam.so.4", "context")
-    for tool in ["sam-restart", "sam-run", "sam-status"]:
+    for tool in ["sam-restart", "sam-run", "sam-status", "sam-stop"]:
         shutil.copy(f"{STATIC}/{tool}", f"context/{tool}-static")
 
 

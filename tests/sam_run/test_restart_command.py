@@ -40,7 +40,7 @@ def test_refusal_names_a_remedy_and_sends_nothing(options, command, reason, mode
 
     result = restart(run, *mode)
 
-    assert result.returncode == 1 and reason in result.stderr and f"kill {run.pid}" in result.stderr
+    assert result.returncode == 1 and reason in result.stderr and f"sam-stop {run.pid}" in result.stderr
     assert not is_pending(run.pid, SIGRTMAX - 1)
 
 

@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 from harness.basics import capture
-from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
+from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS, SAM_STOP
 from harness.run import Run
 
 EN_DASH = "\N{EN DASH}"
@@ -44,6 +44,8 @@ def test_sam_run_names_the_mistake(options, code, message):
     (SAM_RESTART, f"{EN_DASH}wait 5s web", 2, "write --wait"),
     (SAM_RESTART, "“my app”", 2, 'write "my app"'),
     (SAM_RESTART, "' ' web", 2, "a blank word"),
+    (SAM_STOP, f"{EN_DASH}wait 5s web", 2, "write --wait"),
+    (SAM_STOP, "“my app”", 2, 'write "my app"'),
 ])
 def test_other_tools_name_the_mistake(tool, arguments, code, message):
     result = capture(tool, *shlex.split(arguments))
@@ -75,6 +77,8 @@ def test_other_tools_name_the_mistake(tool, arguments, code, message):
     (SAM_RESTART, "--format json web", []),
     (SAM_RESTART, "web other", []),
     (SAM_RESTART, "--nowait web", ["--no-wait"]),
+    (SAM_STOP, "--force web", []),
+    (SAM_STOP, "-w 5s web", ["--wait"]),
 ])
 def test_unknown_option_points_to_the_one_that_is_meant_or_only_to_the_help(tool, arguments, suggested):
     result = capture(tool, *shlex.split(arguments))
@@ -84,7 +88,7 @@ def test_unknown_option_points_to_the_one_that_is_meant_or_only_to_the_help(tool
     assert result.returncode == 2 and "try '--help'" in result.stderr
 
 
-@pytest.mark.parametrize("tool", [SAM_STATUS, SAM_RESTART])
+@pytest.mark.parametrize("tool", [SAM_STATUS, SAM_RESTART, SAM_STOP])
 def test_name_that_begins_with_a_dash_is_still_accepted_after_two_dashes(tool):
     result = capture(tool, "--", "--format")
 
@@ -115,6 +119,7 @@ def test_name_check_and_arguments_may_have_any_character():
     (SAM_STATUS, "--wait 0"),
     (SAM_RESTART, "--wait 0 web"),
     (SAM_RESTART, "--wait=0s web"),
+    (SAM_STOP, "--wait 0 web"),
 ])
 def test_time_of_zero_is_not_answered_with_no_limit(tool, arguments):
     error = capture(tool, *arguments.split()).stderr

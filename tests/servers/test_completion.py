@@ -18,6 +18,7 @@ def test_bash_completes_programs_commands_and_signals() -> None:
                          ("sam-run -i 5s --ready ls --almo", "st-all"), ("sam-run --stop-signal WIN", "CH"),
                          ("sam-run --restart=never --quo", "rum"), ("sam-run --kil", ""),
                          ("sam-restart --wait 5s zeb", "ra $(x)"), ("sam-restart --us", "er"),
+                         ("sam-stop --wait 5s zeb", "ra $(x)"), ("sam-stop --wa", "it"), ("sam-stop --no", ""),
                          ("sam-run --pid-file /etc/os-rel", "ease")]:
         # Ctrl-A goes to the beginning of the line.
         shell.type(f"{typed}\t\x01echo $((6 * 7)): \n", f"42: {typed}{added}\r\n")

@@ -70,7 +70,7 @@ def test_containers_of_the_guide_are_healthy_recover_and_end(number: int) -> Non
     subprocess.check_call(["cc", f"-I{PREFIX}/include", "-D_GNU_SOURCE", f"{REPOSITORY}/demo/counter.c", "-o", "daemon",
                            f"-L{PREFIX}/lib", "-lsam"])
     for name, file in [("server", STATIC_SERVER), ("libsam.so.4", f"{PREFIX}/lib/libsam.so.4"),
-                       *((f"{tool}-static", f"{STATIC}/{tool}") for tool in ["sam-restart", "sam-run", "sam-status"])]:
+                       *((f"{tool}-static", f"{STATIC}/{tool}") for tool in ["sam-restart", "sam-run", "sam-status", "sam-stop"])]:
         os.symlink(file, name)
     variables, commands = build_image(images[number], "root")
     # podman passes the proxy variables of the host on.

@@ -40,7 +40,8 @@ def test_redis_is_started_restarted_and_stopped():
 
     # Other tests may be running Redis too, so use another port and another name.
     name = f"redis-{os.getpid()}"
-    rename = "".join(f'{tool}() {{ command {tool} "${{@/redis-server/{name}}}"; }}\n' for tool in ["sam-restart", "sam-status"])
+    tools = ["sam-restart", "sam-status", "sam-stop"]
+    rename = "".join(f'{tool}() {{ command {tool} "${{@/redis-server/{name}}}"; }}\n' for tool in tools)
     script = rename + block.replace("6380", str(free_port())) + "wait $!\n"
     path = f"{PREFIX}/bin:{os.path.dirname(server)}:{os.environ['PATH']}"
     environment = os.environ | {"PATH": path, "LD_LIBRARY_PATH": LIBRARIES, "SAM_NAME": name, "SAM_LOG": "stderr"}

@@ -7,10 +7,10 @@ import time
 
 import pytest
 from harness import guide, servers
-from harness.basics import PATIENCE, capture, wait_for
+from harness.basics import PATIENCE, capture, sh, wait_for
 from harness.network import ask, free_port
 from harness.packages import unpacked
-from harness.paths import REPOSITORY, SAM_RESTART, SAM_RUN
+from harness.paths import REPOSITORY, SAM_RESTART, SAM_RUN, SAM_STOP
 from harness.run import Run
 
 REDIS = servers.Server("Redis", servers.redis)
@@ -74,6 +74,23 @@ def test_daemon_whose_pid_file_cannot_be_written_saves_its_data() -> None:
     run.logged("program still counts as starting: the pid file gone/pid", "restarted as instance 2")
 
     wait_for("the key in the next instance", lambda: ask(port, b"GET order\r\n", b"$2\r\n42"))
+
+
+@pytest.mark.parametrize("script", [[], sh('"$@"; true')], ids=["directly", "behind a script"])
+def test_start_after_sam_stop_finds_the_saved_keys(script: list[str]) -> None:
+    port = free_port()
+    name = f"redis-{port}"
+    # The save at the shutdown takes 3 seconds.
+    slow_save = ["--save", "3600", "1", "--rdb-key-save-delay", "3000000"]
+    start = [SAM_RUN, "--name", name, "--", *script, *REDIS.command(unpacked, os.getcwd(), port), *slow_save]
+    Run(None, start, guide.environment(REDIS)).shown()
+    wait_for("Redis to take a key", lambda: ask(port, b"SET order 42\r\n", b"+OK"))
+
+    second = Run(None, sh(f'{SAM_STOP} {name} && exec "$@"', *start), guide.environment(REDIS))
+
+    second.says(f"{name} has stopped")
+    wait_for("the key in the second Redis", lambda: ask(port, b"GET order\r\n", b"$2\r\n42"))
+    assert second.status()["restarts"] == 0
 
 
 def test_check_without_the_password_is_logged_until_it_passes() -> None:

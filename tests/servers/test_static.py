@@ -60,6 +60,13 @@ def test_program_of_static_sam_run_is_restarted_by_static_sam_restart() -> None:
     assert pid_at(run.port) != run.first
 
 
+def test_program_of_static_sam_run_is_stopped_by_static_sam_stop() -> None:
+    run = bare()
+    run.shown()
+    subprocess.check_call([f"{STATIC}/sam-stop", str(run.pid)], timeout=PATIENCE)
+    assert not is_alive(run.pid) and not is_alive(run.first)
+
+
 def test_program_of_static_sam_run_leaves_an_orphan() -> None:
     run, other = bare(), free_port()
     run.tell(f"start {other}")
@@ -85,13 +92,13 @@ def test_static_sam_run_says_what_it_lacks(option: str, lacks: str) -> None:
     Run(option, ["/server"], sam_run=bare_sam_run()).ends(125, lacks)
 
 
-@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status"])
+@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status", "sam-stop"])
 def test_static_programs_need_no_file(name: str) -> None:
     shown = subprocess.check_output(["readelf", "-ldW", f"{STATIC}/{name}"], text=True)
     assert "NEEDED" not in shown and "INTERP" not in shown, shown
 
 
-@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status"])
+@pytest.mark.parametrize("name", ["sam-restart", "sam-run", "sam-status", "sam-stop"])
 def test_static_programs_have_the_unwind_index_that_a_backtrace_needs(name: str) -> None:
     shown = subprocess.check_output(["readelf", "-lW", f"{STATIC}/{name}"], text=True)
     # 32-bit Arm has its own format.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Completion of sam-restart(8), with the functions of bash-completion.
+# Completion of sam-restart(8) and sam-stop(8), with the functions of bash-completion.
 
 _sam_restart() {
     # shellcheck disable=SC2034 # _init_completion sets them
@@ -14,6 +14,6 @@ _sam_restart() {
         while IFS= read -r name; do
             printf -v name %q "$name"
             [[ $name != "$cur"* ]] || COMPREPLY+=("$name")
-        done < <("${1%sam-restart}sam-status" 2>/dev/null | sed '1d; s/  .*//')
+        done < <("${1%sam-*}sam-status" 2>/dev/null | sed '1d; s/  .*//')
     fi
-} && complete -F _sam_restart sam-restart
+} && complete -F _sam_restart sam-restart sam-stop

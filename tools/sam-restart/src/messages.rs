@@ -1,11 +1,11 @@
 //! What the command tells the user.
 
-use std::io::{self, Write};
-
 use libsam::engine::status_page::{Activity, Status};
 use libsam::engine::text::printable;
 use libsam::engine::time::MonotonicTime;
 use libsam::engine::wrapper::StartEvidence;
+use sam_restart::common::command::print_warning;
+use sam_restart::common::shutdown::{instance, join, waiting_for};
 use sam_status::clocks::ns_to_ms;
 use sam_status::found::Found;
 use sam_status::report::Report;
@@ -13,8 +13,7 @@ use sam_status::report::Report;
 use crate::progress::{ANSWER_TIME, Failure, Progress, Refusal, start_evidence};
 
 pub fn warn(message: &str) {
-    // If standard error fails, there is nowhere left to report that.
-    let _ = writeln!(io::stderr(), "sam-restart: {message}");
+    print_warning("sam-restart", message);
 }
 
 pub fn refusal(refusal: Refusal, report: &Report) -> String {
@@ -30,7 +29,7 @@ pub fn refusal(refusal: Refusal, report: &Report) -> String {
     let remedy = match refusal {
         Refusal::Stopping => "Start it again once it has exited".to_owned(),
         _ => format!(
-            "Restart it through its service manager, or stop it with `kill {}` and start it again",
+            "Restart it through its service manager, or stop it with `sam-stop {}` and start it again",
             report.supervisor
         ),
     };
@@ -44,25 +43,6 @@ pub fn success(found: &Found) -> String {
         return line;
     }
     format!("{line}, but its health was not checked: sam-run has no check, --ready or --watchdog")
-}
-
-/// Returns a warning if the instance that was running `before` has crashed or was killed.
-pub fn unclean_shutdown(status: &Status<String>, before: &Report) -> Option<String> {
-    if status.end_instance != before.instance {
-        return None;
-    }
-    let signal = printable(status.end_signal.as_ref()?);
-
-    let old = format!("{} of {}", instance(before), before.program);
-    if signal == "SIGKILL" {
-        Some(format!(
-            "{old}, or a process that it left behind, was killed before it had shut down"
-        ))
-    } else if status.end_is_clean == Some(false) {
-        Some(format!("{old} died of {signal} before it had shut down"))
-    } else {
-        None
-    }
 }
 
 pub fn failure(failure: Failure, status: &Status<String>, report: &Report) -> String {
@@ -132,14 +112,11 @@ pub fn unfinished(cause: &str, progress: Progress, report: &Report) -> String {
 
 /// Says that the old instance is still there because of `pids`, and what ends the wait.
 pub fn slow_shutdown(found: &Found, pids: &[u32]) -> String {
-    let pids: Vec<String> = pids.iter().map(u32::to_string).collect();
     format!(
-        "waiting for pid {} of {} to exit, {}. To kill it now, and lose what it has not saved: \
-         kill -KILL {}",
-        pids.join(", "),
-        printable(&found.program),
+        "{}, {}. To kill it now, and lose what it has not saved: kill -KILL {}",
+        waiting_for(pids, found),
         shutdown_limit(found),
-        pids.join(" ")
+        join(pids, " ")
     )
 }
 
@@ -188,13 +165,4 @@ pub fn slow_start(found: &Found) -> String {
         report.program,
         report.state.name()
     )
-}
-
-/// Names the instance as the log does, such as `instance 4 (pid 456)`.
-fn instance(report: &Report) -> String {
-    let id = report.instance.unwrap_or_default();
-    match report.pid {
-        Some(pid) => format!("instance {id} (pid {pid})"),
-        None => format!("instance {id}"),
-    }
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use libsam::engine::control_page::Phase;
 use libsam::engine::status_page::{Activity, Status, next_id};
 use libsam::engine::wrapper::{DAEMON_GRACE, NEW_INSTANCE_AGE, StartEvidence};
+use sam_restart::common::shutdown::{is_stopping_for_good, starts_no_more_instances};
 use sam_status::found::{Found, PublishedInstance};
 use sam_status::state::State;
 
@@ -234,16 +234,6 @@ pub fn start_evidence(status: &Status<String>) -> Option<StartEvidence> {
 /// Returns `true` if the instance that exited last is the one before the requested instance.
 fn old_instance_exited_last(status: &Status<String>) -> bool {
     status.end_instance.map(next_id) == status.requested_instance
-}
-
-fn starts_no_more_instances(status: &Status<String>) -> bool {
-    status.end_is_final == Some(true) || status.activity == Some(Activity::Over)
-}
-
-fn is_stopping_for_good(found: &Found) -> bool {
-    // After Ctrl-C or a final exit code, only the control page shows it.
-    starts_no_more_instances(&found.status)
-        || found.view.is_some_and(|view| view.phase == Phase::Stopped)
 }
 
 #[cfg(test)]

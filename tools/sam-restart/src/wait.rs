@@ -1,30 +1,24 @@
 //! Waits for the result of a request, and tells the user about it.
 
-use std::io::{self, Write};
-use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use libsam::engine::process::die_of;
 use libsam::engine::signal::Signal;
+use sam_restart::common::interrupts::Interrupts;
+use sam_restart::common::target::Target;
+use sam_restart::common::{PATIENCE, PAUSES, command, shutdown};
 use sam_status::found::Found;
 use sam_status::poll;
 use sam_status::report::Report;
 use sam_status::supervisor::Supervisor;
 
-use crate::interrupts::Interrupts;
 use crate::messages::{self, warn};
 use crate::progress::{Progress, Request};
-
-/// A small server is back within milliseconds, and a database may need minutes.
-const PAUSES: RangeInclusive<Duration> = Duration::from_micros(500)..=Duration::from_millis(50);
-
-/// How long the shutdown or the start may take before the command says what it waits for.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 pub struct Wait<'a> {
     /// The program as it was before the request.
     before: &'a Report,
-    supervisor: Supervisor,
+    supervisor: &'a Supervisor,
     request: Request,
     sent_at: Instant,
     progress: Progress,
@@ -36,10 +30,10 @@ pub struct Wait<'a> {
 
 impl Wait<'_> {
     /// Begins the wait for a request that has just been sent.
-    pub fn new(before: &Report, supervisor: Supervisor, request: Request) -> Wait<'_> {
+    pub fn new(target: &Target, request: Request) -> Wait<'_> {
         Wait {
-            before,
-            supervisor,
+            before: &target.report,
+            supervisor: &target.supervisor,
             request,
             sent_at: Instant::now(),
             progress: Progress::Sent,
@@ -122,8 +116,7 @@ impl Wait<'_> {
 
         self.warn_of_unclean_shutdown(&found);
         if progress == Progress::Complete {
-            // The exit status must report the restart, even if nobody reads this line.
-            let _ = writeln!(io::stdout(), "{}", messages::success(&found));
+            command::print_success(&messages::success(&found));
         } else if self.request.has_expired(now) {
             let cause = "--wait has expired";
             return Err(messages::unfinished(cause, progress, self.before));
@@ -140,10 +133,7 @@ impl Wait<'_> {
             return;
         }
 
-        let pids = match found.instance {
-            Some(pid) => vec![pid],
-            None => self.supervisor.remains_of_instance(&found.status),
-        };
+        let pids = self.supervisor.awaited_processes(found);
         if !pids.is_empty() {
             warn(&messages::slow_shutdown(found, &pids));
         }
@@ -154,7 +144,7 @@ impl Wait<'_> {
         if self.has_warned {
             return;
         }
-        if let Some(message) = messages::unclean_shutdown(&found.status, self.before) {
+        if let Some(message) = shutdown::unclean_shutdown(&found.status, self.before) {
             warn(&message);
             self.has_warned = true;
         }

@@ -10,6 +10,7 @@ use rustix::path::DecInt;
 use crate::found::{Found, PageLocation, Reader, read_page};
 use crate::process::Process;
 use crate::report::Report;
+use crate::search;
 
 /// A handle to a supervisor. It never refers to another process, even if the pid is reused.
 pub struct Supervisor {
@@ -44,6 +45,25 @@ impl Supervisor {
         })
     }
 
+    /// Opens the [successor](crate::chain) of this supervisor, if it has one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if /proc does not show this process or a memfd cannot be created.
+    pub fn open_successor(&self) -> io::Result<Option<Supervisor>> {
+        let Some(pid) = self.read().and_then(|found| found.finalized_instance()) else {
+            return Ok(None);
+        };
+        match search::supervisors_among(&[pid])?.supervisors.first() {
+            Some(found) => Supervisor::open(&Report::new(found)),
+            None => Ok(None),
+        }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.process.pid
+    }
+
     /// Reads the supervisor's pages. Returns `None` once it has exited.
     pub fn read(&self) -> Option<Found> {
         let fd = DecInt::new(self.location.fd);
@@ -55,9 +75,17 @@ impl Supervisor {
         Status::read(&read_page(&self.page).unwrap_or_default())
     }
 
+    /// Returns the processes whose exit the supervisor waits for, according to its pages `found`.
+    pub fn awaited_processes(&self, found: &Found) -> Vec<u32> {
+        match found.instance {
+            Some(pid) => vec![pid],
+            None => self.remains_of_instance(&found.status),
+        }
+    }
+
     /// Returns the processes that keep an instance of sam-run alive after its main process has
     /// exited: the children of the agent, or else the guard itself.
-    pub fn remains_of_instance(&self, status: &Status<String>) -> Vec<u32> {
+    fn remains_of_instance(&self, status: &Status<String>) -> Vec<u32> {
         let Some(guard) = status.pid.and_then(|pid| self.process.child(pid)) else {
             return Vec::new();
         };

@@ -1,45 +1,16 @@
-use libsam::engine::control_page::View;
-use nix::unistd::Uid;
-use sam_status::clocks::Now;
-use sam_status::found::PageLocation;
-
 use super::*;
 
 /// Instance 4 is running, as the result of the first request.
 const BEFORE: &str = "policy restart, activity watched, instance 4, end_instance 3, \
     takes_restart_requests true, confirms_start true, restart_requests 1, requested_instance 4";
 
-/// Returns a supervisor whose status page has these lines. Later ones replace earlier ones.
-fn supervisor(lines: &str) -> Found {
-    Found {
-        pid: 100,
-        user: Uid::from_raw(33),
-        clocks: None,
-        program: "web".to_owned(),
-        service: None,
-        library_was_replaced: false,
-        instance: Some(103),
-        published: PublishedInstance::Exists,
-        has_guard: true,
-        spare: None,
-        status_page: PageLocation::default(),
-        status: Status::read(lines.replace(", ", "\n").as_bytes()),
-        view: Some(View {
-            phase: Phase::Started,
-            program: Some(103),
-            ..View::NO_INSTANCE
-        }),
-        seen_at: Now::read(),
-    }
-}
-
 fn request() -> Request {
-    Request::new(&supervisor(BEFORE), None).unwrap()
+    Request::new(&Found::example(BEFORE), None).unwrap()
 }
 
 /// Returns the supervisor after it has taken the request, and after `changes`.
 fn after(changes: &str) -> Found {
-    supervisor(&format!(
+    Found::example(&format!(
         "{BEFORE}, restart_requests 2, requested_instance 5, {changes}"
     ))
 }
@@ -50,7 +21,7 @@ fn ms(ms: u64) -> Duration {
 
 #[test]
 fn supervisor_without_the_key_is_refused_whatever_its_version() {
-    let mut found = supervisor("library 9.9.9, policy restart, activity watched");
+    let mut found = Found::example("library 9.9.9, policy restart, activity watched");
     assert_eq!(Request::new(&found, None), Err(Refusal::OlderSupervisor));
 
     found.has_guard = false;
@@ -65,7 +36,7 @@ fn supervisor_without_the_key_is_refused_whatever_its_version() {
 
 #[test]
 fn result_of_an_earlier_request_does_not_count() {
-    let found = supervisor(BEFORE);
+    let found = Found::example(BEFORE);
 
     assert_eq!(request().progress(&found, ms(4999)), Ok(Progress::Sent));
     assert_eq!(request().progress(&found, ms(5000)), Err(Failure::NotTaken));
@@ -147,7 +118,7 @@ fn wait_shortens_the_probation_only_after_a_pid_file() {
         ("confirms_start false", Some(900), 900, OnProbation),
     ] {
         let found = after(&format!("instance 5, {keys}"));
-        let mut request = Request::new(&supervisor(BEFORE), wait_ms.map(ms)).unwrap();
+        let mut request = Request::new(&Found::example(BEFORE), wait_ms.map(ms)).unwrap();
         request.progress(&found, ms(100)).unwrap();
 
         let progress = request.progress(&found, ms(now_ms));
@@ -179,7 +150,7 @@ fn pid_file_that_is_first_seen_as_the_wait_expires_is_a_success() {
         ("confirms_start false", 900, Progress::OnProbation),
     ] {
         let found = after(&format!("instance 5, {keys}"));
-        let mut request = Request::new(&supervisor(BEFORE), Some(ms(900))).unwrap();
+        let mut request = Request::new(&Found::example(BEFORE), Some(ms(900))).unwrap();
 
         let progress = request.progress(&found, ms(now_ms));
         assert_eq!(progress, Ok(expected), "{keys}, {now_ms}");
@@ -189,7 +160,7 @@ fn pid_file_that_is_first_seen_as_the_wait_expires_is_a_success() {
 #[test]
 fn wait_shortens_a_probation_that_began_again_after_a_handover() {
     let mut found = after("instance 5, checks_health false");
-    let mut request = Request::new(&supervisor(BEFORE), Some(ms(2500))).unwrap();
+    let mut request = Request::new(&Found::example(BEFORE), Some(ms(2500))).unwrap();
 
     for (now_ms, is_starting, expected) in [
         (0, false, Progress::OnProbation),
@@ -214,7 +185,7 @@ fn only_a_short_wait_succeeds_during_a_handover() {
         ("confirms_start false", 900, 900, Progress::Starting),
     ] {
         let mut found = after(&format!("instance 5, {keys}"));
-        let mut request = Request::new(&supervisor(BEFORE), Some(ms(wait_ms))).unwrap();
+        let mut request = Request::new(&Found::example(BEFORE), Some(ms(wait_ms))).unwrap();
         request.progress(&found, ms(100)).unwrap();
 
         found.view.as_mut().unwrap().starting = true;

@@ -1,4 +1,4 @@
-//! Suggests what was meant by an option that sam-status or sam-restart does not have.
+//! Suggests what was meant by an option that sam-status, sam-restart or sam-stop does not have.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! Catches Ctrl-C and SIGTERM, so that the command can say that the restart continues without it.
+//! Catches Ctrl-C and SIGTERM, so that the command can say what continues without it.
 
 use libsam::engine::signal::{Signal, is_ignored};
 use nix::sys::signal::{SIGINT, SIGTERM, SigSet};
@@ -7,10 +7,13 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 pub struct Interrupts(SignalFd);
 
 impl Interrupts {
-    pub fn catch() -> nix::Result<Interrupts> {
+    pub fn catch() -> Result<Interrupts, String> {
+        let error = |errno| format!("cannot catch Ctrl-C: {errno}");
+
         let signals: SigSet = SIGINT | SIGTERM;
-        signals.thread_block()?;
-        SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK).map(Interrupts)
+        signals.thread_block().map_err(error)?;
+        let fd = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK).map_err(error)?;
+        Ok(Interrupts(fd))
     }
 
     /// Returns a signal that has arrived, if any.

@@ -1,0 +1,137 @@
+"""sam-stop gives a program that is shutting down no second signal."""
+
+import os
+import re
+from pathlib import Path
+from signal import SIGINT, SIGTERM
+
+import pytest
+from harness.basics import capture, read, sh, wait_for
+from harness.paths import SAM_RUN, SAM_STATUS
+from harness.processes import is_alive
+from harness.run import Run, acting
+from harness.terminal import Terminal
+
+from .stopping import (
+    NAME,
+    PROGRAM,
+    Saver,
+    begin_stop,
+    finish_saving,
+    wait_until_polling,
+)
+
+NOTHING_SENT = "is stopping already, so no signal was sent"
+
+
+@pytest.mark.parametrize("kind", ["library", "callback", "finalize", "upgraded", "sam-run"])
+@pytest.mark.parametrize("number, line", [(SIGTERM, "TERM"), (SIGINT, "INT")])
+def test_earlier_request_is_not_repeated(kind, number, line):
+    run = Saver(kind)
+    os.kill(run.pid, number)
+    run.says(line)
+    run.shown(state="told to end")
+
+    command = begin_stop()
+
+    command.logged(NOTHING_SENT)
+    finish_saving(run, command)
+
+
+@pytest.mark.parametrize("by_pid", [False, True], ids=["name", "pid"])
+def test_request_to_a_successor_is_not_repeated(by_pid):
+    run = Saver("upgraded")
+    os.kill(run.successor, SIGTERM)
+    run.says("TERM")
+    wait_for("the request on the page", lambda: "told to end" in capture(SAM_STATUS, NAME).stdout)
+
+    command = begin_stop(str(run.pid) if by_pid else NAME)
+
+    command.logged(NOTHING_SENT)
+    finish_saving(run, command)
+
+
+def test_request_is_not_repeated_although_a_warning_hides_it():
+    run = Run(None, [PROGRAM, "silent"], {"SAM_WARN_SIGNAL": "URG", "SAM_HANG_SIGNAL": "URG", "SAM_HANG_GRACE": "1h"})
+    run.line()
+    os.kill(run.pid, SIGTERM)
+    run.says("TERM")
+    wait_for("the warning", lambda: run.status()["state"] in ["warned", "being killed"])
+
+    command = begin_stop()
+
+    command.logged(NOTHING_SENT)
+    wait_until_polling(command)
+    Path("saved").touch()
+    run.ends(0)
+    command.ends(0)
+
+
+def test_ctrl_c_under_sam_run_is_not_repeated():
+    terminal = Terminal([SAM_RUN, "--", *sh(f"exec {PROGRAM} plain >output")])
+    terminal.run.shown(state="running")
+    wait_for("the program's pid", lambda: read("output"))
+    terminal.type("\x03", "^C")
+    terminal.run.shown(state="stopping")
+
+    command = begin_stop(str(terminal.run.pid))
+
+    command.logged(NOTHING_SENT)
+    wait_until_polling(command)
+    Path("saved").touch()
+    command.ends(0)
+    assert read("output").split()[1:] == ["INT"]
+
+
+def test_printed_kill_repeats_a_request_that_had_no_effect():
+    run = acting("", INT="out('ignored')", TERM="leave()")
+    os.kill(run.pid, SIGINT)
+    run.says("ignored")
+    run.shown(state="told to end")
+    command = begin_stop(str(run.pid))
+    command.logged("`\n")
+
+    assert capture(*sh(re.search("`(kill .*)`", command.log())[1])).returncode == 0
+
+    command.ends(0)
+
+
+def test_request_waits_for_the_old_main_process_of_a_restart():
+    run = Saver("sam-run")
+    run.begin_restart()
+
+    command = begin_stop()
+
+    command.logged(f"waiting for pid {run.main} of {NAME} to exit for sam-restart")
+    assert run.status()["state"] == "stopping"
+    Path("saved").touch()
+    command.ends(0)
+    assert not is_alive(run.pid)
+    # Any further output is that of the next instance, which begins with its pid.
+    assert not run.output().startswith("TERM")
+
+
+def test_request_does_not_wait_for_the_leftovers_of_a_restart():
+    run = Saver("script")
+    run.begin_restart()
+
+    command = begin_stop()
+
+    run.shown(state="told to end")
+    finish_saving(run, command)
+
+
+@pytest.mark.parametrize("cause", ["--wait", "Ctrl-C"])
+def test_wait_that_ends_during_a_restart_requests_nothing(cause):
+    run = Saver("sam-run")
+    run.begin_restart()
+
+    if cause == "--wait":
+        begin_stop("--wait", "50ms", NAME).ends(1, "the stop has not been requested")
+    else:
+        command = begin_stop()
+        wait_until_polling(command)
+        assert command.end_by(SIGINT) == -SIGINT and "the stop has not been requested" in command.log()
+
+    Path("saved").touch()
+    run.shown(instance=2, state="running")

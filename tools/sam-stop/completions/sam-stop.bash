@@ -1,0 +1,1 @@
+../../sam-restart/completions/sam-restart.bash

@@ -1,0 +1,56 @@
+//! Decides from the supervisors' pages when the stop is requested, and whether it has succeeded.
+//!
+//! A program has one supervisor or, if it has upgraded itself, a [chain](sam_status::chain).
+
+use libsam::engine::status_page::{Activity, Status};
+use sam_restart::common::shutdown::is_stopping_for_good;
+use sam_status::found::Found;
+
+/// What the command does about the request to stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    Send,
+    /// The main process is shutting down for sam-restart, and has its stop signal already.
+    Postpone,
+    /// The program is stopping for good already.
+    Omit,
+}
+
+/// Decides about the request for the program with this `chain`.
+///
+/// Many programs abandon their save at a second signal.
+pub fn request(chain: &[Found]) -> Request {
+    // Leftover processes get no second signal, so a request need not wait for them.
+    let is_main_process_restarting =
+        |found: &Found| found.status.is_replacing_instance() && found.instance.is_some();
+
+    if chain.iter().any(is_stopping_for_good) {
+        Request::Omit
+    } else if chain.iter().any(is_main_process_restarting) {
+        Request::Postpone
+    } else {
+        Request::Send
+    }
+}
+
+/// Returns the position in the chain of a supervisor that has left its instance running, if any.
+/// `chain` has their status pages after the exit of the first one.
+pub fn killed_supervisor(chain: &[Status<String>]) -> Option<usize> {
+    let position = chain.iter().position(may_have_instance)?;
+
+    // An upgrade kills an idle successor too, but the first supervisor then adopts the next one
+    // instead of reporting the signal.
+    let was_replaced = position > 0 && chain[0].end_signal.is_none();
+    (!was_replaced).then_some(position)
+}
+
+fn may_have_instance(status: &Status<String>) -> bool {
+    // The page of version 0.2.0 has no activity, and so says nothing.
+    !matches!(
+        status.activity,
+        Some(Activity::Over | Activity::Pausing) | None
+    )
+}
+
+#[cfg(test)]
+mod tests;

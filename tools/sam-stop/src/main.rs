@@ -1,0 +1,36 @@
+//! Stops a supervised program, and waits for it. See sam-stop(8).
+
+#![forbid(unsafe_code)]
+
+mod cli;
+mod decision;
+mod exits;
+mod messages;
+mod stop;
+
+use std::process::ExitCode;
+
+use sam_restart::common::command;
+use sam_restart::common::target::Target;
+use sam_status::cli::Wanted;
+use sam_status::listing::Verdict;
+
+use crate::cli::Options;
+use crate::messages::warn;
+use crate::stop::Stop;
+
+fn main() -> ExitCode {
+    command::main(run, warn)
+}
+
+fn run(options: &Options) -> Result<Verdict, String> {
+    let wanted = Wanted {
+        user: options.user,
+        programs: vec![options.program.clone()],
+        follows_upgrades: true,
+    };
+    match Target::select(&wanted, warn) {
+        Ok(target) => Stop::new(target, options.wait)?.run(),
+        Err(verdict) => Ok(verdict),
+    }
+}
