@@ -8,7 +8,7 @@ from signal import SIGINT, SIGTERM
 import pytest
 from harness.basics import capture, read, sh, wait_for
 from harness.paths import SAM_RUN, SAM_STATUS
-from harness.processes import is_alive
+from harness.processes import is_alive, stop
 from harness.run import Run, acting
 from harness.terminal import Terminal
 
@@ -21,7 +21,7 @@ from .stopping import (
     wait_until_polling,
 )
 
-NOTHING_SENT = "is stopping already, so no signal was sent"
+NOTHING_SENT = "is stopping already, so nothing was sent"
 
 
 @pytest.mark.parametrize("kind", ["library", "callback", "finalize", "upgraded", "sam-run"])
@@ -81,6 +81,31 @@ def test_ctrl_c_under_sam_run_is_not_repeated():
     Path("saved").touch()
     command.ends(0)
     assert read("output").split()[1:] == ["INT"]
+
+
+@pytest.mark.parametrize("kind", ["library", "upgraded", "sam-run"])
+def test_program_that_was_suspended_during_its_stop_is_continued(kind):
+    run = Saver(kind)
+    os.kill(run.pid, SIGTERM)
+    run.says("TERM")
+    run.shown(state="told to end")
+    stop(run.pid)
+    stop(run.main)
+
+    command = begin_stop()
+
+    command.logged("is stopping already, so only SIGCONT was sent")
+    finish_saving(run, command)
+
+
+def test_program_that_was_suspended_during_its_restart_is_continued():
+    run = Saver("sam-run")
+    run.begin_restart()
+    stop(run.pid)
+    stop(run.main)
+    Path("saved").touch()
+
+    begin_stop().ends(0)
 
 
 def test_printed_kill_repeats_a_request_that_had_no_effect():

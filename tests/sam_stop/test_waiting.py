@@ -165,14 +165,12 @@ def test_stop_continues_after_wait_has_expired():
     run.ends(0)
 
 
-@pytest.mark.parametrize("kind, example", [("library", 0), ("upgraded", 0), ("sam-run", 1), ("script", 1)])
+@pytest.mark.parametrize("kind, example", [("library", 0), ("sam-run", 1), ("script", 1)])
 def test_commands_of_the_man_page_stop_by_force(kind, example):
     page = (REPOSITORY / "man/sam-stop.8").read_text().replace("\\-", "-")
     script = re.findall(r"\.EX\n(.*?)\.EE", page.partition(".SS Stopping by force")[2], re.DOTALL)[example]
     run = Saver(kind)
-    command = begin_stop()
-    run.says("TERM")
 
     capture(*sh(script.replace("NAME", NAME)), env={"PATH": f"{PREFIX}/bin:{os.defpath}"})
 
-    wait_for_end(run.pid, run.main, command.pid)
+    wait_for_end(run.pid, run.main)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Parser;
 use libsam::engine::settings::values;
 use nix::unistd::Uid;
-use sam_status::cli::lossy_string;
+use sam_status::cli::{Wanted, lossy_string};
 use sam_status::user;
 
 const AFTER_HELP: &str = "\
@@ -28,6 +28,16 @@ pub struct Options {
     /// The program's name or its supervisor's pid
     #[arg(value_parser = lossy_string())]
     pub program: String,
+}
+
+impl Options {
+    pub fn wanted(&self) -> Wanted {
+        Wanted {
+            user: self.user,
+            programs: vec![self.program.clone()],
+            follows_upgrades: true,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A program has one supervisor or, if it has upgraded itself, a [chain](sam_status::chain).
 
 use libsam::engine::status_page::{Activity, Status};
-use sam_restart::common::shutdown::is_stopping_for_good;
+use sam_restart::common::shutdown::{is_stopping_for_good, starts_no_more_instances};
 use sam_status::found::Found;
 
 /// What the command does about the request to stop.
@@ -20,13 +20,14 @@ pub enum Request {
 ///
 /// Many programs abandon their save at a second signal.
 pub fn request(chain: &[Found]) -> Request {
-    // Leftover processes get no second signal, so a request need not wait for them.
-    let is_main_process_restarting =
-        |found: &Found| found.status.is_replacing_instance() && found.instance.is_some();
+    // sam-run passes a signal on only to the main process. Once that has exited, a request gives
+    // the leftover processes no second signal, but all the time that they have at a stop.
+    let with_main_process = || chain.iter().filter(|found| found.instance.is_some());
+    let is_final = |found: &Found| starts_no_more_instances(&found.status);
 
-    if chain.iter().any(is_stopping_for_good) {
+    if chain.iter().any(is_final) || with_main_process().any(is_stopping_for_good) {
         Request::Omit
-    } else if chain.iter().any(is_main_process_restarting) {
+    } else if with_main_process().any(|found| found.status.is_replacing_instance()) {
         Request::Postpone
     } else {
         Request::Send

@@ -12,7 +12,6 @@ use std::process::ExitCode;
 
 use sam_restart::common::command;
 use sam_restart::common::target::Target;
-use sam_status::cli::Wanted;
 use sam_status::listing::Verdict;
 
 use crate::cli::Options;
@@ -20,17 +19,9 @@ use crate::messages::warn;
 use crate::stop::Stop;
 
 fn main() -> ExitCode {
-    command::main(run, warn)
+    command::main(Options::wanted, stop, warn)
 }
 
-fn run(options: &Options) -> Result<Verdict, String> {
-    let wanted = Wanted {
-        user: options.user,
-        programs: vec![options.program.clone()],
-        follows_upgrades: true,
-    };
-    match Target::select(&wanted, warn) {
-        Ok(target) => Stop::new(target, options.wait)?.run(),
-        Err(verdict) => Ok(verdict),
-    }
+fn stop(target: &Target, options: &Options) -> Result<Verdict, String> {
+    Stop::new(target, options.wait)?.run()
 }

@@ -18,9 +18,9 @@ use crate::decision::{self, Request};
 use crate::exits::Exits;
 use crate::messages::{self, warn};
 
-pub struct Stop {
+pub struct Stop<'a> {
     /// The first supervisor of the program, which passes the signal on and exits last.
-    target: Target,
+    target: &'a Target,
     /// The further supervisors of a program that has upgraded itself.
     successors: Vec<Supervisor>,
     interrupts: Interrupts,
@@ -34,8 +34,8 @@ pub struct Stop {
     exits: Exits,
 }
 
-impl Stop {
-    pub fn new(target: Target, timeout: Option<Duration>) -> Result<Stop, String> {
+impl Stop<'_> {
+    pub fn new(target: &Target, timeout: Option<Duration>) -> Result<Stop<'_>, String> {
         let mut successors: Vec<Supervisor> = Vec::new();
         loop {
             let newest = successors.last().unwrap_or(&target.supervisor);
@@ -116,8 +116,16 @@ impl Stop {
                 self.target.send(Signal::CONT)?;
                 self.explain_at = Some(self.began.elapsed() + PATIENCE);
             }
-            Request::Postpone => {}
-            Request::Omit => warn(&messages::nothing_sent(&self.target.report)),
+            Request::Postpone | Request::Omit => {
+                // The shutdown that is under way would never end, as after Ctrl-C and Ctrl-Z.
+                let is_suspended = self.target.supervisor.is_suspended();
+                if is_suspended {
+                    self.target.send(Signal::CONT)?;
+                }
+                if request == Request::Omit {
+                    warn(&messages::not_repeated(&self.target.report, is_suspended));
+                }
+            }
         }
         self.request = Some(request);
         Ok(())

@@ -4,16 +4,23 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Parser;
-use sam_status::cli::{parse_options, without_carriage_returns};
+use sam_status::cli::{Wanted, parse_options, without_carriage_returns};
 use sam_status::listing::Verdict;
 
-/// Parses the command line, and passes it to `run`. An error of `run` goes to `warn`.
+use super::target::Target;
+
+/// Parses the command line, and calls `act` for the program that is `wanted`. All errors go to
+/// `warn`.
 pub fn main<Options: Parser>(
-    run: fn(&Options) -> Result<Verdict, String>,
+    wanted: fn(&Options) -> Wanted,
+    act: fn(&Target, &Options) -> Result<Verdict, String>,
     warn: fn(&str),
 ) -> ExitCode {
     let result = match parse_options(&without_carriage_returns(std::env::args_os())) {
-        Ok(options) => run(&options),
+        Ok(options) => match Target::select(&wanted(&options), warn) {
+            Ok(target) => act(&target, &options),
+            Err(verdict) => Ok(verdict),
+        },
         Err(message) => Verdict::after_printing(&message)
             .map_err(|error| format!("cannot write to standard output: {error}")),
     };

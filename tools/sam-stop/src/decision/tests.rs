@@ -41,10 +41,15 @@ fn exiting_supervisor_gets_no_signal() {
 }
 
 #[test]
-fn phase_stopped_shows_a_stop_only_under_sam_run() {
-    for (has_guard, expected) in [(true, Request::Omit), (false, Request::Send)] {
+fn phase_stopped_shows_a_stop_only_for_a_main_process_under_sam_run() {
+    for (has_guard, instance, expected) in [
+        (true, Some(103), Request::Omit),
+        (true, None, Request::Send),
+        (false, Some(103), Request::Send),
+    ] {
         let found = Found {
             has_guard,
+            instance,
             view: Some(View {
                 phase: Phase::Stopped,
                 ..View::NO_INSTANCE
