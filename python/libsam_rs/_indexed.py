@@ -39,7 +39,7 @@ def save(indexed: list[Any]) -> None:
         with contextlib.suppress(Exception):
             close_archive(archive)
 
-    # These have no `sync`.
+    # An ndbm database has no `sync`.
     for database in _heap.only(ndbm_kinds(), indexed):
         with contextlib.suppress(Exception):
             database.close()
