@@ -3,12 +3,12 @@
 import os
 import re
 from pathlib import Path
-from signal import SIGINT, SIGTERM
+from signal import SIGINT, SIGSTOP, SIGTERM, SIGUSR1
 
 import pytest
 from harness.basics import capture, read, sh, wait_for
-from harness.paths import SAM_RUN, SAM_STATUS
-from harness.processes import is_alive, stop
+from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
+from harness.processes import is_alive
 from harness.run import Run, acting
 from harness.terminal import Terminal
 
@@ -21,7 +21,19 @@ from .stopping import (
     wait_until_polling,
 )
 
-NOTHING_SENT = "is stopping already, so nothing was sent"
+NOTHING_SENT = "is stopping already, so nothing was sent except SIGCONT"
+
+
+def suspend(run, whom):
+    """Suspends the process that saves and, if `whom` is "both", the supervisor."""
+    def is_suspended(pid):
+        # sam-run's own SIGCONT, which follows the stop signal, may undo the first attempt.
+        os.kill(pid, SIGSTOP)
+        return ") T " in read(f"/proc/{pid}/stat")
+
+    if whom == "both":
+        wait_for("the supervisor to be suspended", lambda: is_suspended(run.pid))
+    wait_for("the program to be suspended", lambda: is_suspended(run.main))
 
 
 @pytest.mark.parametrize("kind", ["library", "callback", "finalize", "upgraded", "sam-run"])
@@ -83,29 +95,43 @@ def test_ctrl_c_under_sam_run_is_not_repeated():
     assert read("output").split()[1:] == ["INT"]
 
 
-@pytest.mark.parametrize("kind", ["library", "upgraded", "sam-run"])
-def test_program_that_was_suspended_during_its_stop_is_continued(kind):
+@pytest.mark.parametrize("kind", ["library", "callback", "real-time", "upgraded", "sam-run", "script"])
+@pytest.mark.parametrize("whom", ["program", "both"])
+def test_program_that_was_suspended_during_its_stop_is_continued(kind, whom):
     run = Saver(kind)
     os.kill(run.pid, SIGTERM)
     run.says("TERM")
     run.shown(state="told to end")
-    stop(run.pid)
-    stop(run.main)
+    suspend(run, whom)
 
     command = begin_stop()
 
-    command.logged("is stopping already, so only SIGCONT was sent")
+    command.logged(NOTHING_SENT)
     finish_saving(run, command)
 
 
-def test_program_that_was_suspended_during_its_restart_is_continued():
-    run = Saver("sam-run")
+@pytest.mark.parametrize("kind", ["sam-run", "script"])
+@pytest.mark.parametrize("whom", ["program", "both"])
+def test_program_that_was_suspended_during_its_restart_is_continued(kind, whom):
+    run = Saver(kind)
     run.begin_restart()
-    stop(run.pid)
-    stop(run.main)
+    suspend(run, whom)
     Path("saved").touch()
 
     begin_stop().ends(0)
+
+
+def test_wait_for_a_restart_sends_sigcont_only_once():
+    run = acting("", TERM="out('TERM')", CONT="out('CONT')", USR1="out('USR1')")
+    assert capture(SAM_RESTART, "--no-wait", str(run.pid)).returncode == 0
+    run.says("TERM", "CONT")
+
+    command = begin_stop(str(run.pid))
+
+    run.says("CONT")
+    wait_until_polling(command)
+    os.kill(run.pid, SIGUSR1)
+    run.says("USR1")
 
 
 def test_printed_kill_repeats_a_request_that_had_no_effect():

@@ -82,12 +82,6 @@ impl Process {
         process_id.is_some_and(|id| id != self.pid.to_string())
     }
 
-    /// Returns `true` if a signal such as SIGSTOP has stopped the process.
-    pub fn is_suspended(&self) -> bool {
-        let status = self.read("status").unwrap_or_default();
-        values_of(&status, "State").any(|state| state.starts_with('T'))
-    }
-
     /// Returns the name that the kernel keeps for the process (`comm`).
     pub fn name(&self) -> Option<String> {
         let name = self.read("comm")?;

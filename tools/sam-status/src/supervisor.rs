@@ -64,10 +64,6 @@ impl Supervisor {
         self.process.pid
     }
 
-    pub fn is_suspended(&self) -> bool {
-        self.process.is_suspended()
-    }
-
     /// Reads the supervisor's pages. Returns `None` once it has exited.
     pub fn read(&self) -> Option<Found> {
         let fd = DecInt::new(self.location.fd);

@@ -17,15 +17,10 @@ pub fn success(report: &Report) -> String {
     format!("{} has stopped", report.program)
 }
 
-pub fn not_repeated(report: &Report, was_suspended: bool) -> String {
-    let sent = if was_suspended {
-        "only SIGCONT was sent, because it was suspended"
-    } else {
-        "nothing was sent"
-    };
+pub fn not_repeated(report: &Report) -> String {
     format!(
-        "{} is stopping already, so {sent}. If the earlier request has had no effect, repeat it \
-         with `kill {}`",
+        "{} is stopping already, so nothing was sent except SIGCONT. If the earlier request has had \
+         no effect, repeat it with `kill {}`",
         report.program, report.supervisor
     )
 }

@@ -109,23 +109,20 @@ impl Stop<'_> {
     }
 
     fn carry_out(&mut self, request: Request) -> Result<(), String> {
-        match request {
-            Request::Send => {
-                self.target.send(Signal::TERM)?;
-                // A suspended supervisor would not act.
-                self.target.send(Signal::CONT)?;
-                self.explain_at = Some(self.began.elapsed() + PATIENCE);
-            }
-            Request::Postpone | Request::Omit => {
-                // The shutdown that is under way would never end, as after Ctrl-C and Ctrl-Z.
-                let is_suspended = self.target.supervisor.is_suspended();
-                if is_suspended {
-                    self.target.send(Signal::CONT)?;
-                }
-                if request == Request::Omit {
-                    warn(&messages::not_repeated(&self.target.report, is_suspended));
-                }
-            }
+        if request == Request::Send {
+            self.target.send(Signal::TERM)?;
+            self.explain_at = Some(self.began.elapsed() + PATIENCE);
+        }
+
+        // A suspended supervisor would not act, and a shutdown that is under way would not end, as
+        // after Ctrl-C and Ctrl-Z. The supervisor passes SIGCONT on, so it is sent even if the
+        // supervisor itself is running.
+        if self.request != Some(request) {
+            self.target.send(Signal::CONT)?;
+        }
+
+        if request == Request::Omit {
+            warn(&messages::not_repeated(&self.target.report));
         }
         self.request = Some(request);
         Ok(())
