@@ -49,8 +49,8 @@ wait $supervisor || echo "the other process has exited with $?"
 def test_missing_program_gives_3():
     Saver()
 
-    assert capture(SAM_STOP, f"other-{NAME}").returncode == 3
-    assert capture(SAM_STOP, "--user", "4000000001", NAME).returncode == 3
+    assert capture(SAM_STOP, f"other-{NAME}", timeout=PATIENCE).returncode == 3
+    assert capture(SAM_STOP, "--user", "4000000001", NAME, timeout=PATIENCE).returncode == 3
 
 
 def test_ambiguous_name_and_bad_arguments_stop_nothing():
@@ -60,7 +60,7 @@ def test_ambiguous_name_and_bad_arguments_stop_nothing():
         stop(run.pid)
     first = str(runs[0].pid)
 
-    result = capture(SAM_STOP, NAME)
+    result = capture(SAM_STOP, NAME, timeout=PATIENCE)
 
     assert result.returncode == 2 and "2 programs are named" in result.stderr
     for arguments in [[], [first, first], ["--wait", "5", first], ["--no-wait", first]]:
