@@ -124,7 +124,8 @@ def test_program_that_was_suspended_during_its_restart_is_continued(kind, whom):
 def test_wait_for_a_restart_sends_sigcont_only_once():
     run = acting("", TERM="out('TERM')", CONT="out('CONT')", USR1="out('USR1')")
     assert capture(SAM_RESTART, "--no-wait", str(run.pid)).returncode == 0
-    run.says("TERM", "CONT")
+    # Python may run one handler inside the other.
+    assert {run.line(), run.line()} == {"TERM", "CONT"}
 
     command = begin_stop(str(run.pid))
 
