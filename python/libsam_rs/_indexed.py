@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import os
 import sys
 from typing import Any
@@ -67,7 +68,9 @@ def close_archive(archive: Any) -> None:
 def may_discard_itself(archive: Any) -> bool:
     """Returns True if the class of `archive` has its own way to handle a failure, after which `close` may publish it."""
     kind, base = type(archive), sys.modules["zipfile"].ZipFile
-    return kind.__exit__ is not base.__exit__ or kind.__del__ is not base.__del__
+
+    # An ordinary lookup of a wrapped method can return a new object each time, as with wrapt or functools.partialmethod.
+    return any(inspect.getattr_static(kind, name) is not inspect.getattr_static(base, name) for name in ("__exit__", "__del__"))
 
 
 def sync_database(database: Any) -> None:

@@ -195,6 +195,68 @@ def test_subclass_finishes_its_archive_in_its_own_close(failure):
     assert members() == {"RECORD": "list"}
 
 
+WRAPPERS = """
+import functools
+
+class Descriptor:
+    '''Like the wrappers of wrapt, this returns a new object at each access, even through the class.'''
+
+    def __init__(self, method):
+        self.method = method
+
+    def __get__(self, instance, owner):
+        return functools.partial(self.method.__get__(instance, owner))
+
+def function(method):
+    return lambda *arguments: method(*arguments)
+"""
+
+each_wrapper = pytest.mark.parametrize("wrapper", ["Descriptor", "functools.partialmethod", "function"])
+
+
+@pytest.mark.parametrize("method", ["__exit__", "__del__"])
+@each_wrapper
+@each_failure
+def test_archive_is_closed_if_a_method_of_zipfile_is_wrapped(failure, wrapper, method):
+    fail_after("""
+        archives = [zipfile.ZipFile("archive", "w"), zipfile.PyZipFile("of a subclass", "x")]
+        for archive in archives:
+            archive.writestr("new", "new")
+    """, failure, before=f"{WRAPPERS}\nzipfile.ZipFile.{method} = {wrapper}(zipfile.ZipFile.{method})")
+
+    assert members() == {"new": "new"}
+    assert zipfile.is_zipfile("of a subclass")
+
+
+@pytest.mark.parametrize("method", ["__exit__", "__del__"])
+@each_wrapper
+def test_subclass_that_handles_a_failure_in_a_wrapped_method_is_not_closed(wrapper, method):
+    run = fail_after(f"""
+        class Careful:
+            {method} = {wrapper}(lambda *_: None)
+
+        class Backup(Careful, zipfile.ZipFile):
+            def close(self):
+                say("published")
+
+        archive = Backup("archive", "w")
+    """, "ValueError", before=f"{WRAPPERS}\nzipfile.ZipFile.{method} = {wrapper}(zipfile.ZipFile.{method})")
+
+    assert run.output() == ""
+
+
+def test_subclass_that_only_repeats_the_methods_of_zipfile_is_closed():
+    fail_after("""
+        class Archive(zipfile.ZipFile):
+            __exit__, __del__ = zipfile.ZipFile.__exit__, zipfile.ZipFile.__del__
+
+        archive = Archive("archive", "w")
+        archive.writestr("new", "new")
+    """, "ValueError")
+
+    assert members() == {"new": "new"}
+
+
 # Like those of wrapt, this proxy passes for a class with isinstance and issubclass.
 PROXY = """
 class Proxy:
