@@ -30,7 +30,8 @@ def shell(request: pytest.FixtureRequest) -> str:
 @pytest.fixture(params=["set +e", "set -e"])
 def wrapper(request: pytest.FixtureRequest, shell: str) -> Run:
     """Returns a script that has started SERVER, and is ready to pass SIGTERM on to it."""
-    script = f'{request.param}; "$@" & pid=$!; {printed_trap("kill $pid")}'
+    save = "save() { sleep 1 && echo uploaded; }"
+    script = f'{request.param}; {save}; "$@" & pid=$!; {printed_trap("kill $pid")}'
     run = Run("--restart never", [shell, "-c", script, "sh", *sh(SERVER)])
     run.says("ready")
 
@@ -39,9 +40,9 @@ def wrapper(request: pytest.FixtureRequest, shell: str) -> Run:
     return run
 
 
-def test_wrapper_waits_for_its_server_at_a_stop(wrapper: Run) -> None:
+def test_wrapper_waits_for_its_server_and_does_its_final_work_at_a_stop(wrapper: Run) -> None:
     assert wrapper.stop() == 5
-    wrapper.says("saved")
+    wrapper.says("saved", "uploaded")
     assert "left behind" not in wrapper.log()
 
 
@@ -59,12 +60,3 @@ def test_filter_that_ignores_sigterm_finishes_its_work_with_its_input_open() -> 
     run.stop()
 
     run.says("saved", "uploaded")
-
-
-def test_script_finishes_the_work_in_the_foreground_of_its_trap() -> None:
-    run = Run("", ["bash", "-c", f"save() {{ sleep 1 && echo saved; }}; {printed_trap('save')}; {IDLE}"])
-    run.says("ready")
-
-    run.stop()
-
-    run.says("saved")

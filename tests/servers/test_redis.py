@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 from harness import guide, servers
@@ -91,6 +92,29 @@ def test_start_after_sam_stop_finds_the_saved_keys(script: list[str]) -> None:
     second.says(f"{name} has stopped")
     wait_for("the key in the second Redis", lambda: ask(port, b"GET order\r\n", b"$2\r\n42"))
     assert second.status()["restarts"] == 0
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_script_with_the_trap_of_the_guide_lets_redis_save_before_its_own_final_work(shell: str) -> None:
+    port = free_port()
+    trap = re.search(r"`(trap 'kill [^`]*)`", guide.TEXT)[1]
+    script = f'save() {{ sleep 1 && cp dump.rdb backup.rdb; }}; "$@" & pid=$!; {trap}'
+    # The save at the shutdown takes a second.
+    slow_save = ["--save", "3600", "1", "--rdb-key-save-delay", "1000000"]
+    command = [shell, "-c", script, shell, *REDIS.command(unpacked, os.getcwd(), port), *slow_save]
+    run = Run("", command, guide.environment(REDIS))
+    wait_for("Redis to take a key", lambda: ask(port, b"SET order 42\r\n", b"+OK"))
+
+    subprocess.check_call([SAM_RESTART, str(run.pid)], timeout=PATIENCE)
+
+    wait_for("the key in the next instance", lambda: ask(port, b"GET order\r\n", b"$2\r\n42"))
+    assert ask(port, b"RENAME order shipped\r\n", b"+OK")
+
+    subprocess.check_call([SAM_STOP, str(run.pid)], timeout=PATIENCE)
+
+    run.ends(0)
+    assert b"shipped" in Path("backup.rdb").read_bytes()
+    assert "left behind" not in run.log()
 
 
 def test_check_without_the_password_is_logged_until_it_passes() -> None:
