@@ -41,7 +41,33 @@ def test_queue_worker_keeps_its_count_across_a_crash():
         client.sendto(b"", ("127.0.0.1", port))
         run.says("job 3 ")
 
-    assert run.end_by(signal.SIGTERM) == -signal.SIGTERM
+    assert run.end_by(signal.SIGTERM) == 0
+
+
+def test_queue_worker_finishes_its_job_at_a_stop():
+    port = free_port()
+    # The program's job is a call of `print`. This one lasts until the test ends it.
+    slow_job = textwrap.dedent("""
+        import builtins, os, time
+
+        def print(*words, flush):
+            builtins.print("begun", flush=flush)
+            while not os.path.exists("finish"):
+                time.sleep(0.01)
+            builtins.print(*words, flush=flush)
+    """)
+    run = run_python(guide_program("queue.recv").replace("8000", str(port)), prelude=slow_job)
+    run.shown(state="running")
+    with socket.socket(type=socket.SOCK_DGRAM) as client:
+        client.sendto(b"first", ("127.0.0.1", port))
+    run.says("begun")
+
+    os.kill(run.pid, signal.SIGTERM)
+    run.logged("passed on to instance 1")
+    os.mkdir("finish")
+
+    run.says("job 1 first")
+    run.ends(0)
 
 
 def is_asleep(pid):
