@@ -14,9 +14,11 @@ from harness import guide, servers
 from harness.basics import PATIENCE, capture, read, require, sh, wait_for
 from harness.network import ask, free_port
 from harness.packages import unpacked
-from harness.paths import LIBRARIES, PREFIX, SAM_RUN
+from harness.paths import LIBRARIES, PREFIX, REPOSITORY, SAM_RUN
 from harness.run import Run
 from harness.servers import HTTP, write
+
+from .test_shutdown import open_postgresql_session
 
 OK = b"HTTP/1.1 200"
 
@@ -50,6 +52,24 @@ def test_redis_is_started_restarted_and_stopped():
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert result.stdout.count("Ready to accept connections") == 2, result.stdout + result.stderr
+
+
+def test_postgresql_that_waits_for_a_client_stops_on_its_signal_for_a_fast_stop(working_directory: str):
+    section = read(f"{REPOSITORY}/docs/troubleshooting.md").partition("\n## Why does it not stop?\n")[2]
+    name, port = f"postgres-{os.getpid()}", free_port()
+    command = re.search("`(kill -INT [^`]*)`", section)[1].replace("NAME", name)
+    run = Run(f"--name {name} --ready", servers.postgres(unpacked, working_directory, port))
+    run.shown(state="running")
+    open_postgresql_session(port)
+
+    os.kill(run.pid, signal.SIGTERM)
+    run.logged("received smart shutdown request")
+    run.shown(state="told to end")
+
+    result = capture(*sh(command), env={"PATH": f"{PREFIX}/bin:{os.defpath}"})
+
+    assert (result.returncode, result.stderr) == (0, "")
+    run.ends(0, "terminating connection due to administrator command", "database system is shut down")
 
 
 def serve_https(port: int) -> list[str]:
