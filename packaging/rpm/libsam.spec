@@ -20,12 +20,12 @@ Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
 # scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
-Provides:       bundled(crate(bitflags)) = 2.13.2
+Provides:       bundled(crate(bitflags)) = 2.13.4
 Provides:       bundled(crate(cfg-if)) = 1.0.5
-Provides:       bundled(crate(libc)) = 0.2.191
+Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
 Provides:       bundled(crate(memoffset)) = 0.9.1
-Provides:       bundled(crate(nix)) = 0.31.3
+Provides:       bundled(crate(nix)) = 0.32.0
 Provides:       bundled(crate(once_cell)) = 1.21.4
 Provides:       bundled(crate(strsim)) = 0.11.1
 Source0:        libsam-%{version}.tar.xz
@@ -72,12 +72,12 @@ corosynclib-devel has files of the same names, these are in their own directorie
 %package        static
 Summary:        Static library of %{name}
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
-Provides:       bundled(crate(bitflags)) = 2.13.2
+Provides:       bundled(crate(bitflags)) = 2.13.4
 Provides:       bundled(crate(cfg-if)) = 1.0.5
-Provides:       bundled(crate(libc)) = 0.2.191
+Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
 Provides:       bundled(crate(memoffset)) = 0.9.1
-Provides:       bundled(crate(nix)) = 0.31.3
+Provides:       bundled(crate(nix)) = 0.32.0
 Provides:       bundled(crate(once_cell)) = 1.21.4
 Provides:       bundled(crate(strsim)) = 0.11.1
 Requires:       %{name}-devel%{?_isa} = %{version}-%{release}
@@ -88,29 +88,29 @@ libsam.a, for programs that are linked statically.
 %package        -n sam-tools
 Summary:        Programs for the Simple Availability Manager
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0) AND (MIT OR Apache-2.0 WITH LLVM-exception OR Apache-2.0) AND (Unlicense OR MIT)
-Provides:       bundled(crate(anstyle)) = 1.0.14
-Provides:       bundled(crate(bitflags)) = 2.13.2
+Provides:       bundled(crate(anstyle)) = 1.0.15
+Provides:       bundled(crate(bitflags)) = 2.13.4
 Provides:       bundled(crate(cfg-if)) = 1.0.5
-Provides:       bundled(crate(clap)) = 4.6.7
-Provides:       bundled(crate(clap_builder)) = 4.6.7
+Provides:       bundled(crate(clap)) = 4.6.10
+Provides:       bundled(crate(clap_builder)) = 4.6.10
 Provides:       bundled(crate(clap_lex)) = 1.1.2
 Provides:       bundled(crate(comfy-table)) = 7.1.4
-Provides:       bundled(crate(itoa)) = 1.0.18
-Provides:       bundled(crate(libc)) = 0.2.191
+Provides:       bundled(crate(itoa)) = 1.0.19
+Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
 Provides:       bundled(crate(linux-raw-sys)) = 0.12.1
-Provides:       bundled(crate(memchr)) = 2.8.3
+Provides:       bundled(crate(memchr)) = 2.8.4
 Provides:       bundled(crate(memoffset)) = 0.9.1
-Provides:       bundled(crate(nix)) = 0.31.3
+Provides:       bundled(crate(nix)) = 0.32.0
 Provides:       bundled(crate(once_cell)) = 1.21.4
-Provides:       bundled(crate(rustix)) = 1.1.6
-Provides:       bundled(crate(serde)) = 1.0.229
-Provides:       bundled(crate(serde_core)) = 1.0.229
-Provides:       bundled(crate(serde_json)) = 1.0.154
+Provides:       bundled(crate(rustix)) = 1.1.7
+Provides:       bundled(crate(serde)) = 1.0.230
+Provides:       bundled(crate(serde_core)) = 1.0.230
+Provides:       bundled(crate(serde_json)) = 1.0.158
 Provides:       bundled(crate(shlex)) = 2.0.1
 Provides:       bundled(crate(strsim)) = 0.11.1
 Provides:       bundled(crate(terminal_size)) = 0.4.4
-Provides:       bundled(crate(unicode-segmentation)) = 1.13.3
+Provides:       bundled(crate(unicode-segmentation)) = 1.14.0
 Provides:       bundled(crate(unicode-width)) = 0.2.3
 Provides:       bundled(crate(zmij)) = 1.0.23
 # Loaded at run time by sam-run with --quorum or --cmap.
@@ -131,29 +131,29 @@ about the environment variables of programs that use libsam.
 %package        -n sam-run-static
 Summary:        Programs for supervision in containers
 License:        BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND (MIT OR Apache-2.0) AND (MIT OR Apache-2.0 WITH LLVM-exception OR Apache-2.0) AND (Unlicense OR MIT)
-Provides:       bundled(crate(anstyle)) = 1.0.14
-Provides:       bundled(crate(bitflags)) = 2.13.2
+Provides:       bundled(crate(anstyle)) = 1.0.15
+Provides:       bundled(crate(bitflags)) = 2.13.4
 Provides:       bundled(crate(cfg-if)) = 1.0.5
-Provides:       bundled(crate(clap)) = 4.6.7
-Provides:       bundled(crate(clap_builder)) = 4.6.7
+Provides:       bundled(crate(clap)) = 4.6.10
+Provides:       bundled(crate(clap_builder)) = 4.6.10
 Provides:       bundled(crate(clap_lex)) = 1.1.2
 Provides:       bundled(crate(comfy-table)) = 7.1.4
-Provides:       bundled(crate(itoa)) = 1.0.18
-Provides:       bundled(crate(libc)) = 0.2.191
+Provides:       bundled(crate(itoa)) = 1.0.19
+Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
 Provides:       bundled(crate(linux-raw-sys)) = 0.12.1
-Provides:       bundled(crate(memchr)) = 2.8.3
+Provides:       bundled(crate(memchr)) = 2.8.4
 Provides:       bundled(crate(memoffset)) = 0.9.1
-Provides:       bundled(crate(nix)) = 0.31.3
+Provides:       bundled(crate(nix)) = 0.32.0
 Provides:       bundled(crate(once_cell)) = 1.21.4
-Provides:       bundled(crate(rustix)) = 1.1.6
-Provides:       bundled(crate(serde)) = 1.0.229
-Provides:       bundled(crate(serde_core)) = 1.0.229
-Provides:       bundled(crate(serde_json)) = 1.0.154
+Provides:       bundled(crate(rustix)) = 1.1.7
+Provides:       bundled(crate(serde)) = 1.0.230
+Provides:       bundled(crate(serde_core)) = 1.0.230
+Provides:       bundled(crate(serde_json)) = 1.0.158
 Provides:       bundled(crate(shlex)) = 2.0.1
 Provides:       bundled(crate(strsim)) = 0.11.1
 Provides:       bundled(crate(terminal_size)) = 0.4.4
-Provides:       bundled(crate(unicode-segmentation)) = 1.13.3
+Provides:       bundled(crate(unicode-segmentation)) = 1.14.0
 Provides:       bundled(crate(unicode-width)) = 0.2.3
 Provides:       bundled(crate(zmij)) = 1.0.23
 
