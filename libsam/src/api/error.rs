@@ -5,6 +5,7 @@ use std::{error, fmt, io};
 
 use super::threads;
 use crate::error::Error as Engine;
+use crate::printable::quote;
 
 /// A specialized `Result` type for this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -118,7 +119,7 @@ impl fmt::Display for Error {
                 name,
                 value,
                 expected,
-            } => write!(f, "{name} is {value:?}, {expected}"),
+            } => write!(f, "{name} is {}, {expected}", quote(value)),
             Error::InvalidArgument(text) | Error::Corosync(text) => f.write_str(text),
             Error::Namespace(kind) => Engine::NewNamespace(kind).fmt(f),
             Error::SupervisorLost => Engine::SupervisorLost.fmt(f),

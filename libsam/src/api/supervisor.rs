@@ -444,10 +444,11 @@ fn round_up(time: Duration) -> Duration {
 fn checked_interval(interval: Duration) -> Result<Duration> {
     match i32::try_from(whole_ms(interval)) {
         Ok(ms @ 1..) => Ok(Duration::from_millis(ms as u64)),
-        _ => Err(Error::InvalidArgument(format!(
-            "Supervisor::new was given {interval:?}, expected 1 ms to 24 days \
-             (or use Supervisor::without_interval)"
-        ))),
+        _ => Err(invalid_argument(
+            "new",
+            format_args!("{}ms", whole_ms(interval)),
+            "1 ms to 24 days (or use Supervisor::without_interval)",
+        )),
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::values::{self, Parsed};
 use super::{Choices, LogTarget, Notify, Settings, SupervisorPriority};
+use crate::printable::quote;
 use crate::signal::Signal;
 
 /// An environment variable.
@@ -246,11 +247,8 @@ pub struct Malformed {
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} is {:?}, {}",
-            self.variable, self.value, self.expected
-        )
+        let value = quote(&self.value);
+        write!(f, "{} is {value}, {}", self.variable, self.expected)
     }
 }
 
@@ -507,6 +505,12 @@ mod tests {
         // Only the first 100 characters of a value are shown. The rest is the fixed text.
         let long = read(&format!("SAM_LOG={}", "x".repeat(100_000))).unwrap_err();
         assert!(long.to_string().len() < 220, "{long}");
+    }
+
+    #[test]
+    fn error_keeps_the_combining_marks_of_the_value() {
+        let error = read("SAM_LOG=नहीं").unwrap_err().to_string();
+        assert!(error.starts_with("SAM_LOG is \"नहीं\", "), "{error}");
     }
 
     #[test]

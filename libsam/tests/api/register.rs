@@ -1,5 +1,6 @@
 //! `Supervisor::register`: its settings, and the processes that it refuses.
 
+use std::io;
 use std::os::unix::process::ExitStatusExt;
 
 use libtest_mimic::{Completion, Trial};
@@ -27,11 +28,11 @@ fn error_returned_from_main_is_a_readable_message() {
         ("twice", "this process has called register before"),
         (
             "zero interval",
-            "Supervisor::new was given 0ns, expected 1 ms to 24 days",
+            "Supervisor::new was given 0ms, expected 1 ms to 24 days",
         ),
         (
             "endless interval",
-            "Supervisor::new was given 18446744073709551615",
+            "Supervisor::new was given 18446744073709551616000ms",
         ),
         (
             "bad default",
@@ -49,14 +50,15 @@ fn error_returned_from_main_is_a_readable_message() {
     }
 
     // An invalid variable is reported in the same way.
-    let program = Program::start("plain", &[("SAM_NOTIFY", "2")]);
-    let status = program.finish("", &["Error: SAM_NOTIFY is \"2\", expected 0, 1 or ready"]);
+    let program = Program::start("plain", &[("SAM_NOTIFY", "हाँ")]);
+    let status = program.finish("", &["Error: SAM_NOTIFY is \"हाँ\", expected 0, 1 or ready"]);
     assert_eq!(status.code(), Some(1));
 }
 
 fn register_works_after_a_failure_and_after_a_thread_has_exited() {
-    let first_attempt = "cannot start the supervisor: Too many open files (os error 24)\n";
-    assert!(run("second attempt", first_attempt, &[]).success());
+    let cause = io::Error::from_raw_os_error(libc::EMFILE);
+    let first_attempt = format!("cannot start the supervisor: {cause}\n");
+    assert!(run("second attempt", &first_attempt, &[]).success());
 }
 
 fn environment_overrides_defaults_of_the_program() {
