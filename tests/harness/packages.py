@@ -1,8 +1,9 @@
-"""Provides the programs that the tests need in the target directory: packages from Debian, PyPI and npm, and the static server."""
+"""Provides the programs that the tests need: packages from Debian, PyPI and npm, Node.js, and the static server."""
 
 import contextlib
 import ctypes
 import fcntl
+import functools
 import glob
 import hashlib
 import os
@@ -11,13 +12,15 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness.basics import PATIENCE, capture, require
+from harness.basics import capture, require
 from harness.paths import COROSYNC_LIBSAM_PREFIX, HERE, REPOSITORY, ROOT, STATIC_SERVER
 
 PACKAGES = ["bash-completion", "redis-server", "nginx", "memcached", "openssh-server", "openssh-client", "lighttpd", "postgresql",
-            "prometheus", "busybox-static", "apache2", "gunicorn", "haproxy", "mariadb-server-core", "nodejs",
+            "prometheus", "busybox-static", "apache2", "gunicorn", "haproxy", "mariadb-server-core",
             "php-fpm", "curl", "default-jre-headless", "elfutils", "rsync", "libfcgi-bin", "mariadb-client-core"]
 CONSTRAINTS = REPOSITORY / "tests/constraints.txt"
+CA_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+NODE_VERSION = 26
 is_merged = False
 
 
@@ -55,7 +58,7 @@ def build_static_server() -> None:
         subprocess.check_call([*compiler, "-o", STATIC_SERVER, source])
 
 
-def install_once(installer: list[str], versions: str = "") -> Path:
+def install_once(installer: list[str], versions: str = "", environment: dict[str, str] | None = None) -> Path:
     """Runs `installer` with a directory as its last argument, and returns that directory. Skips the test if the installer fails.
 
     The directory is reused for as long as the command and `versions` stay the same.
@@ -65,7 +68,7 @@ def install_once(installer: list[str], versions: str = "") -> Path:
     with exclusively():
         if not (directory / ".complete").exists():
             shutil.rmtree(directory, ignore_errors=True)
-            result = capture(*installer, str(directory))
+            result = capture(*installer, str(directory), env=environment)
             require(result.returncode == 0, f"cannot fetch packages with {' '.join(installer)}: {result.stderr}")
             (directory / ".complete").touch()
     return directory
@@ -92,25 +95,54 @@ def run_pip(interpreter: str, arguments: list[str], pins: str = "") -> Path:
     return install_once(installer, python.stdout + pins)
 
 
-def npm() -> str:
-    """Returns the path of npm. If it is not installed, corepack fetches it, because Debian's npm needs over 300 packages."""
-    if installed := shutil.which("npm"):
-        return installed
+@functools.cache
+def node() -> str:
+    """Returns the path of Node.js: from PATH if that is new enough, or else from conda-forge. Skips the test if there is none."""
+    if shutil.which("node"):
+        # The command in PATH can be a link, or the shim of a version manager.
+        result = capture("node", "--print", f"parseInt(process.versions.node) >= {NODE_VERSION} ? process.execPath : ''")
+        if installed := result.stdout.strip():
+            return installed
 
-    home, script = Path(ROOT, "corepack"), "npm-cli.js"
     with exclusively():
-        if not any(home.rglob(script)):
-            require(shutil.which("corepack"), "neither npm nor corepack is installed")
-            environment = os.environ | {"COREPACK_HOME": str(home)}
-            result = capture("corepack", "install", "--global", "npm@10.9.2", env=environment, timeout=PATIENCE)
-            require(result.returncode == 0, f"corepack cannot fetch npm: {result.stdout}{result.stderr}")
-    return str(next(home.rglob(script)))
+        result = capture(str(REPOSITORY / "scripts/ci/conda-env"), "nodejs")
+    require(result.returncode == 0, f"install Node.js {NODE_VERSION} or micromamba. {result.stderr}")
+    return f"{result.stdout.strip()}/bin/node"
+
+
+def path_with_node() -> str:
+    """Returns a PATH in which scripts such as npm find node()."""
+    return f"{os.path.dirname(node())}:{os.environ['PATH']}"
+
+
+def copy_node(prefix: Path) -> None:
+    """Copies Node.js to the existing directory `prefix`/bin, for a user who may be unable to reach the original."""
+    shutil.copy(node(), prefix / "bin/node")
+
+    # conda-forge's build loads its libraries from $ORIGIN/../lib.
+    libraries = Path(node()).parents[1] / "lib"
+    if any(libraries.glob("libnode.so*")):
+        (prefix / "lib").mkdir()
+        for library in libraries.glob("*.so.*"):
+            shutil.copy(library, prefix / "lib", follow_symlinks=False)
+
+
+def npm() -> str:
+    """Returns the path of npm, which needs path_with_node(). Skips the test if there is none."""
+    installed = shutil.which("npm", path=path_with_node())
+    require(installed, "npm is not installed")
+    return str(installed)
 
 
 def npm_install(*pinned: str) -> Path:
     """Installs packages from npm, and returns their node_modules. Name each with its version, and their dependencies too."""
     options = ["--no-audit", "--no-fund", "--no-update-notifier", "--ignore-scripts", "--fetch-retries=0", "--cache=cache"]
-    return install_once([npm(), "install", *options, *pinned, "--prefix"]) / "node_modules"
+    environment = os.environ | {"PATH": path_with_node()}
+    # Node.js has its own list of CAs, but the host may be behind a proxy with a private one.
+    if os.path.exists(CA_CERTIFICATES):
+        environment.setdefault("NODE_EXTRA_CA_CERTS", CA_CERTIFICATES)
+
+    return install_once([npm(), "install", *options, *pinned, "--prefix"], environment=environment) / "node_modules"
 
 
 def unpack() -> None:
@@ -132,7 +164,7 @@ def link_java_configuration() -> None:
 
 
 def merge() -> bool:
-    """Shows the unpacked files below /usr, where sshd and Node.js look for their parts, in a mount namespace of this process."""
+    """Shows the unpacked files below /usr, where sshd looks for its parts, in a mount namespace of this process."""
     commands = [["mount", "--make-rprivate", "/"], ["mount", "-t", "overlay", "-o", f"lowerdir={ROOT}/usr:/usr", "none", "/usr"]]
     clone_newns = 0x20000
     return ctypes.CDLL(None).unshare(clone_newns) == 0 and all(subprocess.call(words) == 0 for words in commands)

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness import packages
+
 Find = Callable[[str], str]
 
 IS_ROOT = os.geteuid() == 0
@@ -79,7 +81,7 @@ def lighttpd(find: Find, folder: str, port: int) -> list[str]:
 
 def node(find: Find, folder: str, port: int) -> list[str]:
     script = "require('http').createServer((request, answer) => answer.end('here')).listen({fd: 3})"
-    return [find("usr/bin/node"), write(f"{folder}/server.js", script)]
+    return [packages.node(), write(f"{folder}/server.js", script)]
 
 
 def gunicorn(find: Find, folder: str, port: int) -> list[str]:

@@ -1,6 +1,7 @@
 """With --listen, real servers refuse no client while they reload or restart."""
 
 import os
+import shutil
 import subprocess
 from signal import SIGKILL, SIGSTOP, SIGTERM
 
@@ -9,7 +10,7 @@ from harness import guide, servers
 from harness.basics import PATIENCE, read, wait_for
 from harness.network import ask, clients, free_port
 from harness.packages import unpacked
-from harness.paths import SAM_RESTART
+from harness.paths import REPOSITORY, SAM_RESTART
 from harness.processes import descendants, handles, is_alive, send, stop
 from harness.run import GUARD, Run
 from harness.servers import Server, write
@@ -18,7 +19,10 @@ from harness.servers import Server, write
 def enable_draining(server: Server) -> None:
     """Makes Node.js and PHP-FPM finish their requests when they stop, as the other web servers do by default."""
     if server.name == "Node.js":
-        write("server.js", f"const server = {read('server.js')}; process.on('SIGTERM', () => server.close())")
+        # server.close() would reset a connection whose request has not been read yet.
+        shutil.copy(REPOSITORY / "examples/server.mjs", ".")
+        write("app.js", "module.exports = (request, response) => response.end('here')")
+        write("server.js", "import('./server.mjs')")
     elif server.name == "PHP-FPM":
         write("fpm.conf", read("fpm.conf").replace("[www]", "process_control_timeout = 2s\n[www]"))
 

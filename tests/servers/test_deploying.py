@@ -9,7 +9,7 @@ from pathlib import Path
 from signal import SIGHUP, SIGINT, SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import capture, require, wait_for
+from harness.basics import capture, require, sh, wait_for
 from harness.processes import children, name_of
 from harness.run import Run, copy_with_a_capability
 from harness.servers import NOBODY
@@ -178,16 +178,23 @@ def test_ctrl_c_under_su_rolls_back_although_su_kills_the_script(shell):
     site.assert_serves("1")
 
 
-def node_with_a_capability(site):
-    node = copy_with_a_capability(shutil.which("node", path=site.environment["PATH"]))
-    status = capture(*NOBODY, node, "--print", "fs.readFileSync('/proc/self/status', 'utf8')").stdout
+def node_with_a_capability():
+    """Returns a script that runs Node.js below a main process with a file capability."""
+    # conda-forge's Node.js cannot have the capability itself, because the dynamic linker then ignores its $ORIGIN.
+    # timeout(1) with a duration of 0 only passes signals on.
+    timeout = copy_with_a_capability("timeout")
+    status = capture(*NOBODY, timeout, "0", *sh("cat /proc/$PPID/status")).stdout
     require(re.search(r"^CapEff:\s0*400$", status, re.MULTILINE), "setcap cannot give a capability")
-    return node
+
+    script = Path("node-with-a-capability").resolve()
+    script.write_text(f'#!/bin/sh\nexec {timeout} --foreground 0 node "$@"\n')
+    script.chmod(0o755)
+    return script
 
 
 def test_server_with_a_file_capability_is_refused_and_the_remedy_in_the_message_works():
     site = Site().give_to_nobody()
-    server = f"{node_with_a_capability(site)} server.mjs"
+    server = f"{node_with_a_capability()} server.mjs"
     site.start(server=server).add_release("2")
 
     refused = site.deploy("2")
@@ -207,7 +214,7 @@ def test_directory_that_is_hidden_only_after_the_restart_is_no_success():
     os.symlink(shutil.which("node", path=site.environment["PATH"]), "releases/1/node")
     site.start(server="./node server.mjs").add_release("2")
     os.symlink("releases/1", "other")
-    subprocess.check_call(["ln", "-sf", node_with_a_capability(site), "releases/1/node"])
+    subprocess.check_call(["ln", "-sf", node_with_a_capability(), "releases/1/node"])
 
     # The program does not follow this link, so the old release starts again.
     site.paste("./deploy.sh web other releases/2").ends(ROLLBACK_FAILED, "file capability")

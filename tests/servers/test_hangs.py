@@ -15,7 +15,7 @@ from pathlib import Path
 from harness import servers
 from harness.basics import PATIENCE, capture, cleanup, read, require, sh, wait_for
 from harness.network import ask, free_port, send_bytes
-from harness.packages import unpacked
+from harness.packages import node, unpacked
 from harness.paths import PYTHON, REPOSITORY
 from harness.processes import children
 from harness.run import Run
@@ -167,7 +167,7 @@ def test_java_deadlock():
 
 
 def test_node_busy_loop():
-    run = Hanging([unpacked("usr/bin/node"), str(SOURCES / "busy.js")], runtime="Node.js")
+    run = Hanging([node(), str(SOURCES / "busy.js")], runtime="Node.js")
     run.says("hanging")
 
     first = run.diagnosis()[0]

@@ -3,15 +3,18 @@
 import os
 import re
 import shutil
+import ssl
+import subprocess
 import time
 from pathlib import Path
-from signal import SIGINT
+from signal import SIGINT, SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, capture, wait_for
-from harness.network import send_bytes
-from harness.packages import npm_install
+from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness.network import free_port, send_bytes
+from harness.packages import node, npm_install, path_with_node
 from harness.paths import REPOSITORY
+from harness.run import Run
 
 from .website import DEPLOYED, DRAIN_LIMIT_S, GUIDE, ROLLED_BACK, Site, get
 
@@ -23,6 +26,7 @@ server.keepAliveTimeout = 600_000;
 server.on('upgrade', (request, socket) => socket.write('HTTP/1.1 101 Switching Protocols\\r\\n\\r\\n'));
 """
 LARGE_BYTES = 40_000_000
+POST = b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"
 UPGRADE = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
 
@@ -116,6 +120,82 @@ def test_connection_that_has_just_been_answered_can_be_used_again():
     client.request("POST", "/")
     assert client.getresponse().read() == b"1"
     deployment.ends(DEPLOYED)
+
+
+class Example:
+    """server.mjs with a drain that ends only when its clients have left. For https, it is changed as docs/operations.md says."""
+
+    def __init__(self, scheme, statements=""):
+        self.scheme = scheme
+        self.port = free_port()
+        example = (REPOSITORY / "examples/server.mjs").read_text().replace(f"{DRAIN_LIMIT_S}_000", "600_000")
+        options = "{}"
+
+        if scheme == "https":
+            require(shutil.which("openssl"), "openssl is not installed")
+            subprocess.check_call(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-keyout", "key", "-out", "certificate",
+                                   "-subj", "/CN=localhost"])
+            example = example.replace("'connection'", "'secureConnection'").replace("'node:http'", "'node:https'")
+            options = "{ key: fs.readFileSync('key'), cert: fs.readFileSync('certificate') }"
+
+        Path("server.mjs").write_text(example)
+        Path("app.js").write_text(f"""
+            const fs = require('node:fs');
+            module.exports = require('node:{scheme}').createServer({options}, (request, response) => response.end());
+            {statements}
+        """)
+        self.run = Run(f"--listen 127.0.0.1:{self.port} --stop-timeout 11min", [node(), "server.mjs"])
+        self.run.shown(state="running")
+
+    def connect(self):
+        client = send_bytes(self.port, b"")
+        if self.scheme == "https":
+            context = ssl.create_default_context(cafile="certificate")
+            client = cleanup.enter_context(context.wrap_socket(client, server_hostname="localhost"))
+        return client
+
+    def new_client(self):
+        """Returns a connection that the server has accepted, and on which no request has been sent."""
+        client = self.connect()
+
+        # The server accepts connections in order.
+        with self.connect() as later:
+            later.sendall(POST)
+            assert later.recv(100).startswith(b"HTTP/1.1 200")
+        return client
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_first_request_is_answered_although_a_busy_application_reads_it_late(scheme):
+    # After this callback, Node.js runs its timers before it reads from any socket.
+    example = Example(scheme, """
+        process.on('SIGTERM', () => setImmediate(() => {
+            fs.writeFileSync('busy', '');
+            while (fs.existsSync('busy')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+        }));
+    """)
+    client = example.new_client()
+    example.run.process.send_signal(SIGTERM)
+    wait_for("the drain", Path("busy").exists)
+
+    client.sendall(POST)
+    # An application that is not busy would have given up on this client after a second.
+    time.sleep(2)
+    os.remove("busy")
+
+    assert client.recv(100).startswith(b"HTTP/1.1 200")
+    example.run.ends(0)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_client_that_never_sends_a_request_does_not_hold_up_the_drain(scheme):
+    example = Example(scheme)
+    silent = example.new_client()
+
+    example.run.process.send_signal(SIGTERM)
+
+    assert silent.recv(1) == b""
+    example.run.ends(0)
 
 
 def deploy_beside_a_busy_client(site, **headers):
@@ -256,7 +336,7 @@ def test_sigterm_during_the_promise_terminates_an_application_that_has_its_own_h
 
 def test_example_passes_a_strict_type_check():
     """This is not part of `make lint`, which needs no Node.js."""
-    modules = npm_install("typescript@5.9.3", "@types/node@20.19.0", "undici-types@6.21.0")
+    modules = npm_install("typescript@7.1.2", "@types/node@26.6.13", "undici-types@8.9.0")
     compiler = modules / ".bin/tsc"
 
     os.symlink(modules, "node_modules")
@@ -268,6 +348,7 @@ def test_example_passes_a_strict_type_check():
         export = app;
     """)
 
-    result = capture(compiler, "--strict", "--allowJs", "--checkJs", "--noEmit", "--skipLibCheck", "--module", "node16", "server.mjs")
+    options = ["--strict", "--allowJs", "--checkJs", "--noEmit", "--skipLibCheck", "--module", "nodenext", "--types", "node"]
+    result = capture(compiler, *options, "server.mjs", env=os.environ | {"PATH": path_with_node()})
 
     assert result.returncode == 0, result.stdout + result.stderr

@@ -12,7 +12,7 @@ import pytest
 from harness import servers
 from harness.basics import PATIENCE, wait_for
 from harness.network import ask, free_port, send_bytes
-from harness.packages import npm, unpacked
+from harness.packages import npm, path_with_node, unpacked
 from harness.paths import SAM_RESTART
 from harness.run import Run
 
@@ -84,7 +84,8 @@ def test_server_behind_npm_start_finishes_a_slow_shutdown_before_it_is_restarted
         });
         server.listen(process.env.PORT, '127.0.0.1');
         """)
-    environment = {"PORT": str(port), "HOME": os.getcwd(), "npm_config_update_notifier": "false", "npm_config_offline": "true"}
+    environment = {"PATH": path_with_node(), "PORT": str(port), "HOME": os.getcwd(),
+                   "npm_config_update_notifier": "false", "npm_config_offline": "true"}
     run = Run(f"--check-http http://127.0.0.1:{port}/ -i 3s", [npm(), "start"], environment)
     run.shown(state="running")
     assert ask(port, servers.HTTP, timeout=PATIENCE).endswith(b"initial")

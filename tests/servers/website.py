@@ -15,7 +15,7 @@ import pytest
 from harness import servers
 from harness.basics import PATIENCE, capture, cleanup, require, sh, wait_for
 from harness.network import ask, free_port
-from harness.packages import pip_install, unpacked
+from harness.packages import copy_node, path_with_node, pip_install, unpacked
 from harness.paths import LIBRARIES, PREFIX, REPOSITORY
 from harness.run import Run
 
@@ -67,16 +67,15 @@ class Site:
         self.name = f"web-{os.getpid()}"
         self.redis_port = start_redis()
         self.port = free_port()
+        path = path_with_node() if kind == "Node.js" else os.environ["PATH"]
         self.environment = {
-            "PATH": f"{PREFIX}/bin:{os.path.dirname(unpacked('usr/bin/node'))}:{os.environ['PATH']}",
+            "PATH": f"{PREFIX}/bin:{path}:{os.path.dirname(unpacked('usr/bin/curl'))}",
             "REDIS_PORT": str(self.redis_port),
             # gunicorn creates a control socket in one of these.
             "HOME": os.getcwd(),
             "XDG_RUNTIME_DIR": os.getcwd(),
         }
-        if kind == "Node.js":
-            require_program("node")
-        else:
+        if kind != "Node.js":
             # This directory also stands in for .venv.
             self.environment["PYTHONPATH"] = str(pip_install(sys.executable, "gunicorn", "uvicorn-worker"))
 
@@ -107,8 +106,11 @@ class Site:
         """Makes all later commands run as the user nobody, who may be unable to reach the installed tools."""
         require(servers.IS_ROOT, "only root can become another user")
         shutil.copytree(f"{PREFIX}/bin", "bin")
+        copy_node(Path.cwd())
         shutil.chown(".", "nobody")
         self.environment["PATH"] = f"{os.getcwd()}/bin:{self.environment['PATH']}"
+        # conda-forge's Node.js exits if it may not read the openssl.cnf of the original installation.
+        self.environment["OPENSSL_CONF"] = "/dev/null"
         self.as_user = servers.NOBODY
         require(self.paste("node --version").process.wait(PATIENCE) == 0, "the user nobody cannot run node")
         return self
