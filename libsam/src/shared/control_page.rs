@@ -109,6 +109,7 @@ impl InstanceSide {
     /// nothing, in any other phase.
     pub fn stop_if_started(&self, now: MonotonicTime) -> bool {
         let phase = &self.0.words()[Word::Phase as usize];
+        #[allow(deprecated, reason = "its new name, try_update, needs Rust 1.95")]
         let result = phase.fetch_update(Ordering::AcqRel, Ordering::Acquire, |word| {
             (Phase::from_word(word) == Phase::Started).then(|| Phase::Stopped.to_word(now))
         });

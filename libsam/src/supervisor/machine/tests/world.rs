@@ -54,6 +54,7 @@ pub const START: MonotonicTime = MonotonicTime::from_ns(1 << 50);
 /// The duration in `Enter`, `Heartbeat` and `Unhealthy` is added to the time that the instance
 /// stores. Anything but zero forges a time in the future.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(fuzzing, allow(dead_code, reason = "the fuzzer omits some acts"))]
 pub enum Act {
     /// This much time passes, or less if the supervisor wakes up earlier.
     Pass(Duration),
