@@ -11,6 +11,7 @@
  *   finalize     calls sam_finalize before it saves
  *   silent       sends no heartbeats while it saves, and dies of a second SIGTERM
  *   slow-exit    locks the file "lock"; the supervisor loses its status page, and exits only once "released" exists
+ *   undumpable   is not dumpable, so that each upgrade adds a supervisor
  */
 #include <corosync/sam.h>
 #include <fcntl.h>
@@ -19,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 static char **words;
@@ -100,6 +102,8 @@ int main(int argc, char **argv)
         if (flock(lock_fd, LOCK_EX) != 0 || atexit(exit_slowly) != 0)
             return 1;
     }
+    if (has("undumpable") && prctl(PR_SET_DUMPABLE, 0) != 0)
+        return 1;
     if (!has("plain"))
         start_supervision();
     dprintf(STDOUT_FILENO, "%d\n", (int)getpid());

@@ -6,7 +6,7 @@ import glob
 import os
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from signal import SIGSTOP
 
 from harness.basics import read, require, wait_for
@@ -84,6 +84,19 @@ def detach(pid: int) -> None:
     assert ptrace(PTRACE_INTERRUPT, pid, None, None) == 0
     os.waitpid(pid, 0)
     assert ptrace(PTRACE_DETACH, pid, None, None) == 0
+
+
+@contextlib.contextmanager
+def frozen(pid: int) -> Iterator[None]:
+    """Suspends a process in such a way that SIGCONT does not continue it."""
+    ptrace = ctypes.CDLL(None).ptrace
+    trace(pid)
+    assert ptrace(PTRACE_INTERRUPT, pid, None, None) == 0
+    os.waitpid(pid, 0)
+    try:
+        yield
+    finally:
+        assert ptrace(PTRACE_DETACH, pid, None, None) == 0
 
 
 def wait_for_zombie(pid: int) -> None:

@@ -41,6 +41,7 @@ def test_refusal_names_a_remedy_and_sends_nothing(options, command, reason, mode
     result = restart(run, *mode)
 
     assert result.returncode == 1 and reason in result.stderr and f"sam-stop {run.pid}" in result.stderr
+    assert ('"Restart a program" in operations.md' in result.stderr) == (options is None)
     assert not is_pending(run.pid, SIGRTMAX - 1)
 
 

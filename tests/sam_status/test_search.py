@@ -5,8 +5,8 @@ import os
 import re
 import resource
 
-from harness.basics import capture, require, require_strace, sh, wait_for
-from harness.paths import PREFIX, PYTHON, SAM_STATUS
+from harness.basics import PATIENCE, capture, require, require_strace, sh, wait_for
+from harness.paths import PREFIX, PYTHON, SAM_STATUS, SAM_STOP
 from harness.run import Run
 
 FILES = 1000
@@ -69,6 +69,10 @@ def test_search_that_is_cut_short_says_so_and_a_pid_is_still_found():
     by_pid = capture(SAM_STATUS, "--json", *map(str, supervisors))
     assert supervisors_in(by_pid) == supervisors
     assert by_pid.stderr == ""
+
+    # sam-stop also looks for a program that has the number as its name.
+    stopped = capture(SAM_STOP, str(supervisors[0]), timeout=PATIENCE)
+    assert stopped.stdout == f"{name} has stopped\n" and "cut short" not in stopped.stderr
 
 
 def test_only_the_processes_of_a_program_that_is_named_by_pid_are_read():

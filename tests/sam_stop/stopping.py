@@ -11,6 +11,7 @@ from harness.run import Run, sam_status_prints
 
 NAME = f"saver-{os.getpid()}"
 PROGRAM = f"./{NAME}"
+NOTHING_SENT = "is stopping already, so nothing was sent except SIGCONT"
 
 
 class Saver(Run):
@@ -50,12 +51,12 @@ def begin_stop(*arguments):
     return Run(None, [SAM_STOP, *(arguments or [NAME])])
 
 
-def wait_until_polling(command):
+def wait_until_polling(command, pauses=50):
     """Waits until the command has looked at the supervisor many times, and fails if it exits instead."""
     def has_paused_often():
         assert command.process.poll() is None, command.log()
         status = Path(f"/proc/{command.pid}/status").read_text()
-        return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0]) > 50
+        return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0]) > pauses
 
     wait_for("sam-stop to poll", has_paused_often)
 

@@ -2,26 +2,27 @@
 
 import os
 import re
+import time
 from pathlib import Path
-from signal import SIGINT, SIGSTOP, SIGTERM, SIGUSR1
+from signal import SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1
 
 import pytest
-from harness.basics import capture, read, sh, wait_for
+from harness.basics import capture, read, require, sh, wait_for
 from harness.paths import SAM_RESTART, SAM_RUN, SAM_STATUS
-from harness.processes import is_alive
+from harness.processes import is_alive, stop
 from harness.run import Run, acting
+from harness.servers import IS_ROOT
 from harness.terminal import Terminal
 
 from .stopping import (
     NAME,
+    NOTHING_SENT,
     PROGRAM,
     Saver,
     begin_stop,
     finish_saving,
     wait_until_polling,
 )
-
-NOTHING_SENT = "is stopping already, so nothing was sent except SIGCONT"
 
 
 def suspend(run, whom):
@@ -58,6 +59,23 @@ def test_request_to_a_successor_is_not_repeated(by_pid):
     wait_for("the request on the page", lambda: "told to end" in capture(SAM_STATUS, NAME).stdout)
 
     command = begin_stop(str(run.pid) if by_pid else NAME)
+
+    command.logged(NOTHING_SENT)
+    finish_saving(run, command)
+
+
+def test_request_to_the_last_of_three_supervisors_is_not_repeated():
+    require(IS_ROOT and "CAP_SYS_PTRACE" not in capture(SAM_STATUS, NAME).stderr, "no privilege for seeing an undumpable supervisor")
+    run = Saver("undumpable")
+    run.upgrade()
+    middle = run.successor
+    run.upgrade()
+    assert is_alive(middle)
+    os.kill(run.successor, SIGTERM)
+    run.says("TERM")
+    wait_for("the request on the page", lambda: "told to end" in capture(SAM_STATUS, NAME).stdout)
+
+    command = begin_stop()
 
     command.logged(NOTHING_SENT)
     finish_saving(run, command)
@@ -161,6 +179,25 @@ def test_request_waits_for_the_old_main_process_of_a_restart():
     assert not is_alive(run.pid)
     # Any further output is that of the next instance, which begins with its pid.
     assert not run.output().startswith("TERM")
+
+
+def test_postponed_request_gets_its_own_five_seconds_before_the_wait_is_explained():
+    # sleep(1) ignores this signal.
+    run = Run("--stop-signal WINCH")
+    old = run.program()
+    assert capture(SAM_RESTART, "--no-wait", str(run.pid)).returncode == 0
+    command = begin_stop(str(run.pid))
+    command.logged(f"waiting for pid {old} of sleep to exit for sam-restart")
+
+    # The request is to reach the next instance, and not the gap between the two.
+    stop(command.pid)
+    os.kill(old, SIGKILL)
+    run.shown(instance=2, state="running")
+    continued_at = time.monotonic()
+    os.kill(command.pid, SIGCONT)
+
+    command.logged(f"waiting for pid {run.program()} of sleep to exit.")
+    assert time.monotonic() - continued_at >= 5
 
 
 def test_request_does_not_wait_for_the_leftovers_of_a_restart():

@@ -4,10 +4,10 @@ import subprocess
 from signal import SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, capture, require, sh
-from harness.paths import REPOSITORY, SAM_RESTART, SAM_STATUS, SAM_STOP
-from harness.processes import is_pending, stop
-from harness.run import Run, sam_run_in_pid_namespace
+from harness.basics import PATIENCE, capture, require, sh, wait_for
+from harness.paths import REPOSITORY, SAM_RESTART, SAM_RUN, SAM_STATUS, SAM_STOP
+from harness.processes import children, is_pending, stop
+from harness.run import SLEEP, Run, sam_run_in_pid_namespace, sam_status_prints
 from harness.servers import IS_ROOT
 
 from .stopping import NAME, PROGRAM, Saver, begin_stop, finish_saving
@@ -77,6 +77,59 @@ def test_pid_selects_one_of_two_programs_with_the_same_name():
     run.says("TERM")
     finish_saving(run, command)
     assert other.status()["state"] == "running"
+
+
+def test_name_does_not_select_a_program_in_another_pid_namespace():
+    container = Run(f"--name {NAME}", sam_run=sam_run_in_pid_namespace("--fork", "--mount-proc", "--kill-child"))
+    [guest] = wait_for("the supervisor", lambda: children(container.pid))
+    sam_status_prints(guest, "--supervisor", NAME)
+    run = Saver()
+
+    command = begin_stop()
+    run.says("TERM")
+    finish_saving(run, command)
+    begin_stop().ends(2, "only in another PID namespace", f"supervisor: {guest}\n")
+
+    assert capture(SAM_RESTART, NAME, timeout=PATIENCE).returncode == 0
+    begin_stop(str(guest)).ends(0)
+
+
+def test_name_selects_a_program_in_the_pid_namespace_of_the_caller():
+    *unshare, sam_run = sam_run_in_pid_namespace("--fork", "--mount-proc", "--kill-child")
+    script = f"{sam_run} --name {NAME} -- sleep 1000 & {SAM_STATUS} --wait 60s {NAME} >&2 && {SAM_STOP} {NAME}"
+
+    Run(None, [*unshare, *sh(script)]).says(f"{NAME} has stopped")
+
+
+def test_number_that_is_a_pid_and_the_name_of_another_program_stops_nothing():
+    run = Saver()
+    number = str(run.pid)
+    named = Run(f"--name {number}", SLEEP)
+    named.shown(state="running")
+
+    begin_stop(number).ends(2, f"{number} is one supervisor's pid and another program's name")
+
+    assert [run.status()["state"], named.status()["state"]] == ["running", "running"]
+    begin_stop(str(named.pid)).ends(0)
+    command = begin_stop(number)
+    run.says("TERM")
+    finish_saving(run, command)
+
+
+def test_program_that_is_named_after_the_pid_of_its_own_supervisor_is_stopped():
+    run = Run(None, sh(f"exec {SAM_RUN} --name $$ -- sleep 1000"))
+    run.shown(state="running")
+
+    begin_stop(str(run.pid)).ends(0)
+
+
+@pytest.mark.parametrize("option", ["--force", "-9", "-f", "-KILL", "--kill"])
+def test_option_for_force_gets_a_pointer_to_the_manual(option):
+    run = Saver()
+
+    begin_stop(option, NAME).ends(2, '"Stopping by force" in sam-stop(8)')
+
+    assert run.status()["state"] == "running"
 
 
 def test_refused_signal_is_an_error():

@@ -6,7 +6,7 @@ from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGSEGV, SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, capture, sh
+from harness.basics import PATIENCE, capture, require_strace, sh
 from harness.paths import PREFIX, PYTHON, REPOSITORY, SAM_STATUS, SAM_STOP
 from harness.processes import stop, wait_for_end
 from harness.run import SLEEP, Run, trapping
@@ -22,6 +22,11 @@ signal.pause()
 """
 
 
+def messages(command):
+    """Returns the command's log without the warning that a test of sam-status can cause at the same time."""
+    return re.sub(r"sam-stop: the search was cut short.*\n", "", command.log())
+
+
 @pytest.mark.parametrize("kind", KINDS)
 def test_command_sends_one_signal_and_waits_for_the_save(kind):
     run = Saver(kind)
@@ -31,7 +36,7 @@ def test_command_sends_one_signal_and_waits_for_the_save(kind):
     run.says("TERM")
     finish_saving(run, command)
     # On a stalled host, the command may have explained its wait.
-    assert re.fullmatch(r"(sam-stop: waiting for .*\n)?", command.log())
+    assert re.fullmatch(r"(sam-stop: waiting for .*\n)?", messages(command))
 
 
 @pytest.mark.parametrize("kind", ["library", "upgraded", "sam-run"])
@@ -44,6 +49,17 @@ def test_suspended_program_is_continued(kind):
 
     run.says("TERM")
     finish_saving(run, command)
+
+
+def test_sigterm_is_sent_before_sigcont():
+    """In the other order, a suspended program would go on with its work before it learns of the stop."""
+    require_strace()
+    Saver()
+    Path("saved").touch()
+
+    result = capture("strace", "-e", "trace=kill,pidfd_send_signal", SAM_STOP, NAME, timeout=PATIENCE)
+
+    assert re.findall(r"^\w+\(\d+, (SIG\w+)", result.stderr, re.MULTILINE) == ["SIGTERM", "SIGCONT"]
 
 
 def test_command_waits_for_the_locks_of_a_supervisor_without_a_status_page():
@@ -139,7 +155,7 @@ def test_after_five_seconds_the_command_says_what_it_waits_for_and_kills_nothing
     command.logged(f"waiting for pid {run.main} of {NAME} to exit", '"Stopping by force" in sam-stop(8)')
     assert re.search(r'last log line is ".*SIGTERM', command.log())
     finish_saving(run, command)
-    assert command.log().count("\n") == 1
+    assert messages(command).count("\n") == 1
 
 
 @pytest.mark.parametrize("number", [SIGINT, SIGTERM])

@@ -39,6 +39,7 @@ impl Options {
             user: self.user,
             programs: vec![self.program.clone()],
             follows_upgrades: false,
+            is_strict: false,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod command;
 pub mod interrupts;
+pub mod lock;
 pub mod shutdown;
 pub mod target;
 

@@ -33,7 +33,16 @@ pub fn refusal(refusal: Refusal, report: &Report) -> String {
             report.supervisor
         ),
     };
-    format!("cannot restart {}: {reason}. {remedy}", report.program)
+    let recipe = match refusal {
+        Refusal::Library | Refusal::LibraryOrOlderSupervisor => {
+            ". For a graceful restart with the library, see \"Restart a program\" in operations.md"
+        }
+        _ => "",
+    };
+    format!(
+        "cannot restart {}: {reason}. {remedy}{recipe}",
+        report.program
+    )
 }
 
 pub fn success(found: &Found) -> String {

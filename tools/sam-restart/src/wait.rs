@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use libsam::engine::process::die_of;
 use libsam::engine::signal::Signal;
 use sam_restart::common::interrupts::Interrupts;
-use sam_restart::common::target::Target;
+use sam_restart::common::lock::RequestLock;
 use sam_restart::common::{PATIENCE, PAUSES, command, shutdown};
 use sam_status::found::Found;
 use sam_status::poll;
@@ -20,6 +20,8 @@ pub struct Wait<'a> {
     before: &'a Report,
     supervisor: &'a Supervisor,
     request: Request,
+    /// Held until the status page shows the request.
+    lock: Option<RequestLock>,
     sent_at: Instant,
     progress: Progress,
     /// When to explain the wait, unless there is progress first. `None` once that is done.
@@ -28,13 +30,19 @@ pub struct Wait<'a> {
     has_warned: bool,
 }
 
-impl Wait<'_> {
+impl<'a> Wait<'a> {
     /// Begins the wait for a request that has just been sent.
-    pub fn new(target: &Target, request: Request) -> Wait<'_> {
+    pub fn new(
+        supervisor: &'a Supervisor,
+        before: &'a Report,
+        request: Request,
+        lock: Option<RequestLock>,
+    ) -> Wait<'a> {
         Wait {
-            before: &target.report,
-            supervisor: &target.supervisor,
+            before,
+            supervisor,
             request,
+            lock,
             sent_at: Instant::now(),
             progress: Progress::Sent,
             explain_at: None,
@@ -109,6 +117,9 @@ impl Wait<'_> {
             .request
             .progress(&found, now)
             .map_err(|failure| messages::failure(failure, &found.status, self.before))?;
+        if progress != Progress::Sent {
+            self.lock = None;
+        }
         if progress != self.progress {
             self.progress = progress;
             self.explain_at = Some(now + PATIENCE);

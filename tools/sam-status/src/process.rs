@@ -111,6 +111,15 @@ impl Process {
         mappings
     }
 
+    /// Returns `true` if /proc shows that this process is not in the PID namespace of `other`.
+    pub fn is_outside_pid_namespace_of(&self, other: &Process) -> bool {
+        match (self.read_link("ns/pid"), other.read_link("ns/pid")) {
+            (Some(namespace), Some(other_namespace)) => namespace != other_namespace,
+            // The process has just exited, or the kernel has no PID namespaces.
+            _ => false,
+        }
+    }
+
     /// Returns how far this process's clocks are ahead of those of `other`, if /proc shows that.
     pub fn clocks_ahead_of(&self, other: &Process) -> Option<ClockOffsets> {
         if self.read_link("ns/time") == other.read_link("ns/time") {

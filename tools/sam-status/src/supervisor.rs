@@ -64,6 +64,11 @@ impl Supervisor {
         self.process.pid
     }
 
+    /// Returns the status page, which this process has opened for itself.
+    pub fn page(&self) -> &File {
+        &self.page
+    }
+
     /// Reads the supervisor's pages. Returns `None` once it has exited.
     pub fn read(&self) -> Option<Found> {
         let fd = DecInt::new(self.location.fd);

@@ -3,17 +3,23 @@
 use std::time::Duration;
 
 use clap::Parser;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use libsam::engine::settings::values;
 use nix::unistd::Uid;
 use sam_status::cli::{Wanted, lossy_string};
 use sam_status::user;
 
+use crate::messages::NEVER_KILLS;
+
 const AFTER_HELP: &str = "\
 Exit status:
   0  the program has stopped
   1  the program has not stopped yet, or its supervisor was killed
-  2  an error occurred, or the name is ambiguous
+  2  an error occurred, or the name is ambiguous or belongs to another PID namespace
   3  the program was not found";
+
+/// The options with which other commands kill a program. clap reports `-KILL` as `-K`.
+const FORCE_OPTIONS: [&str; 5] = ["--force", "--kill", "-9", "-K", "-f"];
 
 /// Stop a supervised program for good, and wait until its supervisor has exited
 #[derive(Parser)]
@@ -36,8 +42,22 @@ impl Options {
             user: self.user,
             programs: vec![self.program.clone()],
             follows_upgrades: true,
+            is_strict: true,
         }
     }
+}
+
+/// Adds a pointer to the manual if `error` refuses an option that asks for a stop by force.
+pub fn with_tip_on_force(mut error: clap::Error) -> clap::Error {
+    let refused = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let asks_for_force = refused.is_some_and(|option| FORCE_OPTIONS.contains(&option.as_str()));
+
+    if error.kind() == ErrorKind::UnknownArgument && asks_for_force {
+        let tips = ContextValue::StyledStrs(vec![NEVER_KILLS.into()]);
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, tips);
+    }
+    error
 }
 
 #[cfg(test)]

@@ -34,6 +34,14 @@ pub fn request(chain: &[Found]) -> Request {
     }
 }
 
+/// Returns `true` if no other command would send a request now, whichever supervisor of the `chain`
+/// it names.
+pub fn has_arrived(chain: &[Found]) -> bool {
+    chain
+        .last()
+        .is_none_or(|newest| starts_no_more_instances(&newest.status))
+}
+
 /// Returns the position in the chain of a supervisor that has left its instance running, if any.
 /// `chain` has their status pages after the exit of the first one.
 pub fn killed_supervisor(chain: &[Status<String>]) -> Option<usize> {

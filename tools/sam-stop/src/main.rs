@@ -19,7 +19,8 @@ use crate::messages::warn;
 use crate::stop::Stop;
 
 fn main() -> ExitCode {
-    command::main(Options::wanted, stop, warn)
+    let parsed = command::parse().map_err(cli::with_tip_on_force);
+    command::main(parsed, Options::wanted, stop, warn)
 }
 
 fn stop(target: &Target, options: &Options) -> Result<Verdict, String> {

@@ -7,7 +7,7 @@ use sam_status::report::Report;
 
 use crate::decision::Request;
 
-const BY_FORCE: &str = "See \"Stopping by force\" in sam-stop(8)";
+pub const NEVER_KILLS: &str = "This command never kills. See \"Stopping by force\" in sam-stop(8)";
 
 pub fn warn(message: &str) {
     print_warning("sam-stop", message);
@@ -55,5 +55,5 @@ pub fn slow_shutdown(found: &Found, pids: &[u32], request: Option<Request>) -> S
     if let Some(last) = Report::new(found).last {
         message += &format!(". The supervisor's last log line is \"{}\"", last.what);
     }
-    format!("{message}. This command never kills. {BY_FORCE}")
+    format!("{message}. {NEVER_KILLS}")
 }

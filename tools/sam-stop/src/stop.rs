@@ -7,6 +7,7 @@ use libsam::engine::process::die_of;
 use libsam::engine::signal::Signal;
 use libsam::engine::status_page::Status;
 use sam_restart::common::interrupts::Interrupts;
+use sam_restart::common::lock::RequestLock;
 use sam_restart::common::target::{Target, search_error};
 use sam_restart::common::{PATIENCE, PAUSES, command};
 use sam_status::found::Found;
@@ -29,6 +30,8 @@ pub struct Stop<'a> {
     timeout: Option<Duration>,
     /// What has been done about the request.
     request: Option<Request>,
+    /// Held from the decision to send the request until the pages show it.
+    lock: Option<RequestLock>,
     /// When to explain the wait. `None` once that is done.
     explain_at: Option<Duration>,
     exits: Exits,
@@ -54,6 +57,7 @@ impl Stop<'_> {
             began: Instant::now(),
             timeout,
             request: None,
+            lock: None,
             explain_at: Some(PATIENCE),
         })
     }
@@ -80,17 +84,39 @@ impl Stop<'_> {
         iter::once(&self.target.supervisor).chain(&self.successors)
     }
 
+    fn read_chain(&self) -> Vec<Found> {
+        self.supervisors().map_while(Supervisor::read).collect()
+    }
+
+    /// Locks the newest supervisor, which is the one that all commands for this program know.
+    fn wait_for_lock(&self) -> Option<RequestLock> {
+        let newest = self.successors.last().unwrap_or(&self.target.supervisor);
+        let time_left = self
+            .timeout
+            .map(|timeout| timeout.saturating_sub(self.began.elapsed()));
+
+        RequestLock::acquire(newest, time_left, &self.interrupts, warn)
+    }
+
     /// Does what is due, and returns `true` if the supervisor has exited.
     fn look(&mut self) -> Result<bool, String> {
         if self.target.has_exited() {
             return Ok(true);
         }
 
-        let chain: Vec<Found> = self.supervisors().map_while(Supervisor::read).collect();
+        let mut chain = self.read_chain();
         let is_undecided = matches!(self.request, None | Some(Request::Postpone));
+        if is_undecided && !chain.is_empty() && decision::request(&chain) == Request::Send {
+            // Another command may have come to the same decision, so decide again under the lock.
+            self.lock = self.wait_for_lock();
+            chain = self.read_chain();
+        }
         // A supervisor without pages is exiting, and its pid may soon be reused.
         if is_undecided && !chain.is_empty() {
             self.carry_out(decision::request(&chain))?;
+        }
+        if self.request != Some(Request::Send) || decision::has_arrived(&chain) {
+            self.lock = None;
         }
         if let Some(newest) = chain.get(self.successors.len()) {
             self.warn_of_unclean_shutdown(&newest.status);

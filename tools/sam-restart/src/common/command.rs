@@ -9,14 +9,24 @@ use sam_status::listing::Verdict;
 
 use super::target::Target;
 
-/// Parses the command line, and calls `act` for the program that is `wanted`. All errors go to
+/// Parses the command line.
+///
+/// # Errors
+///
+/// Fails if the command line is invalid, or asks for the help or the version.
+pub fn parse<Options: Parser>() -> Result<Options, clap::Error> {
+    parse_options(&without_carriage_returns(std::env::args_os()))
+}
+
+/// Calls `act` for the program that is `wanted` by the `parsed` command line. All errors go to
 /// `warn`.
-pub fn main<Options: Parser>(
+pub fn main<Options>(
+    parsed: Result<Options, clap::Error>,
     wanted: fn(&Options) -> Wanted,
     act: fn(&Target, &Options) -> Result<Verdict, String>,
     warn: fn(&str),
 ) -> ExitCode {
-    let result = match parse_options(&without_carriage_returns(std::env::args_os())) {
+    let result = match parsed {
         Ok(options) => match Target::select(&wanted(&options), warn) {
             Ok(target) => act(&target, &options),
             Err(verdict) => Ok(verdict),

@@ -39,10 +39,7 @@ impl Target {
         let report = listing.single(wanted, warn)?;
         match Target::open(report) {
             Ok(Some(target)) => Ok(target),
-            Ok(None) => {
-                let message = format!("the supervisor of {} has just exited", report.program);
-                Err(fail(message, Verdict::Missing))
-            }
+            Ok(None) => Err(fail(just_exited(report), Verdict::Missing)),
             Err(message) => Err(fail(message, Verdict::Error)),
         }
     }
@@ -95,6 +92,10 @@ impl Target {
     pub fn has_exited(&self) -> bool {
         self.process.has_exited()
     }
+}
+
+pub fn just_exited(report: &Report) -> String {
+    format!("the supervisor of {} has just exited", report.program)
 }
 
 pub fn search_error(error: io::Error) -> String {

@@ -65,6 +65,7 @@ fn supervisor(activity: Activity, view: Option<View>) -> Found {
     Found {
         pid: 123,
         user: Uid::from_raw(33),
+        in_other_pid_namespace: false,
         clocks: Some(ClockOffsets::default()),
         has_guard: false,
         status_page: PageLocation::default(),

@@ -79,6 +79,16 @@ fn request_waits_only_for_the_old_main_process_of_a_restart() {
 }
 
 #[test]
+fn request_has_arrived_once_the_newest_supervisor_shows_it() {
+    let stopping = || Found::example("activity watched, end_is_final true");
+    let running = || Found::example(RUNNING);
+
+    assert!(!has_arrived(&[running()]));
+    assert!(!has_arrived(&[stopping(), running()]));
+    assert!(has_arrived(&[stopping(), stopping()]));
+}
+
+#[test]
 fn supervisor_counts_as_killed_if_it_may_have_had_an_instance() {
     for activity in ["launching", "watched", "warned", "ending", "dying", "held"] {
         let page = format!("activity {activity}");

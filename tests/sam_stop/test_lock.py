@@ -1,0 +1,167 @@
+"""sam-stop and sam-restart take turns by locking the status page."""
+
+import fcntl
+import os
+import time
+from pathlib import Path
+from signal import SIGCONT, SIGINT, SIGRTMAX, SIGTERM
+
+import pytest
+from harness.basics import cleanup, wait_for
+from harness.paths import SAM_RESTART, SAM_STOP
+from harness.processes import frozen, is_pending, stop
+from harness.run import Run
+
+from .stopping import (
+    NAME,
+    NOTHING_SENT,
+    Saver,
+    begin_stop,
+    finish_saving,
+    wait_until_polling,
+)
+
+MAX_WAIT_S = 2
+both_tools = pytest.mark.parametrize("tool", [SAM_STOP, SAM_RESTART], ids=["sam-stop", "sam-restart"])
+
+
+def open_status_page(supervisor):
+    [page] = [fd for fd in Path(f"/proc/{supervisor}/fd").iterdir() if "status" in os.path.realpath(fd)]
+    return cleanup.enter_context(page.open("rb"))
+
+
+def try_lock(page):
+    try:
+        fcntl.flock(page, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def lock(supervisor):
+    page = open_status_page(supervisor)
+    assert try_lock(page)
+    return page
+
+
+def suspended_at_the_lock(*words):
+    """Starts a command, and suspends it while it waits for the lock, so that its 2 seconds do not matter."""
+    command = Run(None, words)
+    wait_for("the command to catch Ctrl-C", lambda: any(
+        "signalfd" in os.path.realpath(fd) for fd in Path(f"/proc/{command.pid}/fd").iterdir()))
+    wait_until_polling(command, pauses=10)
+    stop(command.pid)
+    return command
+
+
+@pytest.mark.parametrize("kind", ["library", "callback", "real-time", "sam-run"])
+def test_second_command_sends_nothing_although_the_supervisor_is_slow_to_take_the_first_request(kind):
+    run = Saver(kind)
+    with frozen(run.pid):
+        begin_stop()
+        wait_for("the request", lambda: is_pending(run.pid, SIGTERM))
+        second = suspended_at_the_lock(SAM_STOP, NAME)
+    run.says("TERM")
+    run.shown(state="told to end")
+
+    os.kill(second.pid, SIGCONT)
+
+    second.logged(NOTHING_SENT)
+    finish_saving(run, second)
+
+
+@pytest.mark.parametrize("tool, number", [(SAM_STOP, SIGTERM), (SAM_RESTART, SIGRTMAX - 1)], ids=["sam-stop", "sam-restart"])
+def test_lock_is_held_until_the_page_shows_the_request(tool, number):
+    run = Saver("sam-run")
+    page = open_status_page(run.pid)
+
+    with frozen(run.pid):
+        command = Run(None, [tool, NAME])
+        wait_for("the request", lambda: is_pending(run.pid, number))
+        wait_until_polling(command, pauses=20)
+        assert not try_lock(page)
+
+    wait_for("the lock", lambda: try_lock(page))
+    assert command.process.poll() is None
+
+
+def test_upgraded_program_is_locked_at_its_newest_supervisor_until_the_request_arrives_there():
+    run = Saver("upgraded")
+    page = open_status_page(run.successor)
+
+    with frozen(run.successor):
+        command = begin_stop()
+        wait_for("the request", lambda: is_pending(run.successor, SIGTERM))
+        wait_until_polling(command)
+        assert not try_lock(page)
+
+    wait_for("the lock", lambda: try_lock(page))
+
+
+def test_stop_is_postponed_for_a_restart_that_was_requested_during_the_wait_for_the_lock():
+    run = Saver("sam-run")
+    page = lock(run.pid)
+    command = suspended_at_the_lock(SAM_STOP, NAME)
+    page.close()
+    run.begin_restart()
+
+    os.kill(command.pid, SIGCONT)
+
+    command.logged("for sam-restart, before the stop is requested")
+    assert try_lock(open_status_page(run.pid))
+
+
+def test_restart_is_refused_after_a_stop_that_was_requested_during_the_wait_for_the_lock():
+    run = Saver("sam-run")
+    page = lock(run.pid)
+    command = suspended_at_the_lock(SAM_RESTART, NAME)
+    page.close()
+    begin_stop()
+    run.shown(state="told to end")
+
+    os.kill(command.pid, SIGCONT)
+
+    command.ends(1, "it is stopping for good")
+
+
+@both_tools
+def test_command_goes_on_without_a_lock_that_is_never_released(tool):
+    run = Saver("sam-run")
+    lock(run.pid)
+    began = time.monotonic()
+
+    command = Run(None, [tool, NAME])
+
+    run.says("TERM")
+    assert time.monotonic() - began >= MAX_WAIT_S
+    Path("saved").touch()
+    command.ends(0)
+
+
+@both_tools
+def test_wait_option_ends_the_wait_for_the_lock_and_the_request_is_sent(tool):
+    def returns_early():
+        run = Saver("sam-run")
+        lock(run.pid)
+        began = time.monotonic()
+        Run(None, [tool, "--wait", "50ms", str(run.pid)]).ends(1, "--wait has expired, but the")
+        elapsed = time.monotonic() - began
+        run.says("TERM")
+        return elapsed < MAX_WAIT_S
+
+    # One attempt may be late on a busy host.
+    wait_for("a command that returns early", returns_early)
+
+
+@both_tools
+@pytest.mark.parametrize("number", [SIGINT, SIGTERM])
+def test_interruption_during_the_wait_for_the_lock_requests_nothing(tool, number):
+    run = Saver("sam-run")
+    lock(run.pid)
+    command = suspended_at_the_lock(tool, NAME)
+
+    os.kill(command.pid, number)
+    os.kill(command.pid, SIGCONT)
+
+    command.ends(-number, "interrupted before the request was sent")
+    assert run.status()["state"] == "running"

@@ -1,0 +1,62 @@
+//! Makes the commands that signal the same supervisor take turns.
+//!
+//! A command decides from the status page, which shows a request only once the supervisor has taken
+//! it. So each command locks that page with flock(2) before it decides, and until the page shows its
+//! request. The supervisor knows nothing of the lock.
+
+use std::fs::File;
+use std::time::Duration;
+use std::{io, process};
+
+use libsam::engine::process::die_of;
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
+use sam_status::poll;
+use sam_status::supervisor::Supervisor;
+
+use super::PAUSES;
+use super::interrupts::Interrupts;
+
+/// The longest wait for the lock. Any process that can read the page can hold it forever.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+/// The lock on a status page. It is released when it is dropped.
+pub struct RequestLock {
+    _page: Flock<File>,
+}
+
+impl RequestLock {
+    /// Waits for the lock of `supervisor`, but no longer than the command's remaining `timeout`.
+    /// Returns `None` if the lock is not to be had, in which case the command goes on without it.
+    ///
+    /// If the wait is interrupted, this passes a message to `warn`, and terminates the command.
+    pub fn acquire(
+        supervisor: &Supervisor,
+        timeout: Option<Duration>,
+        interrupts: &Interrupts,
+        warn: fn(&str),
+    ) -> Option<RequestLock> {
+        let look = || {
+            if let Some(signal) = interrupts.take() {
+                warn("interrupted before the request was sent");
+                die_of(signal);
+                // The first process of a PID namespace survives that.
+                process::exit(128 + signal.number());
+            }
+            RequestLock::try_acquire(supervisor)
+        };
+
+        let limit = timeout.unwrap_or(MAX_WAIT).min(MAX_WAIT);
+        poll::until(limit, PAUSES, look, Option::is_some).unwrap_or(None)
+    }
+
+    /// Returns `None` if another process has the lock.
+    fn try_acquire(supervisor: &Supervisor) -> io::Result<Option<RequestLock>> {
+        let page = supervisor.page().try_clone()?;
+        match Flock::lock(page, FlockArg::LockExclusiveNonblock) {
+            Ok(page) => Ok(Some(RequestLock { _page: page })),
+            Err((_, Errno::EWOULDBLOCK)) => Ok(None),
+            Err((_, errno)) => Err(errno.into()),
+        }
+    }
+}
