@@ -21,13 +21,24 @@ jobs:
           - name: Lint
             packages: rustfmt rust-clippy codespell shellcheck python3-pip
             command: make lint
+          - name: Lint with the latest Rust
+            toolchain: stable
+            packages: codespell shellcheck python3-pip
+            command: make lint
           - name: Demo
             command: make demo
           - name: Tests
             command: make check
+          - name: Tests with the latest Rust
+            toolchain: stable
+            command: make check
           - name: Real servers under sam-run
+            node: 26
+            packages: libatomic1
             command: make check-programs
           - name: systemd
+            node: 26
+            packages: libatomic1
             command: make check-systemd
           - name: Pacemaker
             command: make check-pacemaker
@@ -41,14 +52,22 @@ jobs:
       # The cluster tests create network namespaces, and some checks mount file systems. --init reaps orphans.
       options: --privileged --init
     env:
+      RUST: ${{ matrix.toolchain && 'rustup' || 'cargo rustc' }}
       PACKAGES: ${{ matrix.packages }}
       COMMAND: ${{ matrix.command }}
     steps:
       - name: Install packages
         run: |
           apt-get -q update
-          echo "git make gcc libc6-dev cargo rustc ca-certificates pkgconf man-db $PACKAGES" |
+          echo "git make gcc libc6-dev $RUST ca-certificates pkgconf man-db $PACKAGES" |
             xargs apt-get -q install -y --no-install-recommends
+      - if: matrix.toolchain
+        run: rustup default ${{ matrix.toolchain }}
+      - run: rustc --version
+      - if: matrix.node
+        uses: actions/setup-node@v6
+        with:
+          node-version: ${{ matrix.node }}
       - uses: actions/checkout@v4
         with:
           # make check-upgrade builds earlier releases.
