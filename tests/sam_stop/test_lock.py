@@ -1,5 +1,6 @@
 """sam-stop and sam-restart take turns by locking the status page."""
 
+import contextlib
 import fcntl
 import os
 import time
@@ -7,7 +8,7 @@ from pathlib import Path
 from signal import SIGCONT, SIGINT, SIGRTMAX, SIGTERM
 
 import pytest
-from harness.basics import cleanup, wait_for
+from harness.basics import PATIENCE, cleanup, wait_for
 from harness.paths import SAM_RESTART, SAM_STOP
 from harness.processes import frozen, is_pending, stop
 from harness.run import Run
@@ -25,9 +26,18 @@ MAX_WAIT_S = 2
 both_tools = pytest.mark.parametrize("tool", [SAM_STOP, SAM_RESTART], ids=["sam-stop", "sam-restart"])
 
 
+def find_descriptor(pid, target):
+    """Returns the entry of /proc/PID/fd whose link is `target`, if there is one."""
+    for entry in Path(f"/proc/{pid}/fd").iterdir():
+        # The process may have closed it meanwhile.
+        with contextlib.suppress(FileNotFoundError):
+            if os.readlink(entry) == target:
+                return entry
+    return None
+
+
 def open_status_page(supervisor):
-    [page] = [fd for fd in Path(f"/proc/{supervisor}/fd").iterdir() if "status" in os.path.realpath(fd)]
-    return cleanup.enter_context(page.open("rb"))
+    return cleanup.enter_context(find_descriptor(supervisor, "/memfd:sam-status (deleted)").open("rb"))
 
 
 def try_lock(page):
@@ -47,8 +57,7 @@ def lock(supervisor):
 def suspended_at_the_lock(*words):
     """Starts a command, and suspends it while it waits for the lock, so that its 2 seconds do not matter."""
     command = Run(None, words)
-    wait_for("the command to catch Ctrl-C", lambda: any(
-        "signalfd" in os.path.realpath(fd) for fd in Path(f"/proc/{command.pid}/fd").iterdir()))
+    wait_for("the command to catch Ctrl-C", lambda: find_descriptor(command.pid, "anon_inode:[signalfd]"))
     wait_until_polling(command, pauses=10)
     stop(command.pid)
     return command
@@ -151,6 +160,17 @@ def test_wait_option_ends_the_wait_for_the_lock_and_the_request_is_sent(tool):
 
     # One attempt may be late on a busy host.
     wait_for("a command that returns early", returns_early)
+
+
+def test_wait_for_the_lock_leaves_time_for_the_stop():
+    def succeeds():
+        run = Saver("sam-run")
+        lock(run.pid)
+        return begin_stop("--wait", f"{MAX_WAIT_S}s", str(run.pid)).process.wait(PATIENCE) == 0
+
+    Path("saved").touch()
+    # One attempt may be late on a busy host.
+    wait_for("a stop within --wait", succeeds)
 
 
 @both_tools

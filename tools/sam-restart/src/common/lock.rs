@@ -26,8 +26,9 @@ pub struct RequestLock {
 }
 
 impl RequestLock {
-    /// Waits for the lock of `supervisor`, but no longer than the command's remaining `timeout`.
-    /// Returns `None` if the lock is not to be had, in which case the command goes on without it.
+    /// Waits for the lock of `supervisor`, and leaves at least half of the command's remaining
+    /// `timeout` for the request. Returns `None` if the lock is not to be had, in which case the
+    /// command goes on without it.
     ///
     /// If the wait is interrupted, this passes a message to `warn`, and terminates the command.
     pub fn acquire(
@@ -46,7 +47,7 @@ impl RequestLock {
             RequestLock::try_acquire(supervisor)
         };
 
-        let limit = timeout.unwrap_or(MAX_WAIT).min(MAX_WAIT);
+        let limit = timeout.map_or(MAX_WAIT, |timeout| MAX_WAIT.min(timeout / 2));
         poll::until(limit, PAUSES, look, Option::is_some).unwrap_or(None)
     }
 
