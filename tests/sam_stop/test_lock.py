@@ -55,7 +55,7 @@ def lock(supervisor):
 
 
 def suspended_at_the_lock(*words):
-    """Starts a command, and suspends it while it waits for the lock, so that its 2 seconds do not matter."""
+    """Starts a command, and suspends it while it waits for the lock, so that the test can take its time."""
     command = Run(None, words)
     wait_for("the command to catch Ctrl-C", lambda: find_descriptor(command.pid, "anon_inode:[signalfd]"))
     wait_until_polling(command, pauses=10)
