@@ -88,7 +88,7 @@ def test_name_does_not_select_a_program_in_another_pid_namespace():
     command = begin_stop()
     run.says("TERM")
     finish_saving(run, command)
-    begin_stop().ends(2, "only in another PID namespace", f"supervisor: {guest}\n")
+    begin_stop().ends(2, f'"{NAME}" of user ', "only in another PID namespace", f"supervisor: {guest}\n")
 
     assert capture(SAM_RESTART, NAME, timeout=PATIENCE).returncode == 0
     begin_stop(str(guest)).ends(0)
