@@ -20,7 +20,7 @@ Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
 # scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
-Provides:       bundled(crate(bitflags)) = 2.13.4
+Provides:       bundled(crate(bitflags)) = 2.13.5
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
@@ -72,7 +72,7 @@ corosynclib-devel has files of the same names, these are in their own directorie
 %package        static
 Summary:        Static library of %{name}
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0)
-Provides:       bundled(crate(bitflags)) = 2.13.4
+Provides:       bundled(crate(bitflags)) = 2.13.5
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(libc)) = 0.2.192
 Provides:       bundled(crate(libloading)) = 0.8.9
@@ -89,7 +89,7 @@ libsam.a, for programs that are linked statically.
 Summary:        Programs for the Simple Availability Manager
 License:        BSD-3-Clause AND ISC AND MIT AND (MIT OR Apache-2.0) AND (MIT OR Apache-2.0 WITH LLVM-exception OR Apache-2.0) AND (Unlicense OR MIT)
 Provides:       bundled(crate(anstyle)) = 1.0.15
-Provides:       bundled(crate(bitflags)) = 2.13.4
+Provides:       bundled(crate(bitflags)) = 2.13.5
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(clap)) = 4.6.10
 Provides:       bundled(crate(clap_builder)) = 4.6.10
@@ -132,7 +132,7 @@ about the environment variables of programs that use libsam.
 Summary:        Programs for supervision in containers
 License:        BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND (MIT OR Apache-2.0) AND (MIT OR Apache-2.0 WITH LLVM-exception OR Apache-2.0) AND (Unlicense OR MIT)
 Provides:       bundled(crate(anstyle)) = 1.0.15
-Provides:       bundled(crate(bitflags)) = 2.13.4
+Provides:       bundled(crate(bitflags)) = 2.13.5
 Provides:       bundled(crate(cfg-if)) = 1.0.5
 Provides:       bundled(crate(clap)) = 4.6.10
 Provides:       bundled(crate(clap_builder)) = 4.6.10
