@@ -198,6 +198,56 @@ def test_client_that_never_sends_a_request_does_not_hold_up_the_drain(scheme):
     example.run.ends(0)
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("headers", ["[['X-Shop', 'open']]", "['X-Shop', 'open']", "{ 'X-Shop': 'open' }"], ids=["pairs", "list", "object"])
+def test_response_during_the_drain_has_the_headers_of_the_application_and_closes_the_connection(headers, scheme):
+    example = Example(scheme, f"""
+        module.exports.removeAllListeners('request').on('request', (_, response) => response.writeHead(200, {headers}).end());
+        process.on('SIGTERM', () => setImmediate(() => fs.writeFileSync('draining', '')));
+    """)
+    client = example.new_client()
+    client.sendall(POST[:-2])
+    example.run.process.send_signal(SIGTERM)
+    wait_for("the drain", Path("draining").exists)
+
+    client.sendall(POST[-2:])
+
+    with client.makefile("rb") as response:
+        assert {b"HTTP/1.1 200 OK", b"X-Shop: open", b"Connection: close"} <= set(response.read().splitlines())
+    example.run.ends(0)
+
+
+HTTP2_SERVER = """
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http2';
+
+const server = createServer((request, response) => {
+    // The response has to outlast a search for idle clients.
+    process.on('SIGTERM', () => setTimeout(() => response.end('finished'), 500));
+    writeFileSync('begun', '');
+});
+drainOnSigterm(server);
+server.listen({ fd: 3 });
+"""
+
+
+def test_copy_of_the_drain_lets_a_cleartext_http2_server_finish_its_request():
+    example = (REPOSITORY / "examples/server.mjs").read_text()
+    copied = re.findall(r"^const DRAIN_LIMIT_MS.*?$|^function (?:exit|drainOnSigterm)\(.*?^}", example, re.DOTALL | re.MULTILINE)
+    Path("server.mjs").write_text("\n".join([*copied, HTTP2_SERVER]))
+
+    port = free_port()
+    server = Run(f"--listen 127.0.0.1:{port}", [node(), "server.mjs"])
+    server.shown(state="running")
+    client = Run(None, [node(), "--eval", f"http2.connect('http://127.0.0.1:{port}').request().pipe(process.stdout)"])
+    wait_for("the request", Path("begun").exists)
+
+    server.process.send_signal(SIGTERM)
+
+    assert client.output() == "finished"
+    server.ends(0)
+
+
 def deploy_beside_a_busy_client(site, **headers):
     client = site.connect()
     assert get(client, "/", **headers) == "1"
