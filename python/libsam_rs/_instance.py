@@ -12,9 +12,9 @@ import threading
 from collections.abc import AsyncIterator, Iterator
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
-from . import _buffers, _deadline, _exit_handlers, _failure, _last_flush
+from . import _buffers, _deadline, _exit_handlers, _failure, _heap, _last_flush
 from ._event_loop import HealthCheck, HeartbeatTimer
 from ._library import (
     BAD_HANDLE,
@@ -36,6 +36,9 @@ if TYPE_CHECKING:
 
 # These exceptions usually mean that somebody has asked the program to stop, but only the supervisor knows.
 INTERRUPTIONS = (KeyboardInterrupt, asyncio.CancelledError, GeneratorExit)
+TRIO_INTERRUPTIONS = {"trio": "Cancelled"}
+# Before Python 3.11, Trio raises the groups of the backport `exceptiongroup`.
+EXCEPTION_GROUPS = {"builtins": "BaseExceptionGroup", "exceptiongroup": "BaseExceptionGroup"}
 
 # A program that is warned with one of these signals may answer with a graceful shutdown, which may take this long.
 SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
@@ -54,9 +57,9 @@ class Instance:
     Inside `with instance:`, the program has to send heartbeats, and is restarted if it fails. `async with instance:`
     also sends the heartbeats from the running asyncio loop, and may be nested in a `with` block.
 
-    Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt and CancelledError propagate,
-    and leave the program one interval to exit. Any other exception is printed, and terminates the process as soon as
-    its regular files have been flushed.
+    Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt, asyncio.CancelledError,
+    trio.Cancelled and exception groups that hold only those propagate, and leave the program one interval to exit. Any
+    other exception is printed, and terminates the process as soon as its regular files have been flushed.
 
     With `quorum`, entering the block waits for quorum, and raises SystemExit(0) if the program is asked to stop.
     """
@@ -216,7 +219,7 @@ class Instance:
         self._is_in_block = False
 
         is_planned = error is None or (isinstance(error, SystemExit) and error.code in (None, 0))
-        if error is not None and not is_planned and not isinstance(error, INTERRUPTIONS):
+        if error is not None and not is_planned and not is_interruption(error):
             self._exit_for(error)
 
         # This gives the program a full interval to exit. Without a supervisor, there is no time limit.
@@ -359,6 +362,15 @@ class Instance:
     def _replace_lock(self) -> None:
         # The thread that held the lock during a fork does not exist in the child.
         self._lock = threading.RLock()
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Returns True if `error` is an interruption, or a group that holds only interruptions at any depth."""
+    if isinstance(error, INTERRUPTIONS + _heap.imported_classes(TRIO_INTERRUPTIONS)):
+        return True
+
+    groups = _heap.imported_classes(EXCEPTION_GROUPS)
+    return isinstance(error, groups) and all(map(is_interruption, cast(Any, error).exceptions))
 
 
 @contextlib.contextmanager
