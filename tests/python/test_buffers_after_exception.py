@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 from harness.python_package import run_python
 
+from .gil import require_gil
+
 HELPERS = """
 import atexit, contextlib, fcntl, gc, gzip, io, logging.handlers
 
@@ -238,6 +240,7 @@ def test_status_and_other_files_survive_a_thread_that_holds_the_lock_of_a_file()
 
 
 def test_gil_that_is_never_released_is_a_hang_after_the_flush_of_inherited_files():
+    require_gil()
     run = run_once("""
         shorten_the_time_limit()
         inherited.write("kept")

@@ -10,6 +10,7 @@ import pytest
 from harness.python_package import run_python
 
 from .failing import each_failure, fail_after
+from .gil import require_gil
 
 
 def contents(name):
@@ -18,6 +19,7 @@ def contents(name):
 
 @each_failure
 def test_compressed_file_of_another_thread_is_neither_flushed_nor_closed(failure):
+    require_gil()
     fail_after("""
         def export(module, mode, data):
             with module.open(f"{module.__name__}.{mode}", mode) as file:
