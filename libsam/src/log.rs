@@ -20,6 +20,7 @@ use nix::poll::PollTimeout;
 
 pub use self::id::LogId;
 use self::stderr_writer::{FLUSH_TIMEOUT, StderrWriter};
+use crate::printable::escape;
 use crate::settings::{LogTarget, on_demand};
 use crate::sys::stream_socket::{Stream, has_unread};
 use crate::sys::{clock, process, program, stderr};
@@ -126,7 +127,8 @@ impl Log {
         std::thread::sleep(Duration::from_millis(1));
     }
 
-    /// Writes a line from a process that may be about to exit.
+    /// Writes a line from a process that may be about to exit. The text is [escaped](escape),
+    /// because it may quote the environment, a command, its output or the name of a process.
     ///
     /// If standard error is connected to the journal, the line goes there. journald cannot find the
     /// systemd unit of a sender that has exited, but it does know the unit of that stream.
@@ -134,7 +136,7 @@ impl Log {
         let entry = Entry {
             priority,
             id,
-            text: text.to_string(),
+            text: escape(&text.to_string()),
             fields: vec![],
         };
 
@@ -154,7 +156,7 @@ impl Log {
 
         let is_missing_from_log = self.target == LogTarget::Off || self.lost > 0;
         if is_missing_from_log && stderr::is_unchanged_since_load() {
-            let _ = self.write_to_stderr(&text.to_string());
+            let _ = self.write_to_stderr(&escape(&text.to_string()));
         }
     }
 

@@ -92,6 +92,7 @@ def test_url_whose_host_cannot_exist_is_refused(url, message):
     ("", {"SAM_KILL_GROUP": "0"}, "SAM_KILL_GROUP is ignored"),
     ("", {"SAM_INTERVAL": "5s"}, "SAM_INTERVAL is ignored: use the option --interval"),
     ("--restart-delay 5", {}, "--restart-delay 5 means 5ms"),
+    ("", {"SAM_RESTART_DELAY": "1\r..\f5"}, r"SAM_RESTART_DELAY 1\r..\u{c}5 means 1ms..5ms"),
     ("--no-restart-on 139", {}, "--no-restart-on 139 matches only the exit code"),
 ])
 def test_ignored_or_misread_setting_gets_a_warning_and_the_program_still_runs(options, variables, warning):

@@ -26,6 +26,7 @@ crate::common::runner::tests![
     parsing::malformed_variable_is_named_on_stderr_unless_a_log_daemon_receives_it,
     parsing::values_are_accepted_in_the_forms_in_which_people_type_them,
     parsing::misspelt_variable_is_named_in_the_log,
+    parsing::name_of_an_unknown_variable_is_escaped_in_the_log,
     parsing::timeout_without_a_unit_gets_one_warning_despite_restarts,
     parsing::unambiguous_time_gets_no_warning,
     parsing::setuid_program_ignores_environment_settings,

@@ -114,6 +114,15 @@ pub fn misspelt_variable_is_named_in_the_log() {
     assert!(line.contains("did you mean SAM_RESTART_LIMIT?"), "{line}");
 }
 
+pub fn name_of_an_unknown_variable_is_escaped_in_the_log() {
+    let program = supervised(0, &["stop"]).envs(&[("SAM_X\x1b[2J\nsecond line", "1")]);
+
+    let outcome = program.expect_instances(1);
+
+    let line = outcome.logged("setting")[0];
+    assert!(line.contains(r"SAM_X\u{1b}[2J\nsecond line"), "{line}");
+}
+
 pub fn timeout_without_a_unit_gets_one_warning_despite_restarts() {
     for variable in ["SAM_START_TIMEOUT", "SAM_HANG_GRACE", "SAM_CORE_GRACE"] {
         // The long interval lets an instance that starts late survive its warning.

@@ -34,7 +34,6 @@ use libsam::engine::environment::variable;
 use libsam::engine::policy::{Policy, Recovery};
 use libsam::engine::settings::{Rules, Settings};
 use libsam::engine::signal::without_write_signals;
-use libsam::engine::text::escape;
 use libsam::engine::{self, wrapper};
 
 use crate::cli::exit_code::FAILED;
@@ -67,7 +66,7 @@ pub fn start(arguments: &[OsString]) -> i32 {
     let Err(error) = validate(&options, &matches, arguments)
         .map_err(|message| append_tip(message, typing_tip(arguments, None)))
         .and_then(|()| supervise(options, arguments));
-    log::print(escape(&error));
+    log::print(error);
     FAILED
 }
 

@@ -13,10 +13,10 @@ use libsam::engine::text::escape;
 use libsam::engine::{self, session};
 use nix::unistd::Pid;
 
-/// Prints a message on standard error. If the write fails, the message is lost, but neither the
-/// start nor the exit status is affected.
+/// Prints an [escaped](escape) message on standard error. If the write fails, the message is lost,
+/// but neither the start nor the exit status is affected.
 pub fn print(text: impl Display) {
-    let line = format!("sam-run: {text}\n");
+    let line = format!("sam-run: {}\n", escape(&text.to_string()));
     let _ = without_write_signals(|| io::stderr().write_all(line.as_bytes()));
 }
 
@@ -30,11 +30,8 @@ impl Log {
         Log(log)
     }
 
-    /// Logs a warning. The text is [escaped](escape), because it may quote a command, its output or
-    /// the name of a process.
     pub fn warn(&mut self, text: impl Display) {
-        let line = escape(&text.to_string());
         self.0
-            .write_message(Priority::Warning, LogId::Program, &line);
+            .write_message(Priority::Warning, LogId::Program, &text);
     }
 }

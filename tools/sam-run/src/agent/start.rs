@@ -6,7 +6,6 @@ use std::process::Command;
 
 use libsam::engine::priority;
 use libsam::engine::settings::variable_names;
-use libsam::engine::text::escape;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
@@ -76,7 +75,7 @@ impl StartError {
     /// Prints the error for the first instance, and logs it for any later one.
     pub fn report(&self, rules: &Rules, log: &mut Log) {
         if rules.is_first {
-            log::print(escape(&self.message));
+            log::print(&self.message);
         } else {
             log.warn(&self.message);
         }
