@@ -131,6 +131,13 @@ pub fn instance_lost_without_restart_leaves_state_failed() {
         program.send_all(&commands);
 
         program.expect_exit(status);
+        program.wait_for_output(", the supervisor ends");
+        let names_mark = program.output().contains(" after sam_mark_failed, ");
+        assert_eq!(
+            names_mark,
+            commands.contains(&"mark_failed"),
+            "{commands:?}"
+        );
         node.wait_for_state(&program, "failed");
         assert!(last_updated_ms(&node, &program) >= before_ms);
         let recovery = if policy == QUIT { "quit" } else { "restart" };

@@ -86,6 +86,7 @@ impl Machine {
             status: exit.status,
             phase: exit.phase,
             reason: exit.reason,
+            marked_failed: exit.marked_failed,
             planned: self.is_planned(&exit, decision),
             restarts: decision == Decision::Restart,
         };

@@ -175,6 +175,7 @@ mod tests {
             status: ExitStatus::Exited(code),
             phase: Phase::Started,
             reason,
+            marked_failed: false,
             planned: false,
             restarts: true,
         };
