@@ -8,14 +8,15 @@ from pathlib import Path
 from signal import SIGCONT, SIGINT, SIGRTMAX, SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, cleanup, wait_for
+from harness.basics import cleanup, sh, wait_for
 from harness.paths import SAM_RESTART, SAM_STOP
-from harness.processes import frozen, is_pending, stop
-from harness.run import Run
+from harness.processes import children, frozen, is_pending, stop
+from harness.run import Run, sam_run_in_pid_namespace, sam_status_prints
 
 from .stopping import (
     NAME,
     NOTHING_SENT,
+    PROGRAM,
     Saver,
     begin_stop,
     finish_saving,
@@ -148,29 +149,29 @@ def test_command_goes_on_without_a_lock_that_is_never_released(tool):
 
 
 @both_tools
-def test_wait_option_ends_the_wait_for_the_lock_and_the_request_is_sent(tool):
-    def returns_early():
-        run = Saver("sam-run")
-        lock(run.pid)
-        began = time.monotonic()
-        Run(None, [tool, "--wait", "50ms", str(run.pid)]).ends(1, "--wait has expired, but the")
-        elapsed = time.monotonic() - began
-        run.says("TERM")
-        return elapsed < MAX_WAIT_S
+def test_request_is_sent_although_the_lock_is_held_for_all_of_wait(tool):
+    run = Saver("sam-run")
+    lock(run.pid)
 
-    # One attempt may be late on a busy host.
-    wait_for("a command that returns early", returns_early)
+    Run(None, [tool, "--wait", "50ms", NAME]).ends(1, "--wait has expired, but the")
+
+    run.says("TERM")
 
 
-def test_wait_for_the_lock_leaves_time_for_the_stop():
-    def succeeds():
-        run = Saver("sam-run")
-        lock(run.pid)
-        return begin_stop("--wait", f"{MAX_WAIT_S}s", str(run.pid)).process.wait(PATIENCE) == 0
-
+def test_wait_for_the_lock_counts_towards_the_wait_option_of_sam_restart():
+    wait_s = 2 * MAX_WAIT_S
+    run = Saver("sam-run")
     Path("saved").touch()
-    # One attempt may be late on a busy host.
-    wait_for("a stop within --wait", succeeds)
+    page = lock(run.pid)
+    command = suspended_at_the_lock(SAM_RESTART, "--wait", f"{wait_s}s", NAME)
+    time.sleep(wait_s)
+    page.close()
+
+    os.kill(command.pid, SIGCONT)
+
+    # The restart itself takes only the second for which the new instance has to survive.
+    command.ends(1, "--wait has expired, but the restart continues")
+    run.says("TERM")
 
 
 @both_tools
@@ -185,3 +186,22 @@ def test_interruption_during_the_wait_for_the_lock_requests_nothing(tool, number
 
     command.ends(-number, "interrupted before the request was sent")
     assert run.status()["state"] == "running"
+
+
+@both_tools
+def test_interruption_during_the_wait_for_the_lock_ends_a_command_that_is_process_1(tool):
+    *unshare, sam_run = sam_run_in_pid_namespace("--fork", "--mount-proc", "--kill-child")
+    os.mkfifo("locked")
+    container = Run(None, [*unshare, *sh(f"{sam_run} -- {PROGRAM} plain & : <locked; exec {tool} {NAME}")])
+    container.line()
+    [command] = children(container.pid)
+    [supervisor] = children(command)
+    sam_status_prints(supervisor, "--supervisor", NAME)
+    lock(supervisor)
+    Path("locked").write_text("")
+    wait_for("the command to catch Ctrl-C", lambda: find_descriptor(command, "anon_inode:[signalfd]"))
+
+    os.kill(command, SIGTERM)
+
+    container.ends(128 + SIGTERM, "interrupted before the request was sent")
+    assert "TERM" not in container.output()

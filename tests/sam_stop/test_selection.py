@@ -6,6 +6,7 @@ from signal import SIGTERM
 import pytest
 from harness.basics import PATIENCE, capture, require, sh, wait_for
 from harness.paths import REPOSITORY, SAM_RESTART, SAM_RUN, SAM_STATUS, SAM_STOP
+from harness.preload import build_preload
 from harness.processes import children, is_pending, stop
 from harness.run import SLEEP, Run, sam_run_in_pid_namespace, sam_status_prints
 from harness.servers import IS_ROOT
@@ -112,6 +113,17 @@ def test_number_that_is_a_pid_and_the_name_of_another_program_stops_nothing():
     assert [run.status()["state"], named.status()["state"]] == ["running", "running"]
     begin_stop(str(named.pid)).ends(0)
     command = begin_stop(number)
+    run.says("TERM")
+    finish_saving(run, command)
+
+
+def test_pid_works_although_the_processes_cannot_be_listed():
+    run = Saver()
+    confined = {"LD_PRELOAD": build_preload("unlistable_proc")}
+    Run(None, [SAM_STOP, NAME], confined).ends(2, "cannot search /proc for supervisors")
+
+    command = Run(None, [SAM_STOP, str(run.pid)], confined)
+
     run.says("TERM")
     finish_saving(run, command)
 

@@ -47,8 +47,7 @@ impl RequestLock {
             RequestLock::try_acquire(supervisor)
         };
 
-        let limit = timeout.map_or(MAX_WAIT, |timeout| MAX_WAIT.min(timeout / 2));
-        poll::until(limit, PAUSES, look, Option::is_some).unwrap_or(None)
+        poll::until(wait_limit(timeout), PAUSES, look, Option::is_some).unwrap_or(None)
     }
 
     /// Returns `None` if another process has the lock.
@@ -58,6 +57,32 @@ impl RequestLock {
             Ok(page) => Ok(Some(RequestLock { _page: page })),
             Err((_, Errno::EWOULDBLOCK)) => Ok(None),
             Err((_, errno)) => Err(errno.into()),
+        }
+    }
+}
+
+/// Returns how long a command with this `timeout` waits for the lock.
+fn wait_limit(timeout: Option<Duration>) -> Duration {
+    timeout.map_or(MAX_WAIT, |timeout| MAX_WAIT.min(timeout / 2))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_for_the_lock_takes_at_most_two_seconds_and_half_of_the_timeout() {
+        for (timeout_ms, limit_ms) in [
+            (None, 2000),
+            (Some(60_000), 2000),
+            (Some(4000), 2000),
+            (Some(2000), 1000),
+            (Some(50), 25),
+            (Some(0), 0),
+        ] {
+            let limit = wait_limit(timeout_ms.map(Duration::from_millis));
+
+            assert_eq!(limit, Duration::from_millis(limit_ms), "{timeout_ms:?}");
         }
     }
 }
