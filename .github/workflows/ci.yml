@@ -65,10 +65,10 @@ jobs:
         run: rustup default ${{ matrix.toolchain }}
       - run: rustc --version
       - if: matrix.node
-        uses: actions/setup-node@v6
+        uses: actions/setup-node@v7
         with:
           node-version: ${{ matrix.node }}
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # make check-upgrade builds earlier releases.
           fetch-depth: 0
@@ -77,7 +77,7 @@ jobs:
       - name: Run ${{ matrix.command }}
         run: scripts/ci/run-commands --expected-skips=.ci/expected-skips "$COMMAND"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ strategy.job-index }}
           path: |
@@ -88,14 +88,14 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: mamba-org/setup-micromamba@v3
       - run: make check-old-glibc
   dependencies:
     name: Licences and advisories
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # Configured in deny.toml.
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
