@@ -151,7 +151,8 @@ pub fn warning_signal() -> i32 {
 /// Returns the signal by which sam-restart asks the supervisor of a wrapper for a restart.
 ///
 /// It is the one signal that the supervisor cannot forward anyway, because the wrapper would take it
-/// for a warning. Supervisors before 0.3.11 do forward it, so they must never be sent it.
+/// for a warning. A supervisor whose status page does not announce restarts would forward it, so it
+/// must never be sent to one.
 pub fn restart_signal() -> Option<Signal> {
     Signal::from_number(warning_signal())
 }
@@ -197,8 +198,6 @@ impl RestartRequest {
 
 /// The condition of a wrapped program. In every condition but `Running`, the heartbeats may come
 /// from the wrapper, and do not show that the program is healthy.
-///
-/// Earlier versions of sam-status show every value other than 0 as "starting".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Condition {
     Running = 0,

@@ -397,22 +397,6 @@ fn default_prefix_has_completions_where_zsh_and_fish_look() {
     assert_eq!(files(&root), ["etc/fish/completions/sam-status.fish"]);
 }
 
-fn make_uninstall_removes_zsh_completions_from_their_earlier_directory() {
-    let scratch = Scratch::new("zsh");
-    let root = install(&scratch, "");
-    let earlier = root.join("usr/local/share/zsh/vendor-completions");
-    fs::create_dir(&earlier).unwrap();
-    for name in ["_sam-run", "_sam-status", "_other"] {
-        fs::write(earlier.join(name), "").unwrap();
-    }
-
-    output(make(&scratch, "uninstall"));
-    assert_eq!(
-        files(&root),
-        ["usr/local/share/zsh/vendor-completions/_other"]
-    );
-}
-
 /// A package that owns one of the files that `make install` writes.
 struct Package {
     /// The program that is asked for the owner of a file.
@@ -511,7 +495,6 @@ crate::common::runner::tests![
     make_uninstall_removes_its_empty_directories_but_no_other_file,
     resource_agent_can_be_installed_outside_the_prefix_and_knows_the_tools,
     default_prefix_has_completions_where_zsh_and_fish_look,
-    make_uninstall_removes_zsh_completions_from_their_earlier_directory,
     files_of_a_package_are_neither_overwritten_nor_deleted_unless_forced,
     dpkg_names_the_owner_of_an_installed_file,
 ];

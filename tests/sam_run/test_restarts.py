@@ -139,7 +139,7 @@ def test_clean_exit_ends_on_failure_and_a_failure_restarts() -> None:
     assert run.log().count("exited 4") == 2
 
 
-@pytest.mark.parametrize("options", ["--kill-group", "--check true"])
+@pytest.mark.parametrize("options", ["", "--check true"])
 def test_exit_status_0_is_restarted_with_always(options: str) -> None:
     run = Run(options, sh("sleep 0.3; exit 0"))
     run.logged(f"for good: `kill {run.pid}` does", "restarted as instance 3")

@@ -58,7 +58,7 @@ CRASHED_HERE = [daemon for daemon in DAEMONS if daemon.name not in ["redis", "ng
 
 @pytest.mark.parametrize("server", CRASHED_HERE, ids=lambda server: server.name)
 def test_crash(server: Server) -> None:
-    run = Daemon(server, "--kill-group")
+    run = Daemon(server, "")
     for instance in [2, 3, 4]:
         # Their handlers of SIGSEGV return for a signal that another process has sent.
         os.kill(run.program(), SIGKILL if server.name in ["static_binary", "python_server"] else signal.SIGSEGV)
@@ -91,13 +91,13 @@ def test_clean_end(server: Server) -> None:
 @pytest.mark.parametrize("server", DAEMONS, ids=lambda server: server.name)
 def test_told_to_stop(server: Server) -> None:
     alone = Daemon(server, None).end_by(SIGTERM)
-    codes = [Daemon(server, options).stop() for options in ["--kill-group", "--restart=on-failure"]]
+    codes = [Daemon(server, options).stop() for options in ["", "--restart=on-failure"]]
     assert codes == [alone, alone], (alone, codes)
 
 
 def test_program_that_forks_into_the_background_stays_supervised() -> None:
     port = free_port()
-    run = Run("--kill-group", servers.nginx(unpacked, os.getcwd(), port))
+    run = Run("", servers.nginx(unpacked, os.getcwd(), port))
     wait_for("an answer", lambda: ask(port, servers.HTTP, b"HTTP/1.1 200"))
     run.logged("is the main process of the program now")
     os.kill(int(read("pid")), SIGKILL)

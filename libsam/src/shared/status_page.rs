@@ -93,7 +93,7 @@ status! {
     /// Under sam-run, `true` if an instance counts as starting until it has given a sign of health
     /// or written its pid file.
     confirms_start: bool,
-    /// Under sam-run since 0.3.12, `true` if that takes a sign of health.
+    /// Under sam-run, `true` if that takes a sign of health.
     checks_health: bool,
     /// Under sam-run, the number of requests for a restart, including those without effect.
     restart_requests: u64,
@@ -121,7 +121,7 @@ status! {
     end_signal: Text,
     /// `true` if the kernel tried to write a core file for that instance.
     end_core: bool,
-    /// Under sam-run since 0.3.12, `true` if the exit status of that instance is one with which a
+    /// Under sam-run, `true` if the exit status of that instance is one with which a
     /// requested shutdown counts as clean.
     end_is_clean: bool,
     /// When the line in `last` was logged, on `CLOCK_BOOTTIME`.

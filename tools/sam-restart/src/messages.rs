@@ -19,9 +19,7 @@ pub fn warn(message: &str) {
 pub fn refusal(refusal: Refusal, report: &Report) -> String {
     let policy = report.policy.as_deref().unwrap_or_default();
     let reason = match refusal {
-        Refusal::Library => "it uses the library instead of sam-run",
-        Refusal::OlderSupervisor => "it runs under an older sam-run",
-        Refusal::LibraryOrOlderSupervisor => "it uses the library, or runs under an older sam-run",
+        Refusal::NotAnnounced => "it uses the library, or a sam-run that takes no such requests",
         Refusal::Disabled if policy.starts_with("quit") => "it runs with --restart never",
         Refusal::Disabled => "its --end-signal names the signal that this command needs",
         Refusal::Stopping => "it is stopping for good",
@@ -34,7 +32,7 @@ pub fn refusal(refusal: Refusal, report: &Report) -> String {
         ),
     };
     let recipe = match refusal {
-        Refusal::Library | Refusal::LibraryOrOlderSupervisor => {
+        Refusal::NotAnnounced => {
             ". For a graceful restart with the library, see \"Restart a program\" in operations.md"
         }
         _ => "",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libsam::engine::status_page::{Activity, Status, next_id};
 use libsam::engine::wrapper::{DAEMON_GRACE, NEW_INSTANCE_AGE, StartEvidence};
 use sam_restart::common::shutdown::{is_stopping_for_good, starts_no_more_instances};
-use sam_status::found::{Found, PublishedInstance};
+use sam_status::found::Found;
 use sam_status::state::State;
 
 /// The time in which the supervisor has to take the request.
@@ -14,10 +14,8 @@ pub const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// The reason for which no request is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    Library,
-    OlderSupervisor,
-    /// Between two instances, these two look alike.
-    LibraryOrOlderSupervisor,
+    /// The page does not announce restarts, so the signal of a request could harm the program.
+    NotAnnounced,
     /// sam-run has `--restart never`, or `--end-signal` names the signal of the request.
     Disabled,
     Stopping,
@@ -76,9 +74,7 @@ impl Request {
     pub fn new(found: &Found, timeout: Option<Duration>) -> Result<Request, Refusal> {
         let status = &found.status;
         match status.takes_restart_requests {
-            None if found.has_guard => Err(Refusal::OlderSupervisor),
-            None if found.published == PublishedInstance::Exists => Err(Refusal::Library),
-            None => Err(Refusal::LibraryOrOlderSupervisor),
+            None => Err(Refusal::NotAnnounced),
             Some(false) => Err(Refusal::Disabled),
             Some(true) if is_stopping_for_good(found) => Err(Refusal::Stopping),
             Some(true) => Ok(Request {
@@ -226,7 +222,6 @@ pub fn start_evidence(status: &Status<String>) -> Option<StartEvidence> {
     } else if status.checks_health == Some(false) {
         Some(StartEvidence::PidFile)
     } else {
-        // This includes a pid file under sam-run 0.3.11, whose page does not tell the two apart.
         Some(StartEvidence::Health)
     }
 }

@@ -7,7 +7,7 @@ _sam_run() {
     _init_completion -s || return
 
     # The program begins after --, or at the first word that is neither an option nor a value. bash splits words at = and :.
-    local i flags='@(--watchdog|--ready|--keep-leftovers|--non-blocking|--quorum|--cmap|--kill-group|-[in]?*)'
+    local i flags='@(--watchdog|--ready|--keep-leftovers|--non-blocking|--quorum|--cmap|-[in]?*)'
     for ((i = 1; i <= COMP_CWORD; i++)); do
         # shellcheck disable=SC2254 # a pattern
         case ${COMP_WORDS[i - 1]} in

@@ -7,7 +7,7 @@ function __sam_run_command
             string escape -- $words
             return 0
         end
-        string match -qr -- '=|^-[in].|^-+(watchdog|ready|keep-leftovers|non-blocking|quorum|cmap|kill-group)$' $words[1]; or set -e words[1]
+        string match -qr -- '=|^-[in].|^-+(watchdog|ready|keep-leftovers|non-blocking|quorum|cmap)$' $words[1]; or set -e words[1]
         set -e words[1]
     end
     return 1

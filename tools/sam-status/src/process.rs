@@ -82,12 +82,6 @@ impl Process {
         process_id.is_some_and(|id| id != self.pid.to_string())
     }
 
-    /// Returns the name that the kernel keeps for the process (`comm`).
-    pub fn name(&self) -> Option<String> {
-        let name = self.read("comm")?;
-        Some(name.strip_suffix('\n').unwrap_or(&name).to_owned())
-    }
-
     /// Returns the systemd service that the process belongs to.
     pub fn service(&self) -> Option<String> {
         parse_service(&self.read("cgroup")?)
@@ -273,7 +267,8 @@ impl Child {
         let agent = self.agent()?;
         match main_pid {
             Some(main_pid) => agent.descendant(main_pid),
-            // Older versions of sam-run publish no pid. Their agent's first child is the program.
+            // A new guard publishes the pid only after the program has started. Until then, the
+            // program is the agent's first child.
             None => agent.children().first().copied(),
         }
     }

@@ -130,7 +130,7 @@ impl State {
             return State::ToldToEnd;
         }
 
-        // sam-run publishes this key since 0.3.11, and the library never does.
+        // Only sam-run publishes this key.
         let is_under_sam_run = status.takes_restart_requests.is_some();
         if is_under_sam_run {
             state.of_wrapped_program(status, view)

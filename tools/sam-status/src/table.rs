@@ -309,8 +309,7 @@ fn library(report: &Report) -> String {
     match (&report.library, report.library_is_old) {
         (Some(version), false) => version.clone(),
         (Some(version), true) => format!("{version} (old)"),
-        (None, true) => "(old)".to_owned(),
-        (None, false) => "-".to_owned(),
+        (None, _) => "-".to_owned(),
     }
 }
 

@@ -54,7 +54,7 @@ pub fn killed_supervisor(chain: &[Status<String>]) -> Option<usize> {
 }
 
 fn may_have_instance(status: &Status<String>) -> bool {
-    // The page of version 0.2.0 has no activity, and so says nothing.
+    // An activity that this version does not know says nothing.
     !matches!(
         status.activity,
         Some(Activity::Over | Activity::Pausing) | None

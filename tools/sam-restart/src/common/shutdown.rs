@@ -14,9 +14,8 @@ pub fn starts_no_more_instances(status: &Status<String>) -> bool {
 pub fn is_stopping_for_good(found: &Found) -> bool {
     // After Ctrl-C or a final exit code, only the control page of sam-run shows it. A program that
     // uses the library can call `sam_stop` and keep running.
-    let is_wrapped = found.has_guard || is_under_sam_run(&found.status);
     let has_stopped = found.view.is_some_and(|view| view.phase == Phase::Stopped);
-    starts_no_more_instances(&found.status) || (is_wrapped && has_stopped)
+    starts_no_more_instances(&found.status) || (is_under_sam_run(&found.status) && has_stopped)
 }
 
 /// Returns a warning if the instance that was running `before` has crashed or was killed.
@@ -58,7 +57,6 @@ fn is_clean_death(status: &Status<String>, signal: &str) -> bool {
     is_termination && status.end_reason.as_deref() == Some("signal")
 }
 
-/// Before 0.3.11, the page of sam-run looks like that of the library.
 fn is_under_sam_run(status: &Status<String>) -> bool {
     status.takes_restart_requests.is_some()
 }

@@ -21,17 +21,9 @@ fn ms(ms: u64) -> Duration {
 
 #[test]
 fn supervisor_without_the_key_is_refused_whatever_its_version() {
-    let mut found = Found::example("library 9.9.9, policy restart, activity watched");
-    assert_eq!(Request::new(&found, None), Err(Refusal::OlderSupervisor));
+    let found = Found::example("library 9.9.9, policy restart, activity watched");
 
-    found.has_guard = false;
-    assert_eq!(Request::new(&found, None), Err(Refusal::Library));
-
-    found.published = PublishedInstance::None;
-    assert_eq!(
-        Request::new(&found, None),
-        Err(Refusal::LibraryOrOlderSupervisor)
-    );
+    assert_eq!(Request::new(&found, None), Err(Refusal::NotAnnounced));
 }
 
 #[test]

@@ -37,14 +37,13 @@ const GUESSES: [(&str, &[&str]); 7] = [
 ];
 
 /// The options that take no value.
-const SWITCHES: [&str; 7] = [
+const SWITCHES: [&str; 6] = [
     "--watchdog",
     "--ready",
     "--keep-leftovers",
     "--non-blocking",
     "--quorum",
     "--cmap",
-    "--kill-group",
 ];
 
 /// Adds the option or the value that is probably meant to the error about an unknown one.

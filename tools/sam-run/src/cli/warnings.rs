@@ -1,5 +1,5 @@
 //! Warnings about options and variables that are valid, but have no effect or probably not the
-//! intended one. They are not errors, because earlier versions started the program with them.
+//! intended one. They are not errors, because the program can still run with them.
 
 use std::ffi::OsString;
 use std::time::Duration;

@@ -108,6 +108,7 @@ fn restarted(restarts: u64) -> Found {
     for _ in 0..restarts {
         recent.record(MonotonicTime::from_ns(NOW.monotonic));
     }
+    found.status.recent_failures = found.status.recent_restarts;
     found
 }
 
@@ -351,7 +352,7 @@ fn times_are_unknown_if_the_clock_offsets_are() {
 }
 
 #[test]
-fn summary_of_the_last_event_is_its_whole_line_if_the_library_publishes_none() {
+fn summary_of_the_last_event_is_its_whole_line_if_the_page_has_no_room_for_one() {
     for (line, summary) in [
         ("last_summary exited 3\n", "exited 3"),
         ("", "instance 3 (pid 455) exited 3"),
@@ -444,14 +445,14 @@ fn library_is_old_if_its_version_is_lower() {
 #[test]
 fn page_in_an_unknown_format_yields_an_unknown_state() {
     let mut found = supervisor(Activity::Over, None);
-    found.status = Status::read(b"2 ts-mas\x01 the page of version 0.2.0");
+    found.status = Status::read(b"2 ts-mas\x01 no keys");
 
     let report = Report::new(&found);
 
     assert_eq!(report.program, "daemon");
     assert_eq!(report.state, State::Unknown);
     assert!(!report.is_healthy);
-    assert!(report.library_is_old);
+    assert_eq!(report.library, None);
     assert_eq!(report.restarts, None);
     assert_eq!(report.last_end, None);
 }
