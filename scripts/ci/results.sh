@@ -32,6 +32,14 @@ need_root() {
     finish
 }
 
+# Sends SIGTERM to the background jobs that are still running. The pid of any other may have been reused.
+terminate_jobs() {
+    local pid
+    for pid in $(jobs -pr); do
+        kill "$pid"
+    done
+}
+
 finish() {
     echo "$passed passed, $failed failed, $skipped skipped"
     [ "${SAM_TESTS_REQUIRE:-}" != all ] || failed=$((failed + skipped))

@@ -50,6 +50,22 @@ fn goals_say_which_rust_they_need_before_they_run_an_older_one() {
     }
 }
 
+fn only_a_job_that_still_runs_is_signalled_at_the_end_of_a_script() {
+    let script = r#"
+        . scripts/ci/results.sh
+        kill() { builtin kill "$1" && echo "signalled ${1/#$running/the running job}"; }
+        sleep 1000 &
+        running=$!
+        true &
+        while [ -e /proc/$! ]; do :; done
+        trap 'terminate_jobs 2>&1' EXIT
+    "#;
+    let mut bash = cmd!("bash", "-c", script);
+    bash.current_dir(source_dir());
+
+    assert_eq!(output(bash).trim(), "signalled the running job");
+}
+
 fn only_a_missing_or_older_cargo_is_refused() {
     let scratch = Scratch::new("rust versions");
     let cases = [
@@ -234,6 +250,7 @@ fn step_fails_if_it_skips_everything_or_for_an_unexpected_reason() {
 crate::common::runner::tests![
     goals_say_which_rust_they_need_before_they_run_an_older_one,
     only_a_missing_or_older_cargo_is_refused,
+    only_a_job_that_still_runs_is_signalled_at_the_end_of_a_script,
     install_without_a_build_or_a_usable_cargo_names_the_remedy_and_creates_nothing,
     install_without_a_build_starts_one_if_cargo_is_usable,
     install_in_ones_own_checkout_names_the_rust_version_and_accepts_a_wrapper,
