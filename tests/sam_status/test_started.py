@@ -129,8 +129,10 @@ def test_program_that_has_not_started_in_time_gives_1(steps, message):
     if steps:
         run.shown(state="registered")
 
-    begin_wait(run.pid, time="1ms").ends(NOT_STARTED, message)
+    command = begin_wait(run.pid, time="1ms")
 
+    command.ends(NOT_STARTED, message)
+    assert len(command.log().splitlines()) == 1
     assert is_alive(run.pid)
 
 

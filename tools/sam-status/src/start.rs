@@ -18,11 +18,8 @@ pub struct Start {
 impl Start {
     /// Judges `listing`. `has_exited` is asked about each pid that has selected no program.
     pub fn new(mut listing: Listing, has_exited: impl Fn(i32) -> bool) -> Start {
-        let unlisted_pids: Vec<i32> = listing
-            .missing
-            .iter()
-            .filter_map(|word| pid(word))
-            .collect();
+        let missing = listing.missing.iter();
+        let unlisted_pids: Vec<i32> = missing.filter_map(|missing| pid(&missing.word)).collect();
         if unlisted_pids.iter().any(|&pid| has_exited(pid)) {
             return Start {
                 listing,
@@ -34,8 +31,10 @@ impl Start {
         late.extend(unlisted_pids.iter().map(|&pid| explain_unlisted(pid)));
 
         // A process that is running may still register, so only a name can be missing.
-        let lacks_name = listing.missing.len() > unlisted_pids.len();
-        if !late.is_empty() && !lacks_name {
+        listing
+            .missing
+            .retain(|missing| pid(&missing.word).is_none());
+        if !late.is_empty() && listing.missing.is_empty() {
             listing.verdict = Verdict::NeedsAttention;
         }
         listing.notes.extend(late);
@@ -85,6 +84,7 @@ fn explain_unlisted(pid: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::listing;
     use crate::listing::Verdict::{Healthy, Missing, NeedsAttention};
     use crate::state::Urgency;
 
@@ -99,7 +99,7 @@ mod tests {
             ..Report::example()
         };
         let reports: Vec<Report> = states.iter().map(report).collect();
-        let verdict = if !missing.is_empty() {
+        let verdict = if reports.is_empty() || !missing.is_empty() {
             Missing
         } else if reports.iter().all(|report| report.is_healthy) {
             Healthy
@@ -107,9 +107,13 @@ mod tests {
             NeedsAttention
         };
 
+        let not_found = |&word: &&str| listing::Missing {
+            word: word.to_owned(),
+            message: "not found".to_owned(),
+        };
         let listing = Listing {
             reports,
-            missing: missing.iter().map(|&word| word.to_owned()).collect(),
+            missing: missing.iter().map(not_found).collect(),
             notes: Vec::new(),
             incomplete: None,
             tip: None,
@@ -135,26 +139,23 @@ mod tests {
         for (missing, is_decided, verdict, messages) in [
             (vec![], false, NeedsAttention, 1),
             (vec![RUNNING_PID], false, NeedsAttention, 2),
-            (vec!["name"], false, Missing, 1),
-            (vec!["008", "-8", "+8", "3000000000"], false, Missing, 1),
-            (vec![RUNNING_PID, "name"], false, Missing, 2),
-            (vec![EXITED_PID], true, Missing, 0),
-            (vec![RUNNING_PID, "name", EXITED_PID], true, Missing, 0),
+            (vec!["name"], false, Missing, 2),
+            (vec!["008", "-8", "+8", "3000000000"], false, Missing, 5),
+            (vec![RUNNING_PID, "name"], false, Missing, 3),
+            (vec![EXITED_PID], true, Missing, 1),
+            (vec![RUNNING_PID, "name", EXITED_PID], true, Missing, 3),
         ] {
             let start = judge(&[State::Running, State::Registered], &missing);
 
             assert_eq!(start.is_decided, is_decided, "{missing:?}");
             assert_eq!(start.listing.verdict, verdict, "{missing:?}");
-            assert_eq!(start.listing.notes.len(), messages, "{missing:?}");
+            assert_eq!(start.listing.messages().len(), messages, "{missing:?}");
         }
     }
 
     #[test]
     fn empty_list_is_waited_for() {
-        let mut start = judge(&[], &[]);
-        start.listing.verdict = Missing;
-
-        let start = Start::new(start.listing, |_| true);
+        let start = judge(&[], &[]);
 
         assert!(!start.is_decided);
         assert_eq!(start.listing.verdict, Missing);
