@@ -9,7 +9,7 @@ complete -c sam-status -l openmetrics -d 'Print metrics in the OpenMetrics forma
 complete -c sam-status -l wide -d 'Print all columns'
 complete -c sam-status -l watch -d 'Refresh the list periodically'
 complete -c sam-status -l wait -x -d 'Wait until the programs are healthy'
-complete -c sam-status -l started -d 'With --wait, also wait for sam_start'
+complete -c sam-status -l started -d 'Also wait for sam_start'
 complete -c sam-status -l pid -x -a '(__sam_programs)' -d 'Print the pid of one program'
 complete -c sam-status -l supervisor -x -a '(__sam_programs)' -d 'Print the pid of its supervisor'
 complete -c sam-status -l user -x -a '(__fish_complete_users)' -d 'Only programs of this user'

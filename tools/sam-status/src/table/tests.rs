@@ -33,7 +33,7 @@ fn example_reports() -> [Report; 3] {
         heartbeat_age_ms: None,
         interval_ms: None,
         last: None,
-        library: None,
+        library: Some("0.3.12".to_owned()),
         library_is_old: true,
         ..Report::example()
     };
@@ -45,10 +45,10 @@ fn table_without_a_width_has_all_columns_in_full() {
     assert_eq!(
         plain(&example_reports(), None),
         "\
-PROGRAM                  STATE    SUPERVISOR  PID  USER  INSTANCE  UPTIME  RESTARTS  RECENT  HEARTBEAT     LEFT  INTERVAL  POLICY        LIBRARY  SPARE  LAST
-/long/name/of/a/program  failing     1234567  456  web          4   33 ms      1234      57     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9        -  61 s ago: died of SIGABRT (core requested)
-d                        delayed           9    -  web          4       -         3       1          -  1700 ms         -  restart+cmap  (old)        -  -
-daemon                   running         123  456  web          4    61 s         3       1     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9        -  61 s ago: died of SIGABRT (core requested)"
+PROGRAM                  STATE    SUPERVISOR  PID  USER  INSTANCE  UPTIME  RESTARTS  RECENT  HEARTBEAT     LEFT  INTERVAL  POLICY        LIBRARY       SPARE  LAST
+/long/name/of/a/program  failing     1234567  456  web          4   33 ms      1234      57     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9             -  61 s ago: died of SIGABRT (core requested)
+d                        delayed           9    -  web          4       -         3       1          -  1700 ms         -  restart+cmap  0.3.12 (old)      -  -
+daemon                   running         123  456  web          4    61 s         3       1     300 ms  1700 ms   2000 ms  restart+cmap  9.9.9             -  61 s ago: died of SIGABRT (core requested)"
     );
 }
 

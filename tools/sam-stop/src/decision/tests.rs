@@ -42,19 +42,20 @@ fn exiting_supervisor_gets_no_signal() {
 
 #[test]
 fn phase_stopped_shows_a_stop_only_for_a_main_process_under_sam_run() {
-    for (has_guard, instance, expected) in [
-        (true, Some(103), Request::Omit),
-        (true, None, Request::Send),
-        (false, Some(103), Request::Send),
+    let under_sam_run = format!("{RUNNING}, takes_restart_requests true");
+
+    for (page, instance, expected) in [
+        (under_sam_run.as_str(), Some(103), Request::Omit),
+        (under_sam_run.as_str(), None, Request::Send),
+        (RUNNING, Some(103), Request::Send),
     ] {
         let found = Found {
-            has_guard,
             instance,
             view: Some(View {
                 phase: Phase::Stopped,
                 ..View::NO_INSTANCE
             }),
-            ..Found::example(RUNNING)
+            ..Found::example(page)
         };
 
         assert_eq!(request(&[found]), expected);
