@@ -4,6 +4,7 @@ import os
 import signal
 
 import pytest
+from harness.basics import require
 from harness.packages import pip_install
 from harness.python_package import INTERPRETER, PRELUDE, run_python
 
@@ -12,6 +13,13 @@ import contextlib, trio
 if sys.version_info < (3, 11):
     from exceptiongroup import BaseExceptionGroup
 """
+
+
+@pytest.fixture(scope="module", autouse=True)
+def fetch_trio():
+    """Without a network, this skips the module after one attempt instead of one for each test."""
+    require(os.environ.get("INSTALL_PACKAGES") != "no", "INSTALL_PACKAGES=no, so Trio is not fetched")
+    pip_install(INTERPRETER, "trio")
 
 
 def run_with_trio(source):
