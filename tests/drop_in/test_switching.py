@@ -87,6 +87,18 @@ def test_switched_program_recovers_from_a_crash_and_a_hang(way):
     assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
 
 
+def test_check_waits_for_a_program_that_loads_slowly(build):
+    source = Path(f"{NAME}.c")
+    before, announcement, after = source.read_text().partition('printf("instance %u works')
+    assert announcement
+    source.write_text(f"{before}poll(NULL, 0, 2000);\n{announcement}{after}")
+    compile_for_corosync(build, "--enable-new-dtags")
+
+    printed = paste(block(PRELOAD) + block("Check the result") + "wait")
+
+    assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
+
+
 def test_check_fails_if_the_loader_has_fallen_back_to_corosyncs_libsam():
     os.remove("libsam/lib/libsam.so.4")
 
