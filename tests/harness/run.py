@@ -122,6 +122,15 @@ class Run:
         """Waits until `sam-status --json` lists the program, and returns what it shows at that moment."""
         return wait_for("the status page", lambda: json.loads(capture(SAM_STATUS, "--json", str(self.pid)).stdout))[0]
 
+    def keeps_polling(self, pauses: int = 50) -> None:
+        """Waits until a command such as sam-stop has paused this many more times, and fails if it exits instead."""
+        def count() -> int:
+            assert self.process.poll() is None, self.log()
+            return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", read(f"/proc/{self.pid}/status"), re.MULTILINE)[1])
+
+        before = count()
+        wait_for("the command to poll", lambda: count() > before + pauses)
+
     def ends(self, code: int, *logged: str) -> None:
         assert self.process.wait(PATIENCE) == code, self.process.returncode
         self.logged(*logged)

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from signal import SIGHUP
 
-from harness.basics import capture, require_real_time, sh, wait_for
+from harness.basics import capture, require_real_time, sh
 from harness.paths import SAM_RESTART, SAM_STOP
 from harness.processes import is_alive
 from harness.run import Run, sam_status_prints
@@ -51,19 +51,9 @@ def begin_stop(*arguments):
     return Run(None, [SAM_STOP, *(arguments or [NAME])])
 
 
-def wait_until_polling(command, pauses=50):
-    """Waits until the command has looked at the supervisor many times, and fails if it exits instead."""
-    def has_paused_often():
-        assert command.process.poll() is None, command.log()
-        status = Path(f"/proc/{command.pid}/status").read_text()
-        return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0]) > pauses
-
-    wait_for("sam-stop to poll", has_paused_often)
-
-
 def finish_saving(run, command):
     """Lets the program exit, and checks that the command succeeds then, and only then, without a further signal."""
-    wait_until_polling(command)
+    command.keeps_polling()
     Path("saved").touch()
 
     command.ends(0)

@@ -14,15 +14,7 @@ from harness.run import Run, acting
 from harness.servers import IS_ROOT
 from harness.terminal import Terminal
 
-from .stopping import (
-    NAME,
-    NOTHING_SENT,
-    PROGRAM,
-    Saver,
-    begin_stop,
-    finish_saving,
-    wait_until_polling,
-)
+from .stopping import NAME, NOTHING_SENT, PROGRAM, Saver, begin_stop, finish_saving
 
 
 def suspend(run, whom):
@@ -91,7 +83,7 @@ def test_request_is_not_repeated_although_a_warning_hides_it():
     command = begin_stop()
 
     command.logged(NOTHING_SENT)
-    wait_until_polling(command)
+    command.keeps_polling()
     Path("saved").touch()
     run.ends(0)
     command.ends(0)
@@ -107,7 +99,7 @@ def test_ctrl_c_under_sam_run_is_not_repeated():
     command = begin_stop(str(terminal.run.pid))
 
     command.logged(NOTHING_SENT)
-    wait_until_polling(command)
+    command.keeps_polling()
     Path("saved").touch()
     command.ends(0)
     assert read("output").split()[1:] == ["INT"]
@@ -148,7 +140,7 @@ def test_wait_for_a_restart_sends_sigcont_only_once():
     command = begin_stop(str(run.pid))
 
     run.says("CONT")
-    wait_until_polling(command)
+    command.keeps_polling()
     os.kill(run.pid, SIGUSR1)
     run.says("USR1")
 
@@ -219,7 +211,7 @@ def test_wait_that_ends_during_a_restart_requests_nothing(cause):
         begin_stop("--wait", "50ms", NAME).ends(1, "the stop has not been requested")
     else:
         command = begin_stop()
-        wait_until_polling(command)
+        command.keeps_polling()
         assert command.end_by(SIGINT) == -SIGINT and "the stop has not been requested" in command.log()
 
     Path("saved").touch()

@@ -8,22 +8,15 @@ from pathlib import Path
 from signal import SIGCONT, SIGINT, SIGRTMAX, SIGTERM
 
 import pytest
-from harness.basics import cleanup, sh, wait_for
+from harness.basics import cleanup, read, require_strace, sh, wait_for
 from harness.paths import SAM_RESTART, SAM_STOP
 from harness.processes import children, frozen, is_pending, stop
 from harness.run import Run, sam_run_in_pid_namespace, sam_status_prints
 
-from .stopping import (
-    NAME,
-    NOTHING_SENT,
-    PROGRAM,
-    Saver,
-    begin_stop,
-    finish_saving,
-    wait_until_polling,
-)
+from .stopping import NAME, NOTHING_SENT, PROGRAM, Saver, begin_stop, finish_saving
 
 MAX_WAIT_S = 2
+SHORTEST_PAUSE_MS = 0.5
 both_tools = pytest.mark.parametrize("tool", [SAM_STOP, SAM_RESTART], ids=["sam-stop", "sam-restart"])
 
 
@@ -59,7 +52,7 @@ def suspended_at_the_lock(*words):
     """Starts a command, and suspends it while it waits for the lock, so that the test can take its time."""
     command = Run(None, words)
     wait_for("the command to catch Ctrl-C", lambda: find_descriptor(command.pid, "anon_inode:[signalfd]"))
-    wait_until_polling(command, pauses=10)
+    command.keeps_polling(pauses=10)
     stop(command.pid)
     return command
 
@@ -88,7 +81,7 @@ def test_lock_is_held_until_the_page_shows_the_request(tool, number):
     with frozen(run.pid):
         command = Run(None, [tool, NAME])
         wait_for("the request", lambda: is_pending(run.pid, number))
-        wait_until_polling(command, pauses=20)
+        command.keeps_polling(pauses=20)
         assert not try_lock(page)
 
     wait_for("the lock", lambda: try_lock(page))
@@ -102,7 +95,7 @@ def test_upgraded_program_is_locked_at_its_newest_supervisor_until_the_request_a
     with frozen(run.successor):
         command = begin_stop()
         wait_for("the request", lambda: is_pending(run.successor, SIGTERM))
-        wait_until_polling(command)
+        command.keeps_polling()
         assert not try_lock(page)
 
     wait_for("the lock", lambda: try_lock(page))
@@ -156,6 +149,18 @@ def test_request_is_sent_although_the_lock_is_held_for_all_of_wait(tool):
     Run(None, [tool, "--wait", "50ms", NAME]).ends(1, "--wait has expired, but the")
 
     run.says("TERM")
+
+
+@both_tools
+def test_short_wait_option_shortens_the_wait_for_the_lock(tool):
+    require_strace()
+    run = Saver("sam-run")
+    lock(run.pid)
+
+    Run(None, ["strace", "-o", "calls", "-e", "trace=flock", tool, "--wait", "20ms", NAME]).ends(1)
+
+    # The pauses between the attempts add up to at most half of --wait. A slow host only makes the attempts fewer.
+    assert 1 <= read("calls").count("LOCK_EX") <= 10 / SHORTEST_PAUSE_MS + 1
 
 
 def test_wait_for_the_lock_counts_towards_the_wait_option_of_sam_restart():
