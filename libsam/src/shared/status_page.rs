@@ -145,6 +145,12 @@ status! {
 }
 
 impl Status<String> {
+    /// Returns `true` if the supervisor is sam-run's. No other one says whether it takes restart
+    /// requests.
+    pub fn is_under_sam_run(&self) -> bool {
+        self.takes_restart_requests.is_some()
+    }
+
     /// Returns `true` if the supervisor has taken a request to restart the current instance.
     pub fn is_replacing_instance(&self) -> bool {
         self.instance

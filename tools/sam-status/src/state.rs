@@ -130,9 +130,7 @@ impl State {
             return State::ToldToEnd;
         }
 
-        // Only sam-run publishes this key.
-        let is_under_sam_run = status.takes_restart_requests.is_some();
-        if is_under_sam_run {
+        if status.is_under_sam_run() {
             state.of_wrapped_program(status, view)
         } else {
             state

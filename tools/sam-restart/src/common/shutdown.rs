@@ -15,7 +15,7 @@ pub fn is_stopping_for_good(found: &Found) -> bool {
     // After Ctrl-C or a final exit code, only the control page of sam-run shows it. A program that
     // uses the library can call `sam_stop` and keep running.
     let has_stopped = found.view.is_some_and(|view| view.phase == Phase::Stopped);
-    starts_no_more_instances(&found.status) || (is_under_sam_run(&found.status) && has_stopped)
+    starts_no_more_instances(&found.status) || (found.status.is_under_sam_run() && has_stopped)
 }
 
 /// Returns a warning if the instance that was running `before` has crashed or was killed.
@@ -28,7 +28,7 @@ pub fn unclean_shutdown(status: &Status<String>, before: &Report) -> Option<Stri
     let old = format!("{} of {}", instance(before), before.program);
     if signal == "SIGKILL" {
         // Only in a restart does sam-run report the kill of a leftover process in this way.
-        let is_restart = is_under_sam_run(status) && status.end_is_final != Some(true);
+        let is_restart = status.is_under_sam_run() && status.end_is_final != Some(true);
         let or_leftover = if is_restart {
             ", or a process that it left behind,"
         } else {
@@ -46,7 +46,7 @@ pub fn unclean_shutdown(status: &Status<String>, before: &Report) -> Option<Stri
 
 /// Returns `true` if the last instance, which has died of `signal`, has only obeyed a request.
 fn is_clean_death(status: &Status<String>, signal: &str) -> bool {
-    if is_under_sam_run(status) {
+    if status.is_under_sam_run() {
         // Only sam-run knows the stop signal.
         return status.end_is_clean != Some(false);
     }
@@ -55,10 +55,6 @@ fn is_clean_death(status: &Status<String>, signal: &str) -> bool {
     let is_termination =
         Signal::from_name(signal).is_some_and(|signal| Signal::TERMINATION.contains(&signal));
     is_termination && status.end_reason.as_deref() == Some("signal")
-}
-
-fn is_under_sam_run(status: &Status<String>) -> bool {
-    status.takes_restart_requests.is_some()
 }
 
 /// Names the instance as the log does, such as `instance 4 (pid 456)`.
