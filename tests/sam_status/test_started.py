@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 from pathlib import Path
+from signal import SIGKILL
 
 import pytest
 from harness.basics import PATIENCE, capture, require, sh, wait_for
@@ -14,9 +15,13 @@ from harness.servers import IS_ROOT
 
 NOT_STARTED = 1
 NOT_FOUND = 3
+# How many searches show that a command keeps waiting.
+SEARCHES = 4
 NAME = f"loader-{os.getpid()}"
 
-# Takes each step once the file of that name exists, and exits if the file "fail" does. Its argument can be "callback" or "daemon".
+# Takes each step once the file of that name exists, and exits if the file "fail" does. Its first argument can be "callback" or
+# "daemon". Or, in place of sam_start, "give-up" finalizes, and "upgrade" also executes the program again without that argument.
+# "done" finalizes after sam_start.
 LOADER = r"""
 #include <corosync/sam.h>
 #include <stdlib.h>
@@ -39,7 +44,7 @@ static int check(void)
 
 int main(int argc, char **argv)
 {
-    const char *mode = argv[argc - 1];
+    const char *mode = argc > 1 ? argv[1] : "";
 
     if (strcmp(mode, "daemon") == 0 && daemon(1, 1) != 0)
         return 1;
@@ -48,8 +53,18 @@ int main(int argc, char **argv)
         return 1;
     if (strcmp(mode, "callback") == 0 && sam_hc_callback_register(check) != CS_OK)
         return 1;
+    if (strcmp(mode, "upgrade") == 0) {
+        argv[1] = argv[0];
+        return sam_finalize() != CS_OK || execv(argv[0], argv + 1) != 0;
+    }
+    if (strcmp(mode, "give-up") == 0) {
+        sam_finalize();
+        await("never");
+    }
     await("start");
-    return sam_start() != CS_OK || pause();
+    if (sam_start() != CS_OK || (strcmp(mode, "done") == 0 && sam_finalize() != CS_OK))
+        return 1;
+    return pause();
 }
 """
 
@@ -69,28 +84,17 @@ def begin_wait(*programs, time="1h"):
     return Run(None, [SAM_STATUS, "--wait", time, "--started", *map(str, programs)])
 
 
-def keeps_waiting(command):
-    """Waits until the command has searched several more times, and fails if it exits instead."""
-    def pauses():
-        assert command.process.poll() is None, command.log()
-        status = Path(f"/proc/{command.pid}/status").read_text()
-        return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", status, re.MULTILINE)[1])
-
-    before = pauses()
-    wait_for("more searches", lambda: pauses() > before + 4)
-
-
 @pytest.mark.parametrize("mode", ["heartbeats", "callback"])
 @pytest.mark.parametrize("selection", ["pid", "name"])
 def test_wait_lasts_until_sam_start(selection, mode):
     run = Run(None, [f"./{NAME}", mode])
     program = str(run.pid) if selection == "pid" else NAME
     command = begin_wait(program)
-    keeps_waiting(command)
+    command.keeps_polling(SEARCHES)
 
     touch("register")
     run.shown(state="registered")
-    keeps_waiting(command)
+    command.keeps_polling(SEARCHES)
     assert capture(SAM_STATUS, "--wait", "1h", program, timeout=PATIENCE).returncode == 0
 
     touch("start")
@@ -104,14 +108,14 @@ def test_exit_ends_the_wait_for_a_pid_but_not_for_a_name(steps, is_reaped):
     touch(*steps)
     run = Run(None, [f"./{NAME}"])
     by_pid, by_name = begin_wait(run.pid), begin_wait(NAME)
-    keeps_waiting(by_pid)
+    by_pid.keeps_polling(SEARCHES)
 
     touch("fail")
     if is_reaped:
         run.ends(1)
 
     by_pid.ends(NOT_FOUND, f'no supervised program "{run.pid}" found')
-    keeps_waiting(by_name)
+    by_name.keeps_polling(SEARCHES)
 
 
 @pytest.mark.parametrize("number", [0, 2**31 - 1])
@@ -136,6 +140,90 @@ def test_program_that_has_not_started_in_time_gives_1(steps, message):
     assert is_alive(run.pid)
 
 
+@pytest.mark.parametrize("arguments", [["give-up"], ["upgrade", "give-up"]], ids=["first version", "upgraded"])
+def test_program_that_finalizes_without_sam_start_has_not_started(arguments):
+    touch("register")
+    run = Run(None, [f"./{NAME}", *arguments])
+    wait_for("sam_finalize", lambda: capture(SAM_STATUS, NAME).stdout.count(" finalized ") == len(arguments))
+    for program in [run.pid, NAME]:
+        begin_wait(program, time="1ms").ends(NOT_STARTED, "it has called sam_finalize without sam_start")
+    command = begin_wait(run.pid)
+    command.keeps_polling(SEARCHES)
+
+    touch("fail")
+
+    command.ends(NOT_FOUND)
+
+
+def test_program_that_finalizes_after_sam_start_has_started():
+    touch("register", "start")
+    run = Run(None, [f"./{NAME}", "done"])
+    run.shown(state="finalized")
+
+    begin_wait(run.pid, time="1ms").ends(0)
+
+
+@pytest.mark.parametrize("upgrades", [1, 3])
+def test_program_that_upgrades_itself_before_sam_start_has_started_when_its_newest_version_has(upgrades):
+    touch("register")
+    run = Run(None, [f"./{NAME}", *["upgrade"] * upgrades])
+    by_pid, by_name = begin_wait(run.pid), begin_wait(NAME)
+    by_pid.keeps_polling(SEARCHES)
+    by_name.keeps_polling(SEARCHES)
+
+    touch("start")
+
+    by_pid.ends(0)
+    by_name.ends(0)
+    assert len(by_pid.output().splitlines()) == 2
+
+
+def test_failing_program_gives_1_with_the_reason():
+    run = Run("", SLEEP)
+    for instance in [2, 3, 4]:
+        os.kill(run.program(), SIGKILL)
+        run.shown(instance=instance, state="running")
+
+    begin_wait(run.pid, time="1ms").ends(NOT_STARTED, "does not count as started: it is failing", 'Its state is "running"')
+
+
+# Replaces a process with a started program of the same pid, while the command is suspended.
+PID_REUSE = f"""
+set -e
+sleep 1000 &
+pid=$!
+{SAM_STATUS} --wait 1h --started $pid &
+command=$!
+until [ "$(sed -n 's/^voluntary_ctxt_switches:.//p' /proc/$command/status)" -gt {SEARCHES} ]; do sleep 0.01; done
+kill -STOP $command
+
+kill $pid
+wait $pid || true
+echo $((pid - 1)) >/proc/sys/kernel/ns_last_pid
+./{NAME} &
+[ $! = $pid ]
+{SAM_STATUS} --wait 1h --started $pid
+
+kill -CONT $command
+wait $command
+"""
+
+
+def test_program_that_reuses_the_pid_does_not_pass_for_the_one_that_has_exited():
+    *unshare, _ = sam_run_in_pid_namespace("--fork", "--mount-proc", "--kill-child")
+    require(capture(*unshare, *sh("echo 9 >/proc/sys/kernel/ns_last_pid")).returncode == 0, "no privilege for choosing a pid")
+    touch("register", "start")
+
+    Run(None, [*unshare, *sh(PID_REUSE)]).ends(NOT_FOUND, "no supervised program")
+
+
+def test_more_pids_can_be_waited_for_than_the_soft_limit_of_descriptors_allows():
+    touch("register", "start")
+    pids = [str(Run(None, [f"./{NAME}"]).pid) for _ in range(20)]
+
+    Run(None, ["prlimit", "--nofile=20:", SAM_STATUS, "--wait", "1h", "--started", *pids]).ends(0)
+
+
 def test_name_that_is_not_found_in_time_gives_3():
     begin_wait(NAME, time="1ms").ends(NOT_FOUND)
 
@@ -145,7 +233,7 @@ def test_program_that_is_named_like_an_exited_pid_is_waited_for():
     touch("register")
     Run(None, [f"./{NAME}"], {"SAM_NAME": number}).shown(state="registered")
     command = begin_wait(number)
-    keeps_waiting(command)
+    command.keeps_polling(SEARCHES)
 
     touch("start")
 

@@ -40,6 +40,7 @@ impl Options {
             programs: vec![self.program.clone()],
             follows_upgrades: false,
             is_strict: false,
+            exited_pids: Vec::new(),
         }
     }
 }

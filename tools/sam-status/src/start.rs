@@ -1,7 +1,9 @@
 //! Decides for `--started` whether the wanted programs have started, or can no longer do so.
 
-use libsam::engine::process::{Pid, ProcessHandle};
+mod watch;
 
+pub use self::watch::Watch;
+use crate::chain;
 use crate::listing::{Listing, Verdict};
 use crate::report::Report;
 use crate::state::State;
@@ -16,24 +18,26 @@ pub struct Start {
 }
 
 impl Start {
-    /// Judges `listing`. `has_exited` is asked about each pid that has selected no program.
-    pub fn new(mut listing: Listing, has_exited: impl Fn(i32) -> bool) -> Start {
+    /// Judges `listing`, together with the unlisted `successors` on which its verdict depends.
+    fn new(mut listing: Listing, successors: Vec<Report>, exited_pids: &[u32]) -> Start {
         let missing = listing.missing.iter();
-        let unlisted_pids: Vec<i32> = missing.filter_map(|missing| pid(&missing.word)).collect();
-        if unlisted_pids.iter().any(|&pid| has_exited(pid)) {
+        let unlisted_pids: Vec<u32> = missing.filter_map(|missing| missing.pid).collect();
+        if unlisted_pids.iter().any(|pid| exited_pids.contains(pid)) {
             return Start {
                 listing,
                 is_decided: true,
             };
         }
 
-        let mut late: Vec<String> = listing.reports.iter().filter_map(explain_late).collect();
+        let reports = [listing.reports.clone(), successors].concat();
+        let mut late: Vec<String> = reports
+            .iter()
+            .filter_map(|report| explain_late(report, &reports))
+            .collect();
         late.extend(unlisted_pids.iter().map(|&pid| explain_unlisted(pid)));
 
         // A process that is running may still register, so only a name can be missing.
-        listing
-            .missing
-            .retain(|missing| pid(&missing.word).is_none());
+        listing.missing.retain(|missing| missing.pid.is_none());
         if !late.is_empty() && listing.missing.is_empty() {
             listing.verdict = Verdict::NeedsAttention;
         }
@@ -46,35 +50,31 @@ impl Start {
     }
 }
 
-/// Returns `true` if there is no process `pid`, or it is a zombie. One that /proc hides still counts
-/// as running.
-pub fn has_exited(pid: i32) -> bool {
-    // For kill(2), 0 stands for the caller's process group.
-    pid == 0 || ProcessHandle::open(Pid::from_raw(pid)).has_exited()
-}
+/// Returns a message unless the program counts as started, or has a successor among `reports` that
+/// is judged in its place.
+fn explain_late(report: &Report, reports: &[Report]) -> Option<String> {
+    let program = format!("{} (supervisor {})", report.program, report.supervisor);
+    let state = report.state.name();
+    if report.failing {
+        return Some(format!(
+            "{program} does not count as started: it is failing, having been restarted too often \
+             in the last five minutes. Its state is \"{state}\""
+        ));
+    }
 
-/// Returns the pid that `word` stands for. A word such as `007` or `-1` can only be a name.
-fn pid(word: &str) -> Option<i32> {
-    let number: i32 = word.parse().ok()?;
-    (number >= 0 && number.to_string() == word).then_some(number)
-}
-
-/// Returns a message if the program has yet to start.
-fn explain_late(report: &Report) -> Option<String> {
-    let reason = match report.state {
-        State::Registered => "it has not called sam_start".to_owned(),
-        State::Starting | State::WaitingForQuorum | State::Delayed => {
-            format!("its state is \"{}\"", report.state.name())
-        }
-        _ => return None,
+    let reason = if report.state == State::Registered {
+        "it has not called sam_start".to_owned()
+    } else if report.is_finalized_before_start() && chain::successor(report, reports).is_none() {
+        "it has called sam_finalize without sam_start".to_owned()
+    } else if !report.is_healthy {
+        format!("its state is \"{state}\"")
+    } else {
+        return None;
     };
-    Some(format!(
-        "{} (supervisor {}) has not started in time: {reason}",
-        report.program, report.supervisor
-    ))
+    Some(format!("{program} has not started in time: {reason}"))
 }
 
-fn explain_unlisted(pid: i32) -> String {
+fn explain_unlisted(pid: u32) -> String {
     format!(
         "process {pid} has not started in time: it is running, but has not called sam_register, or \
          is not a supervisor that this command can list"
@@ -84,21 +84,28 @@ fn explain_unlisted(pid: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::listing;
     use crate::listing::Verdict::{Healthy, Missing, NeedsAttention};
     use crate::state::Urgency;
+    use crate::{cli, listing};
 
     const RUNNING_PID: &str = "7";
     const EXITED_PID: &str = "8";
 
     /// Judges programs in these `states`, beside the words that have selected nothing.
     fn judge(states: &[State], missing: &[&str]) -> Start {
-        let report = |&state: &State| Report {
+        let reports = states.iter().copied().map(report).collect();
+        Start::new(listing(reports, missing), Vec::new(), &[8])
+    }
+
+    fn report(state: State) -> Report {
+        Report {
             state,
             is_healthy: state.urgency() == Urgency::None,
             ..Report::example()
-        };
-        let reports: Vec<Report> = states.iter().map(report).collect();
+        }
+    }
+
+    fn listing(reports: Vec<Report>, missing: &[&str]) -> Listing {
         let verdict = if reports.is_empty() || !missing.is_empty() {
             Missing
         } else if reports.iter().all(|report| report.is_healthy) {
@@ -109,17 +116,17 @@ mod tests {
 
         let not_found = |&word: &&str| listing::Missing {
             word: word.to_owned(),
+            pid: cli::pid(word),
             message: "not found".to_owned(),
         };
-        let listing = Listing {
+        Listing {
             reports,
             missing: missing.iter().map(not_found).collect(),
             notes: Vec::new(),
             incomplete: None,
             tip: None,
             verdict,
-        };
-        Start::new(listing, |pid| pid != 7)
+        }
     }
 
     #[test]
@@ -131,6 +138,36 @@ mod tests {
             let verdict = if has_started { Healthy } else { NeedsAttention };
             assert_eq!(start.is_decided, has_started, "{state:?}");
             assert_eq!(start.listing.verdict, verdict, "{state:?}");
+            assert_eq!(start.listing.notes.is_empty(), has_started, "{state:?}");
+        }
+    }
+
+    #[test]
+    fn program_that_has_finalized_before_sam_start_is_judged_by_its_successor() {
+        let unstarted = |supervisor| Report {
+            supervisor,
+            finalized_instance: Some(supervisor + 1),
+            has_called_start: false,
+            ..report(State::Finalized)
+        };
+        let newest = |supervisor, state| Report {
+            supervisor,
+            ..report(state)
+        };
+
+        for (successors, verdict, messages) in [
+            (vec![], NeedsAttention, 1),
+            (vec![newest(2, State::Registered)], NeedsAttention, 1),
+            (vec![newest(2, State::Warned)], NeedsAttention, 1),
+            (vec![unstarted(2)], NeedsAttention, 1),
+            (vec![newest(2, State::Running)], Healthy, 0),
+            (vec![unstarted(2), newest(3, State::Running)], Healthy, 0),
+        ] {
+            let start = Start::new(listing(vec![unstarted(1)], &[]), successors, &[]);
+
+            assert_eq!(start.listing.verdict, verdict);
+            assert_eq!(start.listing.messages().len(), messages);
+            assert_eq!(start.listing.reports.len(), 1);
         }
     }
 

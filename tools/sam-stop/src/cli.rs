@@ -43,6 +43,7 @@ impl Options {
             programs: vec![self.program.clone()],
             follows_upgrades: true,
             is_strict: true,
+            exited_pids: Vec::new(),
         }
     }
 }
