@@ -9,7 +9,7 @@ import subprocess
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import read, require, sh, wait_for
+from harness.basics import read, require, require_strace, sh, wait_for
 from harness.network import clients, free_port, pid_at, unix_socket
 from harness.paths import PYTHON, SAM_RUN, STATIC_SERVER
 from harness.processes import wait_for_end
@@ -25,6 +25,18 @@ def test_sockets_have_names_and_a_check_inherits_none() -> None:
     options = f"--listen http=127.0.0.1:{free_port()} {listen_on('socket')} --check '{check}'"
     Run(options, sh("echo $LISTEN_FDS $LISTEN_FDNAMES; exec sleep 1000")).says("2 http:unknown")
     assert wait_for("the check", lambda: read("seen")) == "0\n0\n"
+
+
+@pytest.mark.parametrize(("host", "length"), [("127.0.0.1", 16), ("[::1]", 28)])
+def test_bind_gets_the_length_of_the_address_as_authbind_requires(host: str, length: int) -> None:
+    require_strace()
+    require(length == 16 or "00000001 " in read("/proc/net/if_inet6"), "no IPv6")
+    strace = ["strace", "-o", "calls", "-e", "trace=bind", SAM_RUN]
+
+    Run(f"--restart=never --listen {host}:{free_port()}", ["true"], sam_run=strace).ends(0)
+
+    [call] = [line for line in read("calls").splitlines() if "AF_INET" in line]
+    assert f"}}, {length})" in call
 
 
 @pytest.mark.parametrize("is_full", [False, True])

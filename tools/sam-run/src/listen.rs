@@ -10,8 +10,8 @@ use std::{env, io};
 use libsam::engine::fd::open_dev_null;
 use nix::errno::Errno;
 use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket,
-    sockopt,
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, bind, listen, setsockopt,
+    socket, sockopt,
 };
 use nix::unistd::getpid;
 
@@ -249,7 +249,12 @@ fn open_tcp(address: SocketAddr, all_addresses: &[Listen]) -> nix::Result<OwnedF
     if address.is_ipv6() && has_ipv4_socket(all_addresses, address.port()) {
         setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
     }
-    bind(socket.as_raw_fd(), &SockaddrStorage::from(address))?;
+
+    // authbind(1) refuses the length of a `sockaddr_storage`.
+    match address {
+        SocketAddr::V4(address) => bind(socket.as_raw_fd(), &SockaddrIn::from(address))?,
+        SocketAddr::V6(address) => bind(socket.as_raw_fd(), &SockaddrIn6::from(address))?,
+    }
 
     // Clients wait in the queue during a restart, so it is as long as the kernel allows.
     listen(&socket, Backlog::MAXCONN)?;
