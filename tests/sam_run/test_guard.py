@@ -5,10 +5,10 @@ import signal
 from signal import SIGKILL, SIGTERM
 
 import pytest
-from harness.basics import sh
-from harness.paths import SAM_RUN
+from harness.basics import capture, sh, wait_for
+from harness.paths import PYTHON, SAM_RESTART, SAM_RUN
 from harness.preload import build_preload
-from harness.processes import children, send, wait_for_end
+from harness.processes import children, frozen, is_pending, send, wait_for_end
 from harness.run import (
     AGENT,
     GUARD,
@@ -43,6 +43,56 @@ def test_program_ends_with_its_supervisor(command: list[str]) -> None:
         everyone, chain = run.processes(sleeping=1), run.chain()
         send(SIGKILL, [chain[index] for index in killed])
         wait_for_end(*everyone)
+
+
+# Prints a line for each stop signal. Real-time signals queue, so no copy is merged into another.
+COUNTER = [PYTHON, "-uc", """
+import signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMIN])
+print("up")
+while signal.sigwait([signal.SIGRTMIN]):
+    print("stop")
+"""]
+
+
+@pytest.fixture(params=["pidfd", "no pidfd"])
+def counter(request):
+    sam_run = [SAM_RUN] if request.param == "pidfd" else request.getfixturevalue("without_pidfd")
+    run = Run("--stop-signal RTMIN", COUNTER, sam_run=sam_run)
+    run.says("up")
+    run.shown(state="running")
+    return run
+
+
+def test_program_gets_one_stop_signal_if_its_supervisor_is_killed(counter):
+    counter.end_by(SIGKILL)
+
+    assert counter.output() == "stop\n"
+    counter.logged("supervisor was killed")
+
+
+@pytest.mark.parametrize("shutdown", ["stop", "restart"])
+def test_program_that_is_shutting_down_gets_no_further_signal_if_its_supervisor_is_killed(counter, shutdown):
+    if shutdown == "stop":
+        os.kill(counter.pid, SIGTERM)
+    else:
+        assert capture(SAM_RESTART, "--no-wait", str(counter.pid)).returncode == 0
+    counter.says("stop")
+
+    counter.end_by(SIGKILL)
+
+    assert counter.output() == ""
+
+
+def test_program_gets_one_stop_signal_if_the_guard_finds_a_request_and_the_death_of_the_supervisor_together(counter):
+    guard = counter.chain()[GUARD]
+
+    with frozen(guard):
+        os.kill(counter.pid, SIGTERM)
+        wait_for("the request", lambda: is_pending(guard, SIGTERM))
+        counter.end_by(SIGKILL)
+
+    assert counter.output() == "stop\n"
 
 
 def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:

@@ -221,6 +221,9 @@ impl Guard {
             self.serve_requests();
             self.forward_signals();
             self.forward_restart_request();
+            if self.kill_deadline.is_none() && self.is_supervisor_gone() {
+                self.supervisor_died();
+            }
 
             if let Some(status) = process::reap(self.agent) {
                 self.finish(status);
@@ -272,28 +275,29 @@ impl Guard {
         let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let next_poll = self.is_channel_closed.then_some(EXIT_POLL);
         let timeout = time_left.into_iter().chain(next_poll).min();
-        if self.kill_deadline.is_some() {
-            process::wait_for_input(fds, timeout);
-            return;
-        }
-
-        let supervisor = self.setup.supervisor_pidfd.as_ref();
-        fds.extend(supervisor.map(AsFd::as_fd));
-        process::wait_for_input(fds, timeout);
 
         // Without a pidfd, it is the parent-death signal that wakes the guard.
-        if supervisor.is_some_and(process::has_exited) || self.page.supervisor_is_gone() {
-            self.supervisor_died();
+        if self.kill_deadline.is_none() {
+            fds.extend(self.setup.supervisor_pidfd.as_ref().map(AsFd::as_fd));
         }
+        process::wait_for_input(fds, timeout);
     }
 
-    /// Asks the program to stop, and sets the deadline for killing it.
+    fn is_supervisor_gone(&self) -> bool {
+        let pidfd = self.setup.supervisor_pidfd.as_ref();
+        self.page.supervisor_is_gone() || pidfd.is_some_and(process::has_exited)
+    }
+
+    /// Has the agent stop the program, and sets the deadline for killing it.
     fn supervisor_died(&mut self) {
+        // The supervisor's last stop request must reach the agent first, or it would be a second one.
+        self.forward_signals();
+
         self.kill_deadline = Some(Instant::now() + ORPHAN_GRACE);
         self.setup
             .log()
             .warn("supervisor was killed, stopping the program");
-        self.channel.try_send(Notice::Signal(Signal::TERM));
+        self.channel.try_send(Notice::SupervisorLost);
     }
 
     /// Passes the supervisor's signals on to the agent. They are dropped if the channel is full,
@@ -315,6 +319,11 @@ impl Guard {
                 continue;
             };
             if signal == Signal::CHLD || !self.is_from_supervisor(&info) {
+                continue;
+            }
+            // The parent-death signal looks like a forwarded SIGTERM, but the kernel marks the robust
+            // futex before it sends it. A real request that is dropped here has a note on the page.
+            if signal == Signal::TERM && self.is_supervisor_gone() {
                 continue;
             }
 

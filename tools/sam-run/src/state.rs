@@ -72,6 +72,8 @@ pub enum Event {
     Signal(Signal),
     /// The program has received this signal directly, for example from its terminal.
     Delivered(Signal),
+    /// The supervisor has died.
+    SupervisorLost,
     /// The supervisor has sent its warning.
     Warned,
     /// The program is to shut down for a restart, see [`State::delays_restart`].
@@ -182,6 +184,8 @@ pub struct State {
     phase: Phase,
     is_supervised: bool,
     is_stop_requested: bool,
+    /// `true` once the program has had its stop signal from outside sam-run, forwarded or directly.
+    has_outside_stop_signal: bool,
     restart: PlannedRestart,
     /// The time at which a stopping program is killed.
     stop_deadline: Option<Time>,
@@ -234,6 +238,7 @@ impl State {
             phase,
             is_supervised: rules.is_supervised_from_start,
             is_stop_requested: false,
+            has_outside_stop_signal: false,
             restart: PlannedRestart::None,
             stop_deadline: None,
             health: Health::default(),
@@ -287,7 +292,7 @@ impl State {
     /// Returns `false` for an event that has to be ignored in the current state.
     fn is_relevant(&self, event: Event) -> bool {
         match event {
-            Event::Signal(_) | Event::Delivered(_) | Event::Tick => true,
+            Event::Signal(_) | Event::Delivered(_) | Event::SupervisorLost | Event::Tick => true,
             Event::Handover
             | Event::MainNamed
             | Event::OtherNamed
@@ -315,6 +320,7 @@ impl State {
         match event {
             Event::Signal(signal) => self.on_signal(now, signal),
             Event::Delivered(signal) => self.on_delivered_signal(now, signal),
+            Event::SupervisorLost => self.on_supervisor_lost(now),
             Event::Tick => self.on_tick(now),
             Event::Handover => self.on_handover(now),
             Event::MainNamed => self.on_main_named(now),

@@ -43,6 +43,8 @@ pub enum Notice {
     Delivered(Signal),
     /// The program is to shut down for a restart.
     Restart(RestartRequest),
+    /// The supervisor has died, so the program is to stop.
+    SupervisorLost,
 }
 
 impl Encode for Request {
@@ -89,6 +91,7 @@ impl Encode for Notice {
             Notice::Signal(signal) => [2, signal.number()],
             Notice::Delivered(signal) => [3, signal.number()],
             Notice::Restart(request) => [4, request as i32],
+            Notice::SupervisorLost => [5, 0],
         }
     }
 
@@ -98,6 +101,7 @@ impl Encode for Notice {
             [2, number] => Signal::from_number(number).map(Notice::Signal),
             [3, number] => Signal::from_number(number).map(Notice::Delivered),
             [4, number] => RestartRequest::from_number(number as u64).map(Notice::Restart),
+            [5, 0] => Some(Notice::SupervisorLost),
             _ => None,
         }
     }
@@ -135,6 +139,7 @@ mod tests {
             Notice::Delivered(Signal::TERM),
             Notice::Restart(RestartRequest::Unwarned),
             Notice::Restart(RestartRequest::AfterWarning),
+            Notice::SupervisorLost,
         ] {
             assert_eq!(Notice::decode(notice.encode()), Some(notice));
         }
@@ -147,8 +152,8 @@ mod tests {
             assert_eq!(Request::decode(packet), None);
         }
 
-        // Kinds 0 and 5 do not exist. The others have a value that does not fit their kind.
-        for packet in [[0, 0], [2, 0], [3, 999], [4, 15], [5, 1]] {
+        // Kinds 0 and 6 do not exist. The others have a value that does not fit their kind.
+        for packet in [[0, 0], [2, 0], [3, 999], [4, 15], [5, 1], [6, 0]] {
             assert_eq!(Notice::decode(packet), None);
         }
     }

@@ -58,7 +58,7 @@ impl State {
 
     /// Returns `true` if a warning is in force that has already asked the program to shut down.
     /// Many servers abandon their graceful shutdown at the second signal.
-    fn is_warned_with_stop_signal(&self, request: RestartRequest) -> bool {
+    pub(super) fn is_warned_with_stop_signal(&self, request: RestartRequest) -> bool {
         let is_warned =
             request == RestartRequest::AfterWarning || self.warning == Warning::Unanswered;
         is_warned && self.warned_with == Some(self.rules.wrapper.stop_signal)

@@ -1,6 +1,7 @@
 //! Forwarding signals to the program, and recognising those that ask it to stop.
 
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::RestartRequest;
 
 use super::quit::Probe;
 use super::restart::PlannedRestart;
@@ -22,6 +23,7 @@ impl State {
 
         if self.rules.is_stop_request(signal) {
             let effect = self.delivery_of_stop(forwarded);
+            self.note_signal(forwarded);
             self.finish_probe(now, Probe::NoAnswer);
             self.request_stop(now);
             self.effects.push(effect);
@@ -31,6 +33,7 @@ impl State {
         } else if self.must_defer(signal) {
             self.deferred_signals.push(forwarded);
         } else {
+            self.note_signal(forwarded);
             self.effects.push(Effect::Send(forwarded));
         }
     }
@@ -52,6 +55,8 @@ impl State {
 
     /// Handles a signal that the program has already received, for example from its terminal.
     pub(super) fn on_delivered_signal(&mut self, now: Time, signal: Signal) {
+        self.note_signal(signal);
+
         if self.has_exited() {
             self.on_signal_after_exit(now, signal);
         } else if self.rules.is_stop_request(signal) {
@@ -61,6 +66,36 @@ impl State {
         } else if self.may_be_stop_request(signal) {
             self.on_delivered_quit(now);
         }
+    }
+
+    /// Stops the program, which gets its stop signal unless it has had it already.
+    pub(super) fn on_supervisor_lost(&mut self, now: Time) {
+        if self.has_exited() {
+            self.request_stop(now);
+            return;
+        }
+
+        self.finish_probe(now, Probe::NoAnswer);
+        self.request_stop(now);
+        if !self.has_had_stop_signal() {
+            self.effects
+                .push(Effect::Send(self.rules.wrapper.stop_signal));
+        }
+        self.effects.push(Effect::Continue);
+    }
+
+    /// Returns `true` if the program has had its stop signal. A warning counts only until the
+    /// program recovers, and a request by another signal does not count, because it may be ignored.
+    fn has_had_stop_signal(&self) -> bool {
+        self.has_outside_stop_signal
+            || self.is_restarting()
+            || self.is_late_start()
+            || self.is_warned_with_stop_signal(RestartRequest::Unwarned)
+    }
+
+    /// Records that `signal` reaches the program from outside sam-run.
+    fn note_signal(&mut self, signal: Signal) {
+        self.has_outside_stop_signal |= signal == self.rules.wrapper.stop_signal;
     }
 
     /// Returns `true` for a SIGQUIT whose meaning depends on the program's reaction. Once a restart

@@ -1,10 +1,11 @@
 //! Tests of which signals are forwarded and when, and which of them stop supervision.
 
 use libsam::engine::signal::Signal;
+use libsam::engine::wrapper::RestartRequest;
 
-use super::fixtures::{HUP, ONE_DAY_MS, Program, QUIT, TERM};
+use super::fixtures::{HUP, ONE_DAY_MS, Program, QUIT, SUCCESS, TERM};
 use super::ms;
-use crate::notify::message::Notification::{Ready, Stopping, Trigger};
+use crate::notify::message::Notification::{Ready, Stopping, Trigger, Watchdog};
 use crate::state::Effect::{Continue, Heartbeat, Send, Stop};
 use crate::state::Event;
 
@@ -78,4 +79,76 @@ fn restarted_program_with_ready_option_gets_signals_when_it_is_ready() {
 #[test]
 fn first_instance_gets_signals_at_once() {
     assert_eq!(Program::first("").handle(0, HUP), [Send(Signal::HUP)]);
+}
+
+/// Returns the signals that the program is sent if the supervisor dies after these `events`.
+fn signals_at_lost_supervisor(arguments: &str, events: &[Event]) -> Vec<Signal> {
+    let mut program = Program::first(arguments);
+    for &event in events {
+        program.handle(2000, event);
+    }
+
+    let effects = program.handle(2000, Event::SupervisorLost);
+    assert!(program.state.is_stop_requested());
+    let signals = effects.into_iter().filter_map(|effect| match effect {
+        Send(signal) => Some(signal),
+        _ => None,
+    });
+    signals.collect()
+}
+
+#[test]
+fn lost_supervisor_leads_to_the_stop_signal() {
+    let recovery = [Event::Warned, Event::Notified(Watchdog)];
+
+    for (arguments, events, signal) in [
+        ("", &[][..], Signal::TERM),
+        ("--stop-signal USR1", &[], Signal::USR1),
+        // The program may have ignored these.
+        ("", &[Event::Signal(Signal::INT)], Signal::TERM),
+        ("", &[Event::Delivered(Signal::INT)], Signal::TERM),
+        (
+            "--stop-signal INT",
+            &[Event::Delivered(Signal::TERM)],
+            Signal::INT,
+        ),
+        (
+            "--watchdog --warn-signal USR1",
+            &[Event::Warned],
+            Signal::TERM,
+        ),
+        ("--watchdog", &recovery, Signal::TERM),
+    ] {
+        let signals = signals_at_lost_supervisor(arguments, events);
+
+        assert_eq!(signals, [signal], "{arguments} {events:?}");
+    }
+}
+
+#[test]
+fn lost_supervisor_does_not_repeat_the_stop_signal() {
+    for (arguments, event) in [
+        ("", TERM),
+        ("--stop-signal USR1", TERM),
+        ("--stop-signal HUP", HUP),
+        ("", Event::Delivered(Signal::TERM)),
+        ("--stop-signal INT", Event::Delivered(Signal::INT)),
+        ("", Event::RestartRequested(RestartRequest::Unwarned)),
+        ("--watchdog", Event::Warned),
+        ("--ready --start-timeout 1s", Event::Tick),
+        ("", Event::Exited(SUCCESS)),
+    ] {
+        let signals = signals_at_lost_supervisor(arguments, &[event]);
+
+        assert_eq!(signals, [], "{arguments} {event:?}");
+    }
+}
+
+#[test]
+fn lost_supervisor_stops_a_restarted_program_although_sigterm_is_ignored() {
+    let mut program = Program::ignoring(&[Signal::TERM], 2, "--stop-signal USR1");
+
+    let effects = program.handle(0, Event::SupervisorLost);
+
+    assert_eq!(effects, [Stop, Send(Signal::USR1), Continue]);
 }
