@@ -220,7 +220,7 @@ impl Log {
     /// Writes to standard error because there is no log daemon, as in most containers.
     ///
     /// Standard error belongs to the program, and others may parse it. So it gets only problems and
-    /// their resolution, and nothing if the program has redirected it to a file of its own.
+    /// their resolution, and nothing if it is a file of the program's own or a client's connection.
     fn fall_back_to_stderr(&mut self, entry: &Entry) -> io::Result<()> {
         if !stderr::is_unchanged_since_load() {
             return Err(io::ErrorKind::NotFound.into());

@@ -3,7 +3,7 @@
 pub mod full;
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 
@@ -380,6 +380,46 @@ pub fn log_is_not_written_to_a_file_that_reuses_descriptor_2() {
     let outcome = chrooted(&root, program).run();
 
     outcome.expect(Exit(0), &["instance 1", "instance 2", "the file is empty"]);
+}
+
+pub fn connection_of_inetd_gets_the_log_only_on_request() {
+    // The program may move its connection away from descriptor 0 before it registers.
+    for (destination, stdin, first_step, gets_log) in [
+        ("auto", "<&2", "", false),
+        ("auto", "<&2", "close 0 0;", false),
+        ("auto", "</dev/null", "", true),
+        ("stderr", "<&2", "", true),
+    ] {
+        let root = Scratch::new("inetd");
+        let start = format!("{first_step} initialize 0; register; start");
+        let program = chrooted(&root, Program::steps(&[&start, "exit 3", "stop"]))
+            .envs(&[("SAM_LOG", destination)])
+            .wrapped_by(&["sh", "-c", &format!(r#"exec "$@" {stdin}"#), "sh"]);
+        let (client, connection) = UnixStream::pair().unwrap();
+
+        program.start_with_stderr(&connection).expect_instances(2);
+
+        drop(connection);
+        let received = io::read_to_string(client).unwrap();
+        assert_eq!(received.contains("exited 3"), gets_log, "{received}");
+        assert_eq!(received.is_empty(), !gets_log, "{received}");
+    }
+}
+
+pub fn file_that_is_standard_input_too_gets_the_log() {
+    let root = Scratch::new("shared");
+    let path = root.path("console");
+    let program = chrooted(&root, supervised(0, &["exit 3", "stop"])).wrapped_by(&[
+        "sh",
+        "-c",
+        r#"exec "$@" <&2"#,
+        "sh",
+    ]);
+
+    let console = File::create(&path).unwrap();
+    program.start_with_stderr(&console).expect_instances(2);
+
+    assert!(fs::read_to_string(path).unwrap().contains("exited 3"));
 }
 
 pub fn supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed() {

@@ -20,6 +20,8 @@ crate::common::runner::tests![
     log::log_goes_to_the_journal_if_stderr_does,
     log::malformed_variable_is_reported_on_stderr_if_the_journal_reads_it,
     log::log_is_not_written_to_a_file_that_reuses_descriptor_2,
+    log::connection_of_inetd_gets_the_log_only_on_request,
+    log::file_that_is_standard_input_too_gets_the_log,
     log::supervisor_does_not_reuse_descriptor_2_if_stderr_is_closed,
     log::log_writer_is_reaped_before_the_exit_handlers_run,
     log::threads_that_stay_in_the_supervisor_are_reported_once,

@@ -4,10 +4,11 @@
 //! application, so the library must not set `O_NONBLOCK`.
 
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::OnceLock;
 
 use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::SIGTTOU;
 use nix::sys::socket::{MsgFlags, recv};
@@ -16,16 +17,40 @@ use super::fork::HelperNeeds;
 use super::{large_file, priority, process, signals};
 use crate::signal::{Pid, Signal};
 
-/// The device and inode number of standard error when the library was loaded.
+/// The device and inode number of standard error when the library was loaded, or `None` if the
+/// program had none.
 static IDENTITY_AT_LOAD: OnceLock<Option<(u64, u64)>> = OnceLock::new();
 
 pub(super) fn remember() {
-    IDENTITY_AT_LOAD.get_or_init(identity);
+    IDENTITY_AT_LOAD.get_or_init(identity_if_inherited);
+}
+
+/// Like [`identity`], but returns `None` if descriptor 2 carries the program's own data.
+fn identity_if_inherited() -> Option<(u64, u64)> {
+    // execve(2) would have closed such a descriptor, so the program has opened it itself.
+    let flags = fcntl(io::stderr(), FcntlArg::F_GETFD).ok()?;
+    if FdFlag::from_bits_retain(flags).contains(FdFlag::FD_CLOEXEC) {
+        return None;
+    }
+
+    // inetd(8) passes the client's connection as all three standard descriptors.
+    let stat = large_file::stat(&io::stderr()).ok()?;
+    let file = (stat.st_dev, stat.st_ino);
+    let is_socket = stat.st_mode & libc::S_IFMT == libc::S_IFSOCK;
+    // SAFETY: the number is not -1. If it is closed, fstat(2) fails with EBADF. io::stdin() would
+    // allocate a buffer.
+    let stdin = unsafe { BorrowedFd::borrow_raw(libc::STDIN_FILENO) };
+    let is_connection = is_socket && identity_of(&stdin) == Some(file);
+    (!is_connection).then_some(file)
 }
 
 /// Returns the device and inode number of standard error, or `None` if it is closed.
 pub fn identity() -> Option<(u64, u64)> {
-    let stat = large_file::stat(&io::stderr()).ok()?;
+    identity_of(&io::stderr())
+}
+
+fn identity_of(file: &impl AsFd) -> Option<(u64, u64)> {
+    let stat = large_file::stat(file).ok()?;
     Some((stat.st_dev, stat.st_ino))
 }
 
@@ -36,7 +61,7 @@ pub fn matches_journal_stream(file: &[u8]) -> bool {
 }
 
 /// Returns `true` if standard error is still the file that it was when the library was loaded, and
-/// `false` if the program has closed or replaced it.
+/// `false` if the program has closed or replaced it, or had no standard error then.
 pub fn is_unchanged_since_load() -> bool {
     identity().is_some_and(|file| IDENTITY_AT_LOAD.get() == Some(&Some(file)))
 }
