@@ -4,11 +4,11 @@
 mod deadlines;
 mod offsets;
 
-use core::ffi::{c_int, c_uint};
+use core::ffi::{c_int, c_uint, c_void};
 use std::cell::Cell;
-use std::slice;
 use std::sync::OnceLock;
 use std::time::Duration;
+use std::{ptr, slice};
 
 use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::{HealthCheck, OutBuf};
@@ -22,6 +22,13 @@ use crate::capi::{register, send_heartbeat};
 /// A function of the interpreter, or a ctypes callback. It may unwind, because an interpreter that
 /// is shutting down calls pthread_exit(3) in a thread that asks for the GIL.
 type PythonFunction = unsafe extern "C-unwind" fn();
+
+/// `PyObject_CallNoArgs`, which returns a new reference, or null after an exception.
+type CallObject = unsafe extern "C-unwind" fn(*mut c_void) -> *mut c_void;
+
+/// More calls than signal handlers can interrupt during the wait for a stop request. A function that
+/// raises this often is failing by itself.
+const MAX_ATTEMPTS: usize = 100_000;
 
 /// The function that prints the overdue deadlines.
 static REPORT_OVERDUE: OnceLock<PythonFunction> = OnceLock::new();
@@ -132,6 +139,33 @@ pub unsafe extern "C-unwind" fn sam_python_restore(
 pub extern "C" fn sam_python_is_restart_ruled_out() -> bool {
     let page = session::current().and_then(|session| session.page());
     page.is_none_or(|page| page.is_restart_ruled_out() || page.supervisor_is_gone())
+}
+
+/// Calls `function` until it returns without an exception, and returns its result. Returns null with
+/// the exception set if it keeps raising.
+///
+/// A loop in Python cannot do this. If two signals are pending, the handler of the second one runs
+/// as the loop jumps back, which is outside its `try`.
+///
+/// # Safety
+/// `function` is a Python object, `call` is `PyObject_CallNoArgs`, and `clear_exception` is
+/// `PyErr_Clear`. The caller holds the GIL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C-unwind" fn sam_python_call_until_done(
+    function: *mut c_void,
+    call: CallObject,
+    clear_exception: PythonFunction,
+) -> *mut c_void {
+    for _ in 0..MAX_ATTEMPTS {
+        // SAFETY: the caller holds the GIL.
+        unsafe { clear_exception() };
+        // SAFETY: the caller holds the GIL and a reference to `function`, and no exception is set.
+        let result = unsafe { call(function) };
+        if !result.is_null() {
+            return result;
+        }
+    }
+    ptr::null_mut()
 }
 
 /// Lets the library's thread send the heartbeats. While a deadline is overdue, the thread calls

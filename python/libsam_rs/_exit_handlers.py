@@ -6,6 +6,7 @@ They may remove what the next instance needs, such as a temporary directory.
 from __future__ import annotations
 
 import atexit
+import ctypes
 import inspect
 import os
 import signal
@@ -43,9 +44,8 @@ def keep_callers_alive() -> None:
         frame = frame.f_back
 
 
-def is_restart_coming() -> bool:
-    """Returns True if the supervisor is alive, and has received no stop request."""
-    give_up_at = time.monotonic() + STOP_REQUEST_TIMEOUT_S
+def is_restart_coming(give_up_at: float) -> bool:
+    """Returns True if the supervisor is alive, and has received no stop request by the time `give_up_at`."""
     while True:
         is_last_look = time.monotonic() > give_up_at
         if sam_python_is_restart_ruled_out():
@@ -93,10 +93,18 @@ def flush_and_exit(inherited: _buffers.Inherited) -> NoReturn:
 
 def skip_inherited_before_restart(is_exit_a_failure: Callable[[], bool], inherited: _buffers.Inherited) -> None:
     """Must be called right after the fork. Exit handlers run in reverse order, so the instance's own ones still run."""
+    give_up_at: float | None = None
 
     def exit_if_restarted() -> None:
-        if is_exit_a_failure() and is_restart_coming():
+        nonlocal give_up_at
+        if give_up_at is None:
+            give_up_at = time.monotonic() + STOP_REQUEST_TIMEOUT_S
+
+        if is_exit_a_failure() and is_restart_coming(give_up_at):
             flush_and_exit(inherited)
         kept_frames.clear()
 
-    atexit.register(exit_if_restarted)
+    # A signal handler may raise an exception at any point, after which atexit would go on to the inherited handlers.
+    python = ctypes.pythonapi
+    call_until_done = libsam_with_gil.sam_python_call_until_done
+    atexit.register(call_until_done, exit_if_restarted, python.PyObject_CallNoArgs, python.PyErr_Clear)

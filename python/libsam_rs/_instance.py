@@ -57,9 +57,10 @@ class Instance:
     Inside `with instance:`, the program has to send heartbeats, and is restarted if it fails. `async with instance:`
     also sends the heartbeats from the running asyncio loop, and may be nested in a `with` block.
 
-    Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt, asyncio.CancelledError,
-    trio.Cancelled and exception groups that hold only those propagate, and leave the program one interval to exit. Any
-    other exception is printed, and terminates the process as soon as its regular files have been flushed.
+    Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt, GeneratorExit,
+    asyncio.CancelledError, trio.Cancelled and exception groups that hold only those propagate, and leave the program
+    one interval to exit, unless another thread sends heartbeats or is suspended. Any other exception is printed, and
+    terminates the process as soon as its regular files have been flushed.
 
     With `quorum`, entering the block waits for quorum, and raises SystemExit(0) if the program is asked to stop.
     """

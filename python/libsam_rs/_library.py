@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
-from ctypes import POINTER, c_bool, c_char_p, c_int, c_size_t, c_uint, c_uint64, c_ulong
+from ctypes import POINTER, c_bool, c_char_p, c_int, c_size_t, c_uint, c_uint64, c_ulong, c_void_p, py_object
 
 # The values of cs_error_t that the package tells apart.
 OK = 1
@@ -42,6 +42,8 @@ libsam.sam_data_store.argtypes = [c_char_p, c_size_t]
 
 # These calls keep the GIL. A fork needs it, and the others would have to wait for other threads to give it back.
 libsam_with_gil = ctypes.PyDLL(PATH, use_errno=True)
+libsam_with_gil.sam_python_call_until_done.argtypes = [py_object, c_void_p, c_void_p]
+libsam_with_gil.sam_python_call_until_done.restype = py_object
 
 # The frequent calls also skip the exchange of errno.
 sam_python_heartbeat = ctypes.PyDLL(PATH).sam_python_heartbeat

@@ -5,7 +5,7 @@ import os
 import signal
 
 import pytest
-from harness.basics import require
+from harness.basics import read, require
 from harness.python_package import run_python
 from harness.servers import IS_ROOT
 
@@ -198,6 +198,63 @@ def test_inherited_exit_handlers_do_not_run_before_a_restart(case):
     assert run.output() == "1 True\nown handler\n2 True\nown handler\ninherited handler\n"
     run.ends(0)
     assert not glob.glob("work*")
+
+
+# Makes `signals` pending at once, in the first pause of the wait for a stop request. The buffered text shows the last flush.
+SIGNALS_DURING_THE_WAIT = """
+    def time_out(*_):
+        raise TimeoutError
+
+    def interrupted_sleep(_, sleep=time.sleep):
+        time.sleep = sleep
+        signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+        say("waiting")
+        for number in signals:
+            os.kill(os.getpid(), number)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, signals)
+
+    signals = [{signals}]
+    signal.signal(signal.SIGALRM, time_out)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    if instance.id == 1:
+        time.sleep = interrupted_sleep
+        sys.file = open("saved", "w")
+        sys.file.write("buffered")
+"""
+
+
+@pytest.mark.parametrize("names", ["INT", "ALRM", "TERM", "INT ALRM TERM"])
+def test_exception_from_a_signal_handler_does_not_end_the_wait_for_a_stop_request(names):
+    signals = ", ".join(f"signal.SIG{name}" for name in names.split())
+    run = with_temporary_directory("raise KeyboardInterrupt", before=SIGNALS_DURING_THE_WAIT.format(signals=signals))
+
+    assert run.output() == "1 True\nown handler\nwaiting\n2 True\nown handler\ninherited handler\n"
+    assert read("saved") == "buffered"
+
+
+def test_second_ctrl_c_during_the_wait_stops_the_program_and_runs_the_inherited_exit_handlers():
+    # Only the second press reaches the supervisor, so the instance is sure to be waiting by then.
+    before = f"""{INTERRUPT_ONCE}
+    sam._exit_handlers.STOP_REQUEST_TIMEOUT_S = 1000
+    sleep = time.sleep
+
+    def press_ctrl_c(_):
+        time.sleep = sleep
+        os.killpg(0, signal.SIGINT)
+
+    time.sleep = press_ctrl_c
+    """
+    run = with_temporary_directory("raise KeyboardInterrupt", before=before)
+
+    assert run.output() == "1 True\nown handler\ninherited handler\n"
+    run.ends(-signal.SIGINT)
+    assert not glob.glob("work*")
+
+
+def test_exit_is_not_held_up_by_a_wait_that_fails_by_itself():
+    run = leave_by("sam._exit_handlers.time = None; raise KeyboardInterrupt")
+
+    run.ends(0, "AttributeError", "restarted as instance 2")
 
 
 def test_inherited_exit_handlers_do_not_run_before_an_early_restart():
