@@ -6,6 +6,7 @@ import shutil
 import ssl
 import subprocess
 import time
+from itertools import takewhile
 from pathlib import Path
 from signal import SIGINT, SIGTERM
 
@@ -26,6 +27,7 @@ server.keepAliveTimeout = 600_000;
 server.on('upgrade', (request, socket) => socket.write('HTTP/1.1 101 Switching Protocols\\r\\n\\r\\n'));
 """
 LARGE_BYTES = 40_000_000
+GET = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 POST = b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"
 UPGRADE = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 
@@ -142,27 +144,33 @@ class Example:
         Path("app.js").write_text(f"""
             const fs = require('node:fs');
             module.exports = require('node:{scheme}').createServer({options}, (request, response) => response.end());
+            process.on('SIGTERM', () => setImmediate(() => fs.writeFileSync('draining', '')));
             {statements}
         """)
         self.run = Run(f"--listen 127.0.0.1:{self.port} --stop-timeout 11min", [node(), "server.mjs"])
         self.run.shown(state="running")
 
-    def connect(self):
+    def connect(self, data=b""):
         client = send_bytes(self.port, b"")
         if self.scheme == "https":
             context = ssl.create_default_context(cafile="certificate")
             client = cleanup.enter_context(context.wrap_socket(client, server_hostname="localhost"))
+        client.sendall(data)
         return client
 
-    def new_client(self):
-        """Returns a connection that the server has accepted, and on which no request has been sent."""
-        client = self.connect()
+    def new_client(self, data=b""):
+        """Returns a connection that the server has accepted, and on which only `data` has been sent."""
+        client = self.connect(data)
 
         # The server accepts connections in order.
-        with self.connect() as later:
-            later.sendall(POST)
+        with self.connect(POST) as later:
             assert later.recv(100).startswith(b"HTTP/1.1 200")
         return client
+
+    def begin_drain(self):
+        """Sends SIGTERM, and waits until the server has handled it. Some client must keep the server from exiting."""
+        self.run.process.send_signal(SIGTERM)
+        wait_for("the drain", Path("draining").exists)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -198,54 +206,177 @@ def test_client_that_never_sends_a_request_does_not_hold_up_the_drain(scheme):
     example.run.ends(0)
 
 
-@pytest.mark.parametrize("scheme", ["http", "https"])
-@pytest.mark.parametrize("headers", ["[['X-Shop', 'open']]", "['X-Shop', 'open']", "{ 'X-Shop': 'open' }"], ids=["pairs", "list", "object"])
-def test_response_during_the_drain_has_the_headers_of_the_application_and_closes_the_connection(headers, scheme):
-    example = Example(scheme, f"""
-        module.exports.removeAllListeners('request').on('request', (_, response) => response.writeHead(200, {headers}).end());
-        process.on('SIGTERM', () => setImmediate(() => fs.writeFileSync('draining', '')));
-    """)
-    client = example.new_client()
-    client.sendall(POST[:-2])
-    example.run.process.send_signal(SIGTERM)
-    wait_for("the drain", Path("draining").exists)
+# Each statement writes the head of a response. Node.js appends to an array that it gets for a repeated name, if any
+# header has been set before, and `cookies` would then grow from one client to the next.
+HEADS = [
+    "",
+    "response.write('part')",
+    "response.flushHeaders()",
+    "response.writeHead(200)",
+    "response.writeHead(200, null)",
+    "response.writeHead(200, [])",
+    "response.writeHead(200, 'Fine')",
+    "response.writeHead(200, 'Fine', null)",
+    "response.writeHead(200, Object.freeze({ connection: 'keep-alive', 'Set-Cookie': cookies }))",
+    "response.writeHead(200, 'Fine', { CONNECTION: ['keep-alive', 'other'], 'X-Shop': 'open' })",
+    "response.writeHead(200, undefined, { 'X-Shop': 'open' })",
+    "response.writeHead(200, null, { 'X-Shop': 'open' })",
+    "response.writeHead(200, { 'X-Shop': 'open' }, null)",
+    "response.writeHead(200, Object.freeze(['Set-Cookie', cookies, 'Connection', 'keep-alive', 'Set-Cookie', 'b=2']))",
+    "response.writeHead(200, ['Vary', 'Connection', 'X-Shop', 'open'])",
+    "response.writeHead(200, Object.freeze([['Set-Cookie', cookies], ['connection', 'keep-alive'], ['Set-Cookie', 'b=2']]))",
+    "response.setHeader('connection', 'keep-alive').setHeader('X-Shop', 'open')",
+    "response.appendHeader('Connection', 'keep-alive').appendHeader('Connection', 'other')",
+    "response.setHeader('Connection', 'keep-alive').writeHead(200, ['X-Shop', 'open'])",
+    "response.removeHeader('Connection')",
+    # Middleware wraps writeHead() as on-headers does, replaces the prototype as Express does, or bypasses other wrappers.
+    "wrap(response, response.writeHead, 'Connection', 'keep-alive')",
+    "Object.setPrototypeOf(response, wrap(Object.create(prototype), prototype.writeHead, 'X-Shop', 'open'))",
+    "wrap(response, prototype.writeHead, 'X-Shop', 'open')",
+    "response.setHeader('X-Traced-Early', 'yes')",
+]
+HEADS_APPLICATION = """
+const { prototype } = require('node:http').ServerResponse;
+const cookies = ['a=1'];
 
-    client.sendall(POST[-2:])
+function wrap(target, writeHead, name, value) {
+    target.writeHead = function (...rest) {
+        return writeHead.apply(this.setHeader(name, value), rest);
+    };
+    return target;
+}
 
-    with client.makefile("rb") as response:
-        assert {b"HTTP/1.1 200 OK", b"X-Shop: open", b"Connection: close"} <= set(response.read().splitlines())
-    example.run.ends(0)
-
-
-HTTP2_SERVER = """
-import { writeFileSync } from 'node:fs';
-import { createServer } from 'node:http2';
-
-const server = createServer((request, response) => {
-    // The response has to outlast a search for idle clients.
-    process.on('SIGTERM', () => setTimeout(() => response.end('finished'), 500));
-    writeFileSync('begun', '');
+// A tracing library sees the response before any listener does.
+require('node:diagnostics_channel').subscribe('http.server.request.start', ({ request, response }) => {
+    if (request.headers.statement?.includes('Traced')) wrap(response, response.writeHead, 'X-Trace', '1');
 });
-drainOnSigterm(server);
-server.listen({ fd: 3 });
+
+module.exports.removeAllListeners('request').on('request', (request, response) => {
+    eval(request.headers.statement);
+    response.end();
+});
 """
 
 
-def test_copy_of_the_drain_lets_a_cleartext_http2_server_finish_its_request():
+def unfinished_request(statement, version="1.1"):
+    """Returns a request for HEADS_APPLICATION, without the empty line at its end."""
+    return f"GET / HTTP/{version}\r\nHost: localhost\r\nConnection: keep-alive\r\nStatement: {statement}\r\n".encode()
+
+
+def read_head(client):
+    with client.makefile() as response:
+        return list(takewhile(bool, map(str.rstrip, response)))
+
+
+def finish_and_read_head(client):
+    client.sendall(b"\r\n")
+    return read_head(client)
+
+
+def lines_with(names, head):
+    return [line for line in head if line.lower().startswith(names)]
+
+
+def lines_without(names, head):
+    return [line for line in head if not line.lower().startswith(names)]
+
+
+@pytest.mark.parametrize(("scheme", "version"), [("http", "1.1"), ("https", "1.1"), ("http", "1.0")])
+def test_response_during_the_drain_has_the_headers_of_the_application_and_closes_the_connection(scheme, version):
+    example = Example(scheme, HEADS_APPLICATION)
+    # The answers to the later connections show that the server has accepted these.
+    clients = {statement: example.connect(unfinished_request(statement, version)) for statement in HEADS}
+    usual = {statement: finish_and_read_head(example.connect(unfinished_request(statement, version))) for statement in HEADS}
+
+    example.begin_drain()
+
+    varying = ("connection:", "keep-alive:", "date:")
+    for statement, client in clients.items():
+        head = finish_and_read_head(client)
+        assert lines_with("connection:", head) == ["Connection: close"], statement
+        assert lines_without(varying, head) == lines_without(varying, usual[statement]), statement
+    example.run.ends(0)
+
+
+def test_switch_of_protocols_during_the_drain_keeps_its_connection_header():
+    example = Example("http", HEADS_APPLICATION)
+    client = example.new_client(unfinished_request("response.writeHead(101, { Connection: 'Upgrade', Upgrade: 'websocket' })"))
+
+    example.begin_drain()
+
+    assert lines_with("connection:", finish_and_read_head(client)) == ["Connection: Upgrade"]
+
+
+# The application answers a GET request only when the drain has begun.
+ANSWER_IN_THE_DRAIN = """
+module.exports.removeAllListeners('request').on('request', (request, response) => {
+    if (request.method === 'POST') response.end();
+    else process.on('SIGTERM', () => response.setHeader('Connection', 'keep-alive').end('answer'));
+});
+"""
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_response_to_a_request_from_before_the_drain_closes_the_connection(scheme):
+    example = Example(scheme, ANSWER_IN_THE_DRAIN)
+    client = example.new_client(GET)
+
+    example.run.process.send_signal(SIGTERM)
+
+    assert lines_with("connection:", read_head(client)) == ["Connection: close"]
+    example.run.ends(0)
+
+
+def test_requests_that_were_pipelined_before_the_drain_are_all_answered():
+    example = Example("http", ANSWER_IN_THE_DRAIN)
+    client = example.new_client(3 * GET)
+
+    example.run.process.send_signal(SIGTERM)
+
+    with client.makefile() as responses:
+        assert responses.read().count("answer") == 3
+    example.run.ends(0)
+
+
+def start_http2_server_and_client(statements):
+    """Runs the parts of server.mjs that docs/operations.md says to copy, and sends one request. The statements create `server`."""
     example = (REPOSITORY / "examples/server.mjs").read_text()
     copied = re.findall(r"^const DRAIN_LIMIT_MS.*?$|^function (?:exit|drainOnSigterm)\(.*?^}", example, re.DOTALL | re.MULTILINE)
-    Path("server.mjs").write_text("\n".join([*copied, HTTP2_SERVER]))
+    imports = ["import { writeFileSync } from 'node:fs';", "import { createServer } from 'node:http2';"]
+    Path("server.mjs").write_text("\n".join([*imports, *copied, statements, "drainOnSigterm(server);", "server.listen({ fd: 3 });"]))
 
     port = free_port()
-    server = Run(f"--listen 127.0.0.1:{port}", [node(), "server.mjs"])
+    server = Run(f"--listen 127.0.0.1:{port} --restart on-failure", [node(), "server.mjs"])
     server.shown(state="running")
     client = Run(None, [node(), "--eval", f"http2.connect('http://127.0.0.1:{port}').request().pipe(process.stdout)"])
+    return server, client
+
+
+def test_copy_of_the_drain_lets_a_cleartext_http2_server_finish_its_request():
+    server, client = start_http2_server_and_client("""
+        const server = createServer((request, response) => {
+            // The response has to outlast a search for idle clients.
+            process.on('SIGTERM', () => setTimeout(() => response.end('finished'), 500));
+            writeFileSync('begun', '');
+        });
+    """)
     wait_for("the request", Path("begun").exists)
 
     server.process.send_signal(SIGTERM)
 
     assert client.output() == "finished"
     server.ends(0)
+
+
+def test_http2_request_during_the_drain_causes_no_warning_about_the_connection_header():
+    server, client = start_http2_server_and_client("""
+        const server = createServer((request, response) => response.writeHead(200).end('finished'));
+        server.prependListener('stream', () => process.emit('SIGTERM'));
+    """)
+
+    assert client.output() == "finished"
+    server.ends(0)
+    assert "Warning" not in server.log()
 
 
 def deploy_beside_a_busy_client(site, **headers):
