@@ -307,11 +307,14 @@ def test_switch_of_protocols_during_the_drain_keeps_its_connection_header():
     assert lines_with("connection:", finish_and_read_head(client)) == ["Connection: Upgrade"]
 
 
-# The application answers a GET request only when the drain has begun.
+# The application answers a GET request only at SIGTERM, in a handler that is older than those of server.mjs.
 ANSWER_IN_THE_DRAIN = """
+const polls = [];
+process.on('SIGTERM', () => polls.forEach((response) => response.setHeader('Connection', 'keep-alive').end('answer')));
+
 module.exports.removeAllListeners('request').on('request', (request, response) => {
     if (request.method === 'POST') response.end();
-    else process.on('SIGTERM', () => response.setHeader('Connection', 'keep-alive').end('answer'));
+    else polls.push(response);
 });
 """
 
@@ -335,6 +338,56 @@ def test_requests_that_were_pipelined_before_the_drain_are_all_answered():
 
     with client.makefile() as responses:
         assert responses.read().count("answer") == 3
+    example.run.ends(0)
+
+
+# The application holds a request for /hold until a request for /release, and refuses an upload once the drain has begun.
+HOLDING = """
+let held;
+module.exports.removeAllListeners('request').on('request', (request, response) => {
+    const refuse = () => response.writeHead(401, { Connection: 'keep-alive' }).end();
+
+    if (request.url === '/hold') held = response;
+    else if (request.url === '/release') [held, response].forEach((each) => each.end('answer'));
+    else if (request.url !== '/upload') response.end();
+    else if (fs.existsSync('draining')) refuse();
+    else process.on('SIGTERM', () => setImmediate(refuse));
+});
+"""
+UPLOAD = f"POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: {LARGE_BYTES}\r\n\r\n".encode()
+
+
+def test_request_that_is_pipelined_behind_one_from_before_the_drain_is_answered():
+    example = Example("http", HOLDING)
+    client = example.new_client(GET.replace(b"/ ", b"/hold "))
+    example.begin_drain()
+
+    client.sendall(GET.replace(b"/ ", b"/release "))
+
+    with client.makefile() as responses:
+        assert responses.read().count("answer") == 2
+    example.run.ends(0)
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("sent", [len(UPLOAD), len(UPLOAD) - 2], ids=["before the drain", "during the drain"])
+def test_client_can_finish_an_upload_that_is_refused_early_and_read_the_response(sent, scheme):
+    example = Example(scheme, HOLDING)
+    client = example.new_client(UPLOAD[:sent])
+    example.begin_drain()
+
+    client.sendall(UPLOAD[sent:] + bytes(LARGE_BYTES))
+
+    assert read_head(client)[0] == "HTTP/1.1 401 Unauthorized"
+    example.run.ends(0)
+
+
+def test_upload_that_arrives_during_the_drain_and_stalls_does_not_hold_it_up():
+    example = Example("http", HOLDING)
+    client = example.new_client(UPLOAD[:-2])
+    example.begin_drain()
+
+    assert lines_with("connection:", finish_and_read_head(client)) == ["Connection: close"]
     example.run.ends(0)
 
 
@@ -393,8 +446,10 @@ def deploy_beside_a_busy_client(site, **headers):
     deployment.ends(DEPLOYED)
 
 
-def test_busy_client_does_not_hold_up_the_drain_if_the_application_replaces_the_connection_header():
-    site = start_with_a_long_drain("module.exports = (_, response) => response.writeHead(200, { Connection: 'keep-alive' }).end('1')")
+@pytest.mark.parametrize("owner", ["response", "Object.getPrototypeOf(response)"], ids=["wrapper", "bypassed wrapper"])
+def test_busy_client_does_not_hold_up_the_drain_if_the_application_replaces_the_connection_header(owner):
+    write_head = f"{owner}.writeHead.call(response, 200, {{ Connection: 'keep-alive' }})"
+    site = start_with_a_long_drain(f"module.exports = (_, response) => {write_head}.end('1')")
 
     deploy_beside_a_busy_client(site)
 
