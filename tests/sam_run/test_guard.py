@@ -45,12 +45,13 @@ def test_program_ends_with_its_supervisor(command: list[str]) -> None:
         wait_for_end(*everyone)
 
 
-# Prints a line for each stop signal. Real-time signals queue, so no copy is merged into another.
+# Prints a line for each copy of the signal that its argument names.
 COUNTER = [PYTHON, "-uc", """
-import signal
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMIN])
+import signal, sys
+signals = [signal.Signals[sys.argv[1]]]
+signal.pthread_sigmask(signal.SIG_BLOCK, signals)
 print("up")
-while signal.sigwait([signal.SIGRTMIN]):
+while signal.sigwait(signals):
     print("stop")
 """]
 
@@ -58,7 +59,8 @@ while signal.sigwait([signal.SIGRTMIN]):
 @pytest.fixture(params=["pidfd", "no pidfd"])
 def counter(request):
     sam_run = [SAM_RUN] if request.param == "pidfd" else request.getfixturevalue("without_pidfd")
-    run = Run("--stop-signal RTMIN", COUNTER, sam_run=sam_run)
+    # Real-time signals queue, so no copy is merged into another.
+    run = Run("--stop-signal RTMIN", [*COUNTER, "SIGRTMIN"], sam_run=sam_run)
     run.says("up")
     run.shown(state="running")
     return run
@@ -93,6 +95,19 @@ def test_program_gets_one_stop_signal_if_the_guard_finds_a_request_and_the_death
         counter.end_by(SIGKILL)
 
     assert counter.output() == "stop\n"
+
+
+def test_program_whose_stop_signal_was_withheld_gets_it_if_its_supervisor_is_killed():
+    run = Run("", [*COUNTER, "SIGTERM"], {"SAM_FORWARD_SIGNALS": "0"})
+    run.says("up")
+    # The supervisor forwards a stop request in the first second.
+    wait_for("an older instance", lambda: (run.status()["uptime_ms"] or 0) > 1100)
+    os.kill(run.pid, SIGTERM)
+    run.shown(state="told to end")
+
+    run.end_by(SIGKILL)
+
+    assert run.output() == "stop\n"
 
 
 def test_program_with_a_file_capability_ends_with_its_supervisor() -> None:

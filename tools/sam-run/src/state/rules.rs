@@ -37,6 +37,8 @@ pub struct Rules {
     pub end_signals: Vec<Signal>,
     /// SIGQUIT may be a request to stop or a request for a thread dump.
     pub quit_is_ambiguous: bool,
+    /// The supervisor withholds signals that the program may not have had (SAM_FORWARD_SIGNALS=0).
+    pub withholds_signals: bool,
     /// The rules that the supervisor knows too, such as the stop signal and its timeout.
     pub wrapper: Wrapper,
     /// The signal that kills a hung program.
@@ -93,6 +95,7 @@ impl Rules {
             quit_is_ambiguous: !ignored.contains(&Signal::QUIT)
                 && !end_signals.contains(&Signal::QUIT),
             end_signals,
+            withholds_signals: settings.withhold_signals,
             wrapper: wrapper.clone(),
             hang_signal: settings
                 .hang_signal

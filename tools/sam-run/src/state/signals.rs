@@ -55,7 +55,10 @@ impl State {
 
     /// Handles a signal that the program has already received, for example from its terminal.
     pub(super) fn on_delivered_signal(&mut self, now: Time, signal: Signal) {
-        self.note_signal(signal);
+        // A withheld signal may have missed the program, and a lost one is worse than a second one.
+        if !self.rules.withholds_signals {
+            self.note_signal(signal);
+        }
 
         if self.has_exited() {
             self.on_signal_after_exit(now, signal);
