@@ -194,7 +194,7 @@ sleep 1000 &
 pid=$!
 {SAM_STATUS} --wait 1h --started $pid &
 command=$!
-until [ "$(sed -n 's/^voluntary_ctxt_switches:.//p' /proc/$command/status)" -gt {SEARCHES} ]; do sleep 0.01; done
+until ls -l /proc/$command/fd | grep -q pidfd; do sleep 0.01; done
 kill -STOP $command
 
 kill $pid
