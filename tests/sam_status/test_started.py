@@ -8,7 +8,7 @@ from signal import SIGKILL
 
 import pytest
 from harness.basics import PATIENCE, capture, require, sh, wait_for
-from harness.paths import PREFIX, REPOSITORY, SAM_STATUS
+from harness.paths import PREFIX, PYTHON, REPOSITORY, SAM_STATUS
 from harness.processes import is_alive, wait_for_end
 from harness.run import SLEEP, Run, public_copy, sam_run_in_pid_namespace
 from harness.servers import IS_ROOT
@@ -212,6 +212,7 @@ wait $command
 def test_program_that_reuses_the_pid_does_not_pass_for_the_one_that_has_exited():
     *unshare, _ = sam_run_in_pid_namespace("--fork", "--mount-proc", "--kill-child")
     require(capture(*unshare, *sh("echo 9 >/proc/sys/kernel/ns_last_pid")).returncode == 0, "no privilege for choosing a pid")
+    require(capture(PYTHON, "-c", "import os; os.pidfd_open(os.getpid())").returncode == 0, "the kernel has no pidfds")
     touch("register", "start")
 
     Run(None, [*unshare, *sh(PID_REUSE)]).ends(NOT_FOUND, "no supervised program")

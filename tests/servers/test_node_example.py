@@ -1,5 +1,6 @@
 """What examples/server.mjs accepts from app.js, and how it drains."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -372,22 +373,34 @@ def test_request_that_is_pipelined_behind_one_from_before_the_drain_is_answered(
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("sent", [len(UPLOAD), len(UPLOAD) - 2], ids=["before the drain", "during the drain"])
 def test_client_can_finish_an_upload_that_is_refused_early_and_read_the_response(sent, scheme):
-    example = Example(scheme, HOLDING)
+    # A busy host may need more than the usual second for the upload.
+    patience = "process.on('SIGTERM', () => setImmediate(() => module.exports.keepAliveTimeout = 600_000));"
+    example = Example(scheme, HOLDING + patience)
     client = example.new_client(UPLOAD[:sent])
     example.begin_drain()
 
     client.sendall(UPLOAD[sent:] + bytes(LARGE_BYTES))
 
     assert read_head(client)[0] == "HTTP/1.1 401 Unauthorized"
+    client.close()
     example.run.ends(0)
 
 
-def test_upload_that_arrives_during_the_drain_and_stalls_does_not_hold_it_up():
-    example = Example("http", HOLDING)
+@pytest.mark.parametrize("trickle", [b"", b"x"], ids=["stalled", "slow"])
+def test_refused_upload_that_arrives_during_the_drain_does_not_hold_it_up(trickle):
+    # With this listener, a timeout does not make Node.js close the socket.
+    example = Example("http", HOLDING + "module.exports.on('timeout', () => {});")
     client = example.new_client(UPLOAD[:-2])
     example.begin_drain()
 
     assert lines_with("connection:", finish_and_read_head(client)) == ["Connection: close"]
+
+    def has_exited():
+        with contextlib.suppress(ConnectionError):
+            client.send(trickle)
+        return example.run.process.poll() is not None
+
+    wait_for("the end of the drain", has_exited)
     example.run.ends(0)
 
 
