@@ -382,8 +382,26 @@ def test_client_can_finish_an_upload_that_is_refused_early_and_read_the_response
     client.sendall(UPLOAD[sent:] + bytes(LARGE_BYTES))
 
     assert read_head(client)[0] == "HTTP/1.1 401 Unauthorized"
-    client.close()
     example.run.ends(0)
+
+
+def test_accepted_upload_that_arrives_during_the_drain_may_take_longer_than_a_refused_one():
+    example = Example("http", """
+        process.on('SIGTERM', () => setImmediate(() => module.exports.keepAliveTimeout = 2000));
+        module.exports.removeAllListeners('request').on('request', (request, response) => {
+            if (request.url === '/upload') request.pipe(fs.createWriteStream('stored'));
+            response.writeHead(200, { Connection: 'keep-alive' }).end();
+        });
+    """)
+    client = example.new_client(UPLOAD[:-2])
+    example.begin_drain()
+    assert lines_with("connection:", finish_and_read_head(client)) == ["Connection: close"]
+
+    for _ in range(30):
+        client.sendall(b"x")
+        time.sleep(0.1)
+
+    wait_for("the data", lambda: Path("stored").read_text() == 30 * "x")
 
 
 @pytest.mark.parametrize("trickle", [b"", b"x"], ids=["stalled", "slow"])
