@@ -12,7 +12,7 @@ from pathlib import Path
 from signal import SIGINT, SIGTERM
 
 import pytest
-from harness.basics import PATIENCE, capture, cleanup, require, wait_for
+from harness.basics import PATIENCE, capture, cleanup, read, require, wait_for
 from harness.network import free_port, send_bytes
 from harness.packages import node, npm_install, path_with_node
 from harness.paths import REPOSITORY
@@ -387,9 +387,11 @@ def test_client_can_finish_an_upload_that_is_refused_early_and_read_the_response
 
 def test_accepted_upload_that_arrives_during_the_drain_may_take_longer_than_a_refused_one():
     example = Example("http", """
-        process.on('SIGTERM', () => setImmediate(() => module.exports.keepAliveTimeout = 2000));
+        process.on('SIGTERM', () => setImmediate(() => module.exports.keepAliveTimeout = 1200));
         module.exports.removeAllListeners('request').on('request', (request, response) => {
-            if (request.url === '/upload') request.pipe(fs.createWriteStream('stored'));
+            // Until the pipe begins, the stream is neither flowing nor paused.
+            request.read();
+            if (request.url === '/upload') setTimeout(() => request.pipe(fs.createWriteStream('stored')), 500);
             response.writeHead(200, { Connection: 'keep-alive' }).end();
         });
     """)
@@ -401,7 +403,8 @@ def test_accepted_upload_that_arrives_during_the_drain_may_take_longer_than_a_re
         client.sendall(b"x")
         time.sleep(0.1)
 
-    wait_for("the data", lambda: Path("stored").read_text() == 30 * "x")
+    wait_for("the data", lambda: read("stored") == 30 * "x")
+    example.run.ends(0)
 
 
 @pytest.mark.parametrize("trickle", [b"", b"x"], ids=["stalled", "slow"])
