@@ -13,8 +13,8 @@ from ._fork import flush_streams
 def stderr_descriptor() -> int | None:
     """Returns None if the program has no standard error. Descriptor 2 may then be any of its files."""
     for stream in [sys.stderr, sys.__stderr__]:
-        # A replacement such as io.StringIO has no descriptor.
-        with contextlib.suppress(AttributeError, OSError, ValueError):
+        # A replacement without a descriptor may raise any exception, or return None.
+        with contextlib.suppress(Exception):
             if stream is not None and stream.fileno() >= 0:
                 return stream.fileno()
     return None

@@ -55,8 +55,11 @@ def test_signal_from_the_environment_prints_the_stacks(env):
     fail_by("time.sleep(1000)", env=env).logged("in culprit")
 
 
-def test_stacks_reach_standard_error_if_sys_stderr_has_no_descriptor():
-    fail_by("time.sleep(1000)", before="import io; sys.stderr = io.StringIO()").logged("in culprit")
+@pytest.mark.parametrize("fileno", ["io.StringIO().fileno", "lambda: None", "Mock(side_effect=NotImplementedError)"])
+def test_stacks_reach_standard_error_if_sys_stderr_has_no_descriptor(fileno):
+    before = f"import io; from unittest.mock import Mock; sys.stderr = io.StringIO(); sys.stderr.fileno = {fileno}"
+
+    fail_by("time.sleep(1000)", before=before).logged("in culprit")
 
 
 def test_stacks_are_not_written_if_there_is_no_standard_error():
