@@ -232,6 +232,21 @@ def test_exception_from_a_signal_handler_does_not_end_the_wait_for_a_stop_reques
     assert read("saved") == "buffered"
 
 
+def test_repeating_signal_does_not_postpone_the_restart():
+    # Every pause of the wait for a stop request is interrupted.
+    before = """
+    def interrupted_sleep(_, sleep=time.sleep):
+        sleep(0.05)
+        signal.raise_signal(signal.SIGINT)
+
+    if instance.id == 1:
+        time.sleep = interrupted_sleep
+    """
+    run = with_temporary_directory("raise KeyboardInterrupt", before=before)
+
+    assert run.output() == "1 True\nown handler\n2 True\nown handler\ninherited handler\n"
+
+
 def test_second_ctrl_c_during_the_wait_stops_the_program_and_runs_the_inherited_exit_handlers():
     # Only the second press reaches the supervisor, so the instance is sure to be waiting by then.
     before = f"""{INTERRUPT_ONCE}
