@@ -35,6 +35,8 @@ const REQUEST_RESTARTS: &str = "only a stop keeps a requested restart from follo
 const SAVE_HAS_TIME: &str = "only a warning or --stop-timeout limits the shutdown for a restart";
 const CLEANUP_ENDS: &str = "leftover processes get their time, and no more";
 const LATE_START_HAS_TIME: &str = "a program whose start has timed out has 90 s to shut down";
+const ORPHAN_IS_STOPPED: &str =
+    "a program that loses its supervisor gets its stop signal, unless it has had that";
 
 const SECOND: Duration = ms(1000);
 const INTERVAL: Duration = ms(40_000);
@@ -66,6 +68,7 @@ enum Action {
     /// The terminal sends the signal to the program.
     TerminalSignal(Signal),
     RequestRestart,
+    KillSupervisor,
     /// A debugger holds the program for a while.
     AttachDebugger,
     /// The main process exits, and leaves other processes behind.
@@ -98,6 +101,7 @@ const ACTIONS: &[Action] = &[
     Action::TerminalSignal(Signal::QUIT),
     Action::Signal(Signal::TERM),
     Action::RequestRestart,
+    Action::KillSupervisor,
     Action::AttachDebugger,
     Action::Exit(SUCCESS),
     Action::Exit(CRASH),
@@ -131,6 +135,8 @@ struct World {
     extended_until: Time,
     is_watchdog_off: bool,
     is_stop_requested: bool,
+    /// `true` once the program has been sent its stop signal, until it recovers from a warning.
+    has_stop_signal: bool,
     is_restart_requested: bool,
     /// `true` while a request for a restart waits for the end of a handover.
     is_request_delayed: bool,
@@ -163,6 +169,7 @@ impl World {
             extended_until: Time::ZERO,
             is_watchdog_off: false,
             is_stop_requested: false,
+            has_stop_signal: false,
             is_restart_requested: false,
             is_request_delayed: false,
             last_quit: None,
@@ -188,6 +195,7 @@ impl World {
             Action::Signal(signal) => self.signal(signal, Event::Signal(signal)),
             Action::TerminalSignal(signal) => self.signal(signal, Event::Delivered(signal)),
             Action::RequestRestart => self.is_request_delayed = true,
+            Action::KillSupervisor => return self.kill_supervisor(),
             Action::AttachDebugger => self.attach_and_detach_debugger(),
             Action::Exit(status) => self.exit_main(status),
             Action::LoseDaemon => self.lose_daemon(),
@@ -232,6 +240,19 @@ impl World {
                 "{REQUEST_RESTARTS}: it is not supervised"
             );
         }
+    }
+
+    /// Ends the sequence, because the guard kills the program half a second later.
+    fn kill_supervisor(&mut self) {
+        let needs_signal = !self.has_stop_signal && self.exited_at.is_none();
+        self.is_stop_requested = true;
+
+        let effects = self.handle(Event::SupervisorLost);
+        let is_signalled = effects.contains(&Effect::Send(Signal::TERM));
+        assert_eq!(is_signalled, needs_signal, "{ORPHAN_IS_STOPPED}");
+        assert!(self.is_final, "{END_IS_FINAL}");
+
+        self.is_killed = true;
     }
 
     fn notify(&mut self, notification: Notification) {
@@ -425,6 +446,7 @@ impl World {
                     self.warned_at = None;
                 }
                 Effect::Heartbeat if self.last_heartbeat.is_some() => {
+                    self.has_stop_signal &= self.warned_at.is_none();
                     self.last_heartbeat = Some(self.now);
                     self.warned_at = None;
                 }
@@ -432,6 +454,7 @@ impl World {
                 Effect::Show(condition) => self.condition = condition,
                 Effect::ExplainLateStart(_) => self.timed_out_at = Some(self.now),
                 Effect::Send(Signal::KILL) => self.is_killed = true,
+                Effect::Send(Signal::TERM) => self.has_stop_signal = true,
                 Effect::Send(Signal::QUIT) => self.last_quit = Some(self.now),
                 _ => {}
             }
