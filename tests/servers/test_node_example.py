@@ -320,17 +320,6 @@ module.exports.removeAllListeners('request').on('request', (request, response) =
 """
 
 
-@pytest.mark.parametrize("scheme", ["http", "https"])
-def test_response_to_a_request_from_before_the_drain_closes_the_connection(scheme):
-    example = Example(scheme, ANSWER_IN_THE_DRAIN)
-    client = example.new_client(GET)
-
-    example.run.process.send_signal(SIGTERM)
-
-    assert lines_with("connection:", read_head(client)) == ["Connection: close"]
-    example.run.ends(0)
-
-
 def test_requests_that_were_pipelined_before_the_drain_are_all_answered():
     example = Example("http", ANSWER_IN_THE_DRAIN)
     client = example.new_client(3 * GET)
@@ -367,6 +356,44 @@ def test_request_that_is_pipelined_behind_one_from_before_the_drain_is_answered(
 
     with client.makefile() as responses:
         assert responses.read().count("answer") == 2
+    example.run.ends(0)
+
+
+def test_work_right_after_the_response_to_a_request_from_before_the_drain_is_done():
+    example = Example("http", """
+        module.exports.removeAllListeners('request').on('request', (request, response) => {
+            if (request.method === 'POST') return response.end();
+            process.on('SIGTERM', () => {
+                response.end();
+                setTimeout(() => fs.writeFileSync('record', 'written'), 30);
+            });
+        });
+    """)
+    client = example.new_client(GET)
+
+    example.run.process.send_signal(SIGTERM)
+
+    assert lines_with("connection:", read_head(client)) == ["Connection: keep-alive"]
+    example.run.ends(0)
+    assert read("record") == "written"
+
+
+@pytest.mark.parametrize("methods", ["{}", "{ destroySoon() { this.end(); } }"], ids=["plain", "with its own destroySoon"])
+def test_request_on_an_injected_stream_is_answered_during_the_drain(methods):
+    example = Example("http", HOLDING + f"""
+        process.on('SIGTERM', () => setImmediate(() => {{
+            const [client, connection] = require('node:stream').duplexPair();
+            module.exports.emit('connection', Object.assign(connection, {methods}));
+            client.write({POST.decode()!r});
+            require('node:stream/consumers').text(client).then((reply) => fs.writeFileSync('reply', reply));
+        }}));
+    """)
+    other_client = example.new_client(GET.replace(b"/ ", b"/hold "))
+
+    example.run.process.send_signal(SIGTERM)
+
+    wait_for("the end of the stream", lambda: read("reply").startswith("HTTP/1.1 200"))
+    other_client.close()
     example.run.ends(0)
 
 
