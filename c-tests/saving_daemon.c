@@ -1,14 +1,16 @@
 /* Usage: saving_daemon [PID_FILE]
  *
  * A daemon that needs 300 ms to save after SIGTERM. With PID_FILE, it goes into the background before sam_register, and each
- * instance writes its own pid to that file. */
+ * instance writes its own pid to that file. If the variable ONE_SHOT is set, a second SIGTERM kills it. */
 #include "observe.h"
 
-static volatile sig_atomic_t is_stopping;
+static volatile sig_atomic_t is_one_shot, is_stopping;
 
 static void request_stop(int number)
 {
-	(void)number;
+	if (is_one_shot) {
+		signal(number, SIG_DFL);
+	}
 	is_stopping = 1;
 }
 
@@ -29,6 +31,7 @@ int main(int argc, char **argv)
 	if (pid_file != NULL) {
 		EXPECT(daemon(1, 1) == 0);
 	}
+	is_one_shot = getenv("ONE_SHOT") != NULL;
 	on_signal(SIGTERM, request_stop);
 	MUST(sam_initialize(60000, SAM_RECOVERY_POLICY_RESTART));
 	MUST(sam_register(&instance));

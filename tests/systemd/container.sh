@@ -16,7 +16,7 @@ create_container() {
 
     mkdir -p "$root/opt/libsam/bin" "$root/opt/libsam/lib"
     cp "$prefix/lib/libsam.so.4" "$root/opt/libsam/lib" &&
-        cp "$prefix"/bin/sam-{restart,run,status} "$root/opt/libsam/bin"
+        cp "$prefix"/bin/sam-{restart,run,status,stop} "$root/opt/libsam/bin"
 }
 
 # run_in_container ROOT COMMAND: boots the container, runs the shell command as a service, and powers off. The command's output
