@@ -49,7 +49,8 @@ def test_pid_file_is_blamed_for_its_contents_while_orphans_keep_exiting():
 def test_stop_line_names_the_stop_signal():
     run = Run("--stop-signal USR1")
     program = run.program()
-    run.shown(pid=program)
+    # sam-status can show the pid before the supervisor knows it.
+    run.logged(f"instance 1 has pid {program}")
 
     assert run.stop() == -SIGUSR1
     run.logged(f"SIGTERM from process {os.getpid()} passed on to instance 1 (pid {program}) as SIGUSR1,")
