@@ -75,7 +75,9 @@ def test_neither_policy_nor_limit_nor_delay_applies(options, handlers):
 
     for _ in range(3):
         result = restart(run)
-        assert (result.returncode, result.stderr) == (0, "")
+        # On a busy host, sam-restart may say what it is waiting for.
+        warnings = [line for line in result.stderr.splitlines() if not line.startswith("sam-restart: waiting for ")]
+        assert (result.returncode, warnings) == (0, [])
     assert run.shown(instance=4, restarts=3, failing=False) == 0
 
 
