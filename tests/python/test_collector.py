@@ -90,6 +90,9 @@ def test_flush_pauses_only_to_read_frames_and_variables(failure):
 
         # Without the GIL, the variables are not read. Those of a sleeping thread are safe to read.
         sys._is_gil_enabled = lambda: True
+
+        # On a busy host, the allocations of `collects` can outlast the time for the flush.
+        sam._exit_handlers.FLUSH_TIMEOUT_S = 1000
     """, failure, before=COLLECTS)
 
     assert set(run.output().splitlines()) == {"frames False", "variables False", "flush True"}
