@@ -169,7 +169,7 @@ int main(int argc, char **argv)
 {
 	struct mapping before[PAGES];
 	static uint64_t stopped[PAGES][512], started[PAGES][512];
-	pid_t supervisor = getpid();
+	pid_t supervisor = getpid(), bystander;
 	unsigned int instance;
 	int count, i, number;
 	static char data[5000];
@@ -180,10 +180,11 @@ int main(int argc, char **argv)
 	random_state = strtoull(argv[2], NULL, 10) * 2654435761u + 1;
 	may_exit = random_state % 2 == 0;
 	common->pids[0] = supervisor;
-	common->pids[1] = fork();
-	if (common->pids[1] == 0) {
+	bystander = fork();
+	if (bystander == 0) {
 		stand_by(supervisor);
 	}
+	common->pids[1] = bystander;
 	MUST(sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART));
 	MUST(sam_data_store(data, sizeof(data)));
 	MUST(sam_register(&instance));
