@@ -89,9 +89,16 @@ def test_stopping_in_answer_to_sigquit_makes_any_exit_final() -> None:
 
 
 def test_exit_after_a_thread_dump_that_the_program_has_survived_is_not_final() -> None:
-    run = acting(WATCHDOG, QUIT="out('threads'); time.sleep(1.5); say('WATCHDOG=1'); leave()")
+    run = acting(WATCHDOG, QUIT=HANG, USR1="leave()")
     os.kill(run.pid, SIGQUIT)
-    run.says("threads", "up")
+    # A heartbeat right after SIGQUIT proves nothing, and sam-run's clock stands still while the host stalls.
+    run.shown(state="stopping")
+    Path("stuck").unlink()
+    run.shown(state="running")
+
+    os.kill(run.program(), SIGUSR1)
+
+    run.says("up")
 
 
 @pytest.mark.parametrize("variables", [{}, {"SAM_FORWARD_SIGNALS": "0"}])
