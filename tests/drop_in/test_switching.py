@@ -87,10 +87,12 @@ def test_switched_program_recovers_from_a_crash_and_a_hang(way):
     assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
 
 
-def test_check_waits_for_a_program_that_loads_slowly(build):
+def test_check_waits_for_a_program_that_loads_slowly_and_has_a_long_interval(build):
     source = Path(f"{NAME}.c")
     before, announcement, after = source.read_text().partition('printf("instance %u works')
     assert announcement
+    assert "sam_initialize(2000" in before
+    before = before.replace("sam_initialize(2000", "sam_initialize(5000")
     source.write_text(f"{before}poll(NULL, 0, 2000);\n{announcement}{after}")
     compile_for_corosync(build, "--enable-new-dtags")
 
