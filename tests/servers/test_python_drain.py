@@ -69,3 +69,12 @@ def test_unit_lets_the_drain_finish_and_stops_before_pacemaker_gives_up(source):
     pacemaker_timeout = min(map(int, re.findall(r"stop timeout=(\d+)s", pacemaker_guide)))
 
     assert drain_limit + CLEAN_UP_SECONDS <= unit_timeout < pacemaker_timeout
+
+
+def test_unit_ends_the_time_to_shut_down_before_its_stop_timeout():
+    unit = (REPOSITORY / "examples/supervised.service").read_text()
+
+    shutdown_time = int(re.search(r"^Environment=SAM_SHUTDOWN_TIME=(\d+)s$", unit, re.MULTILINE)[1])
+    unit_timeout = int(re.search(r"^TimeoutStopSec=(\d+)s$", unit, re.MULTILINE)[1])
+
+    assert shutdown_time < unit_timeout
