@@ -323,6 +323,8 @@ int main(int argc, char **argv)
     /* The workers of a master that has crashed must not keep running. SIGUSR1 is taken, so SIGRTMIN is the warning. */
     setenv("SAM_KILL_GROUP", "1", 0);
     setenv("SAM_START_TIMEOUT", "30s", 0);
+    /* The drain sends heartbeats, so a master that is silent during a stop hangs. */
+    setenv("SAM_SHUTDOWN_TIME", "0", 0);
     if (sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_warn_signal_set(SIGRTMIN) != CS_OK ||
         sam_register(&instance) != CS_OK)
         errx(EXIT_FAILURE, "cannot be supervised");

@@ -51,7 +51,8 @@ pub enum sam_recovery_policy_t {
 pub type sam_recovery_policy_t = c_uint;
 
 /// A health check function supplied by the program. Returns 0 if the program is healthy. If it
-/// returns any other value, the instance receives the warning signal immediately.
+/// returns any other value, the instance receives the warning signal immediately. During the time
+/// to shut down (SAM_SHUTDOWN_TIME), such a failure only stops the heartbeats.
 ///
 /// A thread created by the library calls the function once per interval while health checking is
 /// active. The function runs on a stack of the default size for threads, with the signal mask of
@@ -105,7 +106,12 @@ pub extern "C-unwind" fn sam_initialize(
             return Err(Error::WrongState);
         }
 
-        let settings = log::read_settings()?;
+        let mut settings = log::read_settings()?;
+        if cfg!(feature = "python") {
+            // No Python program comes from corosync's libsam, and the workers of a pool outlive a crash.
+            settings.worker_wait.get_or_insert_default();
+        }
+
         if let Err(error) = session::initialize(time_interval, policy, settings) {
             log::explain(Log::of_program(settings.log), "sam_initialize", error);
             return Err(error);

@@ -12,7 +12,7 @@ use std::{ptr, slice};
 
 use libsam::engine::error::{Errno, Error};
 use libsam::engine::ffi::{HealthCheck, OutBuf};
-use libsam::engine::{session, signal};
+use libsam::engine::{session, signal, time};
 
 use self::offsets::{Offset, Reader};
 use crate::capi::corotypes::cs_error_t;
@@ -106,10 +106,19 @@ pub extern "C-unwind" fn sam_python_start() -> cs_error_t {
     }
 }
 
+/// Tells the supervisor that a heartbeat is withheld for an overdue deadline. It would otherwise
+/// excuse that silence during a shutdown.
+fn report_missed_deadline() {
+    if let Some(page) = session::current().and_then(|session| session.page()) {
+        page.report_missed_deadline(time::now());
+    }
+}
+
 /// Like `sam_hc_send`, but returns `CS_ERR_TIMEOUT` and sends nothing while a deadline is overdue.
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn sam_python_heartbeat() -> cs_error_t {
     if deadlines::is_any_overdue() {
+        report_missed_deadline();
         return cs_error_t::CS_ERR_TIMEOUT;
     }
     send_heartbeat()
@@ -196,6 +205,7 @@ extern "C-unwind" fn check_deadlines() -> c_int {
         return 0;
     }
 
+    report_missed_deadline();
     if let Some(report_overdue) = REPORT_OVERDUE.get() {
         // SAFETY: the caller of `sam_python_suspend` allows this call while a deadline is open.
         unsafe { report_overdue() };

@@ -37,7 +37,8 @@ typedef enum {
 
 /*
  A health check function supplied by the program. Returns 0 if the program is healthy. If it
- returns any other value, the instance receives the warning signal immediately.
+ returns any other value, the instance receives the warning signal immediately. During the time
+ to shut down (SAM_SHUTDOWN_TIME), such a failure only stops the heartbeats.
 
  A thread created by the library calls the function once per interval while health checking is
  active. The function runs on a stack of the default size for threads, with the signal mask of

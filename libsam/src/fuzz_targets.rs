@@ -115,6 +115,7 @@ fn any_rules(input: &mut Input<'_>) -> Rules {
     let settings = Settings {
         restart_delay,
         standby: input.one_in(2).then_some(true),
+        shutdown_time: input.choose(&[None, Some(ms(0)), Some(ms(250))]),
         debug_hold: input.one_in(4),
         withhold_signals: input.one_in(4),
         ..Settings::default()

@@ -99,6 +99,10 @@ const CORE_GRACE: Duration = Duration::from_secs(30);
 /// The default of SAM_HANG_GRACE, which is enough for a core file of a few GB.
 const HANG_GRACE: Duration = Duration::from_secs(10);
 
+/// The default of SAM_SHUTDOWN_TIME. It leaves the warning and the diagnosis 10 s before systemd's
+/// own SIGKILL (DefaultTimeoutStopSec= in systemd-system.conf(5)).
+const DEFAULT_SHUTDOWN_TIME: Duration = Duration::from_secs(80);
+
 /// The messages that the supervisor sends to systemd, see sd_notify(3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Notify {
@@ -141,6 +145,10 @@ pub struct Settings {
     pub hang_signal: Option<HangSignal>,
     /// SAM_CORE_GRACE, if it is set. Use [`Settings::core_grace`] to read it.
     pub core_grace: Option<Duration>,
+    /// SAM_SHUTDOWN_TIME, if it is set. Use [`Settings::shutdown_time`] to read it.
+    pub shutdown_time: Option<Duration>,
+    /// SAM_WORKER_WAIT, if it is set. It applies only if [`Settings::waits_for_workers`].
+    pub worker_wait: Option<Duration>,
     pub debug_hold: bool,
     pub kill_group: bool,
     /// `true` if each instance leads a process group of its own.
@@ -189,5 +197,22 @@ impl Settings {
     /// Returns the time that the kernel has to write the core file of a crashed instance.
     pub fn core_grace(&self) -> Duration {
         self.core_grace.unwrap_or(CORE_GRACE)
+    }
+
+    /// Returns how long an instance may be silent after a request to stop, or `None` if it gets no
+    /// extra time. A wrapper has its own rules for a stop.
+    pub fn shutdown_time(&self) -> Option<Duration> {
+        let time = self.shutdown_time.unwrap_or(DEFAULT_SHUTDOWN_TIME);
+        (self.wrapper.is_none() && !time.is_zero()).then_some(time)
+    }
+
+    /// Returns `true` if the restart after a failure waits for the forks of the failed instance.
+    /// That is the default only for C programs, which may rely on it from corosync's libsam.
+    pub fn waits_for_workers(&self) -> bool {
+        let is_wanted = match self.worker_wait {
+            Some(time) => !time.is_zero(),
+            None => self.uses_c_api,
+        };
+        is_wanted && self.wrapper.is_none() && !self.kill_group
     }
 }

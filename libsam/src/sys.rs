@@ -33,6 +33,7 @@ pub mod stderr;
 pub mod stream_socket;
 pub mod terminal;
 pub mod thread;
+pub mod tie;
 pub mod wait;
 pub mod wake;
 

@@ -28,6 +28,11 @@ impl MonotonicTime {
     pub const fn saturating_since(self, earlier: MonotonicTime) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// Returns the time `duration` earlier, or the origin of the clock if that is later.
+    pub fn saturating_sub(self, duration: Duration) -> MonotonicTime {
+        MonotonicTime(self.0.saturating_sub(ns(duration)))
+    }
 }
 
 impl Add<Duration> for MonotonicTime {

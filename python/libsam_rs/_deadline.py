@@ -69,7 +69,8 @@ class deadline:
     """Limits the time of a job or a request, as a `with` block or as a decorator of a plain or an async function.
 
     While a deadline is overdue in any thread or task, the instance sends no heartbeats, even during a suspension. It
-    is therefore restarted like any hung instance, at most one interval later.
+    is therefore restarted like any hung instance, at most one interval later. During a stop, a job that blocks the
+    thread which sends the heartbeats has `shutdown_time` instead.
 
     If a decorated function returns a coroutine, awaiting that has a deadline of the same length. In a generator, put a
     deadline around each step and never around a `yield`, where it would stay open if nobody asks for the next item.

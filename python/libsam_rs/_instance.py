@@ -59,8 +59,8 @@ class Instance:
 
     Leaving the block normally or by `sys.exit(0)` ends supervision. KeyboardInterrupt, GeneratorExit,
     asyncio.CancelledError, trio.Cancelled and exception groups that hold only those propagate, and leave the program
-    one interval to exit, unless another thread sends heartbeats or is suspended. Any other exception is printed, and
-    terminates the process as soon as its regular files have been flushed.
+    one interval to exit, or `shutdown_time` at a stop, unless another thread sends heartbeats or is suspended. Any other
+    exception is printed, and terminates the process as soon as its regular files have been flushed.
 
     With `quorum`, entering the block waits for quorum, and raises SystemExit(0) if the program is asked to stop.
     """

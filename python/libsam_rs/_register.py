@@ -61,6 +61,8 @@ def register(
     restart_early: bool | None = None,
     standby: bool | None = None,
     kill_group: bool | None = None,
+    worker_wait: float | timedelta | None = None,
+    shutdown_time: float | timedelta | None = None,
     start_timeout: float | timedelta | None = None,
     hang_signal: int | None = None,
     hang_grace: float | timedelta | None = None,
@@ -86,7 +88,7 @@ def register(
     `recovery="quit"` turns restarts off. `quorum` lets the program run only while its corosync node has quorum, and
     `cmap` publishes its state there. Each other argument sets the default of the SAM_* variable of the same name,
     which sam_environment(7) describes. `warn_signal=None` turns the warning off. `start_timeout` limits the time from
-    this call to `with instance:` in each instance.
+    this call to `with instance:` in each instance. `worker_wait` is 0 by default, unlike in C.
 
     `restart_limit` turns the default delay off, so pass a delay with it, such as `restart_delay=(0.1, 5)`. For each
     restart, its window must cover the delay, two intervals, and the time until the failure shows, which includes the
@@ -117,6 +119,8 @@ def register(
         restart_early=restart_early,
         standby=standby,
         kill_group=kill_group,
+        worker_wait=worker_wait,
+        shutdown_time=shutdown_time,
         start_timeout=start_timeout,
         hang_signal=hang_signal,
         hang_grace=hang_grace,

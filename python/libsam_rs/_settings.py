@@ -78,6 +78,10 @@ def format_time(name: str, value: object) -> str:
     return f"{milliseconds(name, value)}ms"
 
 
+def format_time_or_zero(name: str, value: object) -> str:
+    return f"{milliseconds(name, value, least_ms=0)}ms"
+
+
 def format_signal(name: str, value: object) -> str:
     return str(signal_number(name, value))
 
@@ -125,6 +129,8 @@ FORMATS: dict[str, Callable[[str, object], str]] = {
     "restart_early": format_switch,
     "standby": format_switch,
     "kill_group": format_switch,
+    "worker_wait": format_time_or_zero,
+    "shutdown_time": format_time_or_zero,
     "start_timeout": format_time,
     "hang_signal": format_signal,
     "hang_grace": format_time,

@@ -117,5 +117,6 @@ crate::common::runner::tests![
     watchdog::programs_that_need_not_send_heartbeats_are_not_reported,
     watchdog::program_that_stops_and_starts_health_checking_is_not_reported,
     watchdog::program_that_recovers_after_its_warning_is_not_reported,
+    watchdog::silent_shutdown_under_quit_is_not_reported,
     watchdog::hang_or_crash_under_quit_and_mark_failed_are_reported,
 ];

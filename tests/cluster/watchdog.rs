@@ -1,6 +1,8 @@
 //! corosync's watchdog service, which resets the machine when a resource fails. It must notice a
 //! lost program, but must not mistake a waiting program for a failed one.
 
+use nix::sys::signal::Signal;
+
 use super::timing::{measures_time, observe_for};
 use super::{corosync::Node, program::REPORT_WARNINGS};
 use crate::common::constants::{CMAP, QUIT, QUORUM, RESTART};
@@ -60,6 +62,19 @@ pub fn program_that_recovers_after_its_warning_is_not_reported() {
         program.execute_ok(&["sleep 3500", "heartbeat"]);
     }
 
+    node.assert_no_watchdog_failure();
+}
+
+pub fn silent_shutdown_under_quit_is_not_reported() {
+    measures_time();
+    let node = Node::alone();
+    let mut program = node.register(1000, QUIT | CMAP);
+    program.execute_ok(&["ignore TERM", "start", "beat"]);
+    node.namespace.signal(program.supervisor, Signal::SIGTERM);
+
+    program.execute_ok(&["sleep 500", "silence", "sleep 4000"]);
+
+    assert!(node.keys_of(&program).contains_key("last_updated"));
     node.assert_no_watchdog_failure();
 }
 

@@ -39,6 +39,7 @@ def build() -> Iterator[Path]:
         compile_program(directory / "habits", *sorted(SOURCES.glob("*.c")))
         compile_program(directory / "member", SOURCES / "cluster/member.c", SOURCES / "journal.c")
         compile_program(directory / "hardened", *sorted(SOURCES.glob("hardening/*.c")), SOURCES / "journal.c")
+        compile_program(directory / "finishing", REPOSITORY / "c-tests/finishing.c")
         yield directory
 
 

@@ -104,7 +104,7 @@ def test_arguments_reach_the_library_and_not_the_children():
             timedelta(seconds=40.03), name="shop", log="stderr", log_time=False, restart_limit=(5, timedelta(minutes=1)),
             restart_delay=(0.0001, 4.03), restart_reset=30, restart_early=True, standby=False, kill_group=True,
             hang_signal=signal.SIGABRT, hang_grace=3, core_grace=4, debug_hold=True, forward_signals=True,
-            notify="readiness", priority="off", start_timeout=90,
+            notify="readiness", priority="off", start_timeout=90, shutdown_time=8, worker_wait=0,
         ):
             os.system("echo children see $(env | grep ^SAM_)")
             time.sleep(1000)
@@ -114,7 +114,8 @@ def test_arguments_reach_the_library_and_not_the_children():
         "SAM_CORE_GRACE=5s", "SAM_DEBUG_HOLD=1", "SAM_FORWARD_SIGNALS=1", "SAM_HANG_GRACE=3000ms", "SAM_HANG_SIGNAL=6",
         "SAM_KILL_GROUP=1", "SAM_LOG=stderr", "SAM_LOG_TIME=0", "SAM_NAME=shop", "SAM_NOTIFY=ready", "SAM_PRIORITY=off",
         "SAM_RESTART_DELAY=1ms..4030ms", "SAM_RESTART_EARLY=1", "SAM_RESTART_LIMIT=5/60000ms",
-        "SAM_RESTART_RESET=30000ms", "SAM_STANDBY=0", "SAM_START_TIMEOUT=90000ms",
+        "SAM_RESTART_RESET=30000ms", "SAM_SHUTDOWN_TIME=8000ms", "SAM_STANDBY=0", "SAM_START_TIMEOUT=90000ms",
+        "SAM_WORKER_WAIT=0ms",
     ]
     run.says("children see SAM_CORE_GRACE=5s")
     run.shown(program="shop", interval_ms=40030)

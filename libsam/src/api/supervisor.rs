@@ -181,6 +181,24 @@ impl Supervisor {
         self
     }
 
+    /// Delays the restart after a failure until the processes that the instance has forked have
+    /// exited or executed another program, but for `time` at most (`SAM_WORKER_WAIT`).
+    ///
+    /// By default, and with a time of zero, the restart does not wait.
+    pub fn worker_wait(mut self, time: Duration) -> Self {
+        self.choices.simple.worker_wait = Some(round_up(time));
+        self
+    }
+
+    /// Sets how long an instance may shut down without heartbeats after the supervisor has received
+    /// SIGTERM or SIGINT (`SAM_SHUTDOWN_TIME`).
+    ///
+    /// The default is 80 s. With a time of zero, heartbeats are due as at any other time.
+    pub fn shutdown_time(mut self, time: Duration) -> Self {
+        self.choices.simple.shutdown_time = Some(round_up(time));
+        self
+    }
+
     /// Treats an instance as hung if it has not called [`Instance::start`] within `time`
     /// (`SAM_START_TIMEOUT`).
     ///
@@ -371,6 +389,8 @@ fn check_arguments(choices: &Choices) -> Result<()> {
     check_time("start_timeout", choices.simple.start_timeout)?;
     check_time("hang_grace", choices.hang_grace)?;
     check_time("core_grace", choices.simple.core_grace)?;
+    check_time_or_zero("worker_wait", choices.simple.worker_wait)?;
+    check_time_or_zero("shutdown_time", choices.simple.shutdown_time)?;
 
     match choices.simple.priority {
         SupervisorPriority::Fixed(number) if !PRIORITIES.contains(&number) => {
@@ -413,6 +433,10 @@ fn check_time(method: &str, time: Option<Duration>) -> Result<()> {
         )),
         _ => Ok(()),
     }
+}
+
+fn check_time_or_zero(method: &str, time: Option<Duration>) -> Result<()> {
+    check_time(method, time.filter(|time| !time.is_zero()))
 }
 
 fn invalid_argument(method: &str, value: impl Display, expected: &str) -> Error {
@@ -475,6 +499,10 @@ mod tests {
             (new().restart_early(true), "SAM_RESTART_EARLY", "1"),
             (new().standby(false), "SAM_STANDBY", "0"),
             (new().kill_group(true), "SAM_KILL_GROUP", "1"),
+            (new().worker_wait(s(5)), "SAM_WORKER_WAIT", "5s"),
+            (new().worker_wait(s(0)), "SAM_WORKER_WAIT", "0"),
+            (new().shutdown_time(s(8)), "SAM_SHUTDOWN_TIME", "8s"),
+            (new().shutdown_time(s(0)), "SAM_SHUTDOWN_TIME", "0"),
             (new().start_timeout(s(30)), "SAM_START_TIMEOUT", "30s"),
             (new().warn_signal(Signal::USR1), "SAM_WARN_SIGNAL", "USR1"),
             (new().warn_signal(None), "SAM_WARN_SIGNAL", "none"),
@@ -530,6 +558,11 @@ mod tests {
             (new().hang_grace(zero), "hang_grace was given 0ms"),
             // Only the first digit of this huge number is compared.
             (new().core_grace(Duration::MAX), "core_grace was given 1"),
+            (new().worker_wait(Duration::MAX), "worker_wait was given 1"),
+            (
+                new().shutdown_time(Duration::MAX),
+                "shutdown_time was given 1",
+            ),
             (
                 new().priority(Some(100)),
                 "priority was given 100, expected 1 to 99",

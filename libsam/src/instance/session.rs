@@ -148,6 +148,7 @@ fn log_missing_units(target: LogTarget) {
 /// Opens the session of this process, for either interface.
 pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Session> {
     fork::install_handler()?;
+    fork::call_before_each_fork(&(report_fork as fn()));
     fork::look_up_symbols();
     thread::look_up_symbols();
 
@@ -176,6 +177,14 @@ pub(crate) fn open(rules: Rules, accepts_callbacks: bool) -> Result<&'static Ses
         .set(Box::new(session))
         .map_err(|_| Error::WrongState)?;
     get()
+}
+
+/// Tells the supervisor that it has to look for workers if this instance fails. This precedes the
+/// fork, because the instance may crash before its child has run.
+fn report_fork() {
+    if let Some(control_page) = current().and_then(Session::page) {
+        control_page.report_fork();
+    }
 }
 
 /// Opens a log with the session's settings. In the supervisor, it is one that never blocks.

@@ -34,6 +34,8 @@ log_ids! {
     /// Threads that the program started before `sam_register` do not exist in the instances.
     Threads = "threads", "7ae31f60cc8997062ffb57c84cb4faea";
     Stopping = "stopping", "6e35da8806a90cfd74f9cdf2a0d44fff";
+    /// The instance has been silent for two intervals of its time to shut down.
+    SilentShutdown = "silent-shutdown", "5c1f0b7e9a3d4e62b8d47a06c2e9f513";
     Stopped = "stopped", "7b0ced2957b0451eb32c178de8d15d3b";
     Lost = "lost", "8b303b14678bd780e0870cd1dff269c1";
     /// sam-restart has asked for a restart.

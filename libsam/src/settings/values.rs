@@ -93,6 +93,19 @@ pub fn time_or_ms(text: &str) -> Parsed<Duration> {
     })
 }
 
+/// Like [`time`], but also accepts 0, with or without a unit.
+pub fn time_or_zero(text: &str) -> Parsed<Duration> {
+    const EXPECTED: &str =
+        "expected a time with a unit from 1ms to 24h, such as 30s or 1m30s, or 0 to turn it off";
+    parse(text, EXPECTED, |text| {
+        if is_zero(text) {
+            Some(Duration::ZERO)
+        } else {
+            up_to_a_day(with_units(text)?)
+        }
+    })
+}
+
 /// Parses a restart limit, such as `5/60`, `5/1min` or `5/hour`.
 pub fn restart_limit(text: &str) -> Parsed<RestartLimit> {
     const EXPECTED: &str = "expected N/TIME, such as 5/60 or 5/1min, \

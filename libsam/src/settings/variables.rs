@@ -80,6 +80,20 @@ const TABLE: &[Variable] = &[
         },
     },
     Variable {
+        name: "SAM_WORKER_WAIT",
+        apply: |choices, text| {
+            choices.simple.worker_wait = Some(values::time_or_zero(text)?);
+            Ok(())
+        },
+    },
+    Variable {
+        name: "SAM_SHUTDOWN_TIME",
+        apply: |choices, text| {
+            choices.simple.shutdown_time = Some(values::time_or_zero(text)?);
+            Ok(())
+        },
+    },
+    Variable {
         name: "SAM_START_TIMEOUT",
         apply: |choices, text| {
             choices.simple.start_timeout = parse_start_timeout(text)?;
@@ -357,6 +371,10 @@ mod tests {
         assert_sets("SAM_STANDBY=0", |s| s.standby = Some(false));
         assert_sets("SAM_STANDBY=1", |s| s.standby = Some(true));
         assert_sets("SAM_CORE_GRACE=2s", |s| s.core_grace = Some(ms(2000)));
+        assert_sets("SAM_SHUTDOWN_TIME=2s", |s| s.shutdown_time = Some(ms(2000)));
+        assert_sets("SAM_SHUTDOWN_TIME=0", |s| s.shutdown_time = Some(ms(0)));
+        assert_sets("SAM_WORKER_WAIT=2s", |s| s.worker_wait = Some(ms(2000)));
+        assert_sets("SAM_WORKER_WAIT=0s", |s| s.worker_wait = Some(ms(0)));
 
         assert_sets("SAM_WARN_SIGNAL=KILL", |s| {
             s.warn_signal = Some(libc::SIGKILL)
@@ -465,6 +483,8 @@ mod tests {
             ("SAM_WARN_SIGNAL", "65", "or 0 or none for no signal"),
             ("SAM_HANG_GRACE", "1..2", "or a number of ms"),
             ("SAM_CORE_GRACE", "25h", "or a number of ms"),
+            ("SAM_SHUTDOWN_TIME", "60", "a time with a unit"),
+            ("SAM_WORKER_WAIT", "25h", "or 0 to turn it off"),
             ("SAM_NOTIFY", "2", "0, 1 or ready"),
             ("SAM_PRIORITY", "0", "from 1 to 99"),
             ("SAM_PRIORITY", "100", "from 1 to 99"),

@@ -120,6 +120,17 @@ impl InstanceSide {
         store(&self.0, Word::Unhealthy, now.as_ns());
     }
 
+    /// Sets [`View::missed_deadline`].
+    #[cfg(feature = "python")]
+    pub fn report_missed_deadline(&self, now: MonotonicTime) {
+        store(&self.0, Word::MissedDeadline, now.as_ns());
+    }
+
+    /// Sets [`View::has_forked`].
+    pub fn report_fork(&self) {
+        store(&self.0, Word::HasForked, 1);
+    }
+
     /// Sets the warning signal for this instance and for later ones. `number` is 0 for no warning.
     pub fn set_warn_signal(&self, number: i32) {
         store(&self.0, Word::WarnSignal, number as u64);
@@ -298,6 +309,11 @@ impl InstanceSide {
     pub fn is_restart_ruled_out(&self) -> bool {
         load(&self.0, Word::NoRestart) != 0
     }
+
+    /// Returns `true` if `now` is within the time of [`SupervisorSide::allow_shutdown_until`].
+    pub fn has_time_to_shut_down(&self, now: MonotonicTime) -> bool {
+        now.as_ns() < load(&self.0, Word::ShutdownUntil)
+    }
 }
 
 impl SupervisorSide {
@@ -440,6 +456,11 @@ impl SupervisorSide {
     /// to stop or has called `sam_finalize`.
     pub fn rule_out_restart(&self) {
         store(&self.0, Word::NoRestart, 1);
+    }
+
+    /// Tells the instance that the program was asked to stop, and need not be healthy before `until`.
+    pub fn allow_shutdown_until(&self, until: MonotonicTime) {
+        store(&self.0, Word::ShutdownUntil, until.as_ns());
     }
 
     /// Marks the page of an instance that has exited, so that any processes it left behind can

@@ -5,6 +5,7 @@
 mod diagnose;
 mod effects;
 mod events;
+mod workers;
 
 use std::collections::VecDeque;
 
@@ -26,6 +27,7 @@ use crate::settings::Rules;
 use crate::shared::control_page::InstanceSide;
 use crate::signal::{ExitStatus, Pid, Signal};
 use crate::sys::signals::{self, SignalQueue};
+use crate::sys::tie::Tie;
 use crate::sys::{clock, heap, proc, process};
 
 /// The maximum number of signals or child exits that the supervisor reads from one kernel queue
@@ -46,6 +48,8 @@ pub(super) struct Supervisor {
     pub(super) reporter: Reporter,
     pub(super) helper: Option<ClusterHelper>,
     witness: Witness,
+    /// Makes the kernel kill a silent instance if the supervisor dies during a shutdown.
+    tie: Option<Tie>,
     observer: HangObserver,
     pub(super) finalize_socket: FinalizeSocket,
     /// `true` if there may be more children to reap. The supervisor does not sleep then.
@@ -98,6 +102,7 @@ impl Supervisor {
             reporter,
             helper,
             witness: Witness::new(&rules.settings),
+            tie: None,
             observer: HangObserver::default(),
             finalize_socket: FinalizeSocket::new(),
             has_more_to_reap: false,

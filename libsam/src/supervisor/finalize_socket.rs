@@ -89,6 +89,11 @@ impl FinalizeSocket {
             .is_some_and(|pair| wake::has_hung_up(&pair.receiver))
     }
 
+    /// Returns `true` if the pair is retired, and some process still has its sending end.
+    pub fn is_held_after_retirement(&self) -> bool {
+        self.retired.is_some() && !self.is_closed_everywhere()
+    }
+
     /// Notes that a new instance has been launched, which has the shared pair.
     pub fn note_launch(&mut self) {
         let retired = self.retired.take();

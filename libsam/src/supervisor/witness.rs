@@ -9,6 +9,7 @@
 //! A lost signal is worse than a second one, so every doubt is resolved in favour of forwarding.
 
 mod observation;
+mod stop_command;
 
 use std::time::Duration;
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{
 };
 
 use nix::errno::Errno;
+use once_cell::race::OnceRef;
 
 use super::{priority, thread};
 use crate::error::{Error, Result};
@@ -31,6 +32,8 @@ static FORKING_THREAD: AtomicUsize = AtomicUsize::new(NO_THREAD);
 const NO_THREAD: usize = usize::MAX;
 
 static IS_HANDLER_INSTALLED: AtomicBool = AtomicBool::new(false);
+
+static BEFORE_FORK: OnceRef<'static, fn()> = OnceRef::new();
 
 /// The address of _Fork(3). Null in static programs and before glibc 2.34.
 static FORK_WITHOUT_HANDLERS: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
@@ -62,12 +65,25 @@ pub fn install_handler() -> Result<()> {
         return Ok(());
     }
 
-    // SAFETY: the handler is async-signal-safe, and stays mapped for as long as it is registered.
+    // SAFETY: the handlers are async-signal-safe, and stay mapped for as long as they are registered.
     // libsam.so is never unloaded (-z nodelete). A plugin that contains this code can be, but glibc
     // removes an object's fork handlers when it unloads the object, and musl unloads nothing.
-    let failed = unsafe { libc::pthread_atfork(None, None, Some(after_fork_in_child)) } != 0;
+    let failed =
+        unsafe { libc::pthread_atfork(Some(before_fork), None, Some(after_fork_in_child)) } != 0;
     IS_HANDLER_INSTALLED.store(!failed, Relaxed);
     if failed { Err(Error::NoMemory) } else { Ok(()) }
+}
+
+/// Has `function` called in the parent at each fork(3). It must be async-signal-safe, and must not
+/// panic. Only the first call has an effect.
+pub fn call_before_each_fork(function: &'static fn()) {
+    let _ = BEFORE_FORK.set(function);
+}
+
+extern "C" fn before_fork() {
+    if let Some(function) = BEFORE_FORK.get() {
+        function();
+    }
 }
 
 /// The fork handler. Records in the child who its parent is, and that it is not the instance.

@@ -233,6 +233,12 @@ pub fn has_execed(stat: &str) -> Option<bool> {
     Some(stat_field(stat, STAT_FLAGS)? & FORKED_WITHOUT_EXEC == 0)
 }
 
+/// Returns `true` if `process` has begun to exit, and has not called execve(2) since it was forked.
+pub fn is_exiting_fork(process: Pid) -> bool {
+    let both = EXITING | FORKED_WITHOUT_EXEC;
+    stat_field(&read(process, "stat"), STAT_FLAGS).is_some_and(|flags| flags & both == both)
+}
+
 /// Returns when the process that `stat` describes was forked, as the time since boot.
 pub fn start_time(stat: &str) -> Option<Duration> {
     stat_field(stat, STAT_START_TIME).map(duration_of_ticks)

@@ -192,9 +192,10 @@ impl SignalQueue {
             || (Signal::TERMINATION.contains(&signal) && !self.ignored.contains(&Some(signal)))
     }
 
-    /// Takes a pending SIGHUP, and leaves the other deferred signals pending.
-    pub fn take_sighup(&self) -> Option<Received> {
-        let fd = open_signalfd(&SIGHUP.into()).ok()?;
+    /// Takes `signal` if it is pending, and leaves the other signals pending.
+    pub fn take(&self, signal: Signal) -> Option<Received> {
+        let (chosen, _) = partition(iter::once(signal.number()));
+        let fd = open_signalfd(&chosen).ok()?;
         self.read(&fd).next()
     }
 

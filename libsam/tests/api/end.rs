@@ -13,6 +13,7 @@ trials![
     supervisor_exits_124_if_it_may_not_restart,
     request_to_stop_during_the_shutdown_is_final,
     sigterm_to_the_instance_alone_is_final_without_a_warning,
+    stop_excuses_silence_but_not_a_failed_worker,
     job_that_survives_a_warning_can_finish_for_good,
 ];
 
@@ -107,6 +108,23 @@ fn sigterm_to_the_instance_alone_is_final_without_a_warning() {
 
     // There is no further output, so there was no second instance.
     assert_eq!(program.finish("", &[]).code(), Some(0));
+}
+
+fn stop_excuses_silence_but_not_a_failed_worker() {
+    for (name, output, logged) in [
+        ("graceful: idle, save", "saved\n", "of its shutdown"),
+        ("graceful: idle, fail", "", "died of SIGKILL"),
+    ] {
+        // The instance prints its id and its pid.
+        let mut program = Program::start(name, &[("SAM_SHUTDOWN_TIME", "1h")]);
+        assert_eq!(program.line(), "1");
+        program.line();
+
+        program.signal_supervisor(Signal::SIGTERM);
+
+        let has_saved = !output.is_empty();
+        assert_eq!(program.finish(output, &[logged]).success(), has_saved);
+    }
 }
 
 fn job_that_survives_a_warning_can_finish_for_good() {

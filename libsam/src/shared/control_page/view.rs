@@ -71,6 +71,10 @@ pub enum Word {
     NoRestart = 24,
     RestartRequest = 25,
     LateStart = 26,
+    MissedDeadline = 27,
+    HasForked = 28,
+    /// Set by the supervisor to the end of the time to shut down.
+    ShutdownUntil = 29,
     /// The first word of a wrapper's evidence, which takes up all remaining words.
     Evidence = 192,
 }
@@ -86,6 +90,8 @@ pub struct View {
     pub heartbeat: Option<MonotonicTime>,
     /// When the health check callback last reported a failure, if ever.
     pub unhealthy: Option<MonotonicTime>,
+    /// When a Python program last withheld a heartbeat because a deadline was overdue, if ever.
+    pub missed_deadline: Option<MonotonicTime>,
     /// The number of the warning signal, or 0 for no warning.
     pub warn_signal: i32,
     /// `true` if the instance or a fork of it called `sam_mark_failed`, so that no restart follows.
@@ -101,6 +107,8 @@ pub struct View {
     /// When a wrapper kills a program that it is shutting down because its start has timed out.
     pub late_start_until: Option<MonotonicTime>,
     pub exit_report: ExitReport,
+    /// `true` if the instance has called fork(3), so that it may leave workers behind.
+    pub has_forked: bool,
     /// `true` if a fork handler may have started a thread in the instance.
     pub fork_starts_threads: bool,
     /// `true` if [`Phase::Finalized`] does not rule out a restart after a recent warning.
@@ -129,6 +137,7 @@ impl View {
         since: MonotonicTime::from_ns(0),
         heartbeat: None,
         unhealthy: None,
+        missed_deadline: None,
         warn_signal: libc::SIGTERM,
         marked_failed: false,
         starting: false,
@@ -137,6 +146,7 @@ impl View {
         postponed: None,
         late_start_until: None,
         exit_report: ExitReport::NONE,
+        has_forked: false,
         fork_starts_threads: false,
         end_is_conditional: false,
         program: None,
@@ -144,7 +154,7 @@ impl View {
 
     /// The number of words at the start of the page that hold these values. sam-status reads no
     /// further.
-    pub const WORDS: usize = 27;
+    pub const WORDS: usize = 29;
 
     /// Reads a control page from its memfd.
     pub fn read(file: &File) -> Option<View> {
@@ -177,6 +187,7 @@ impl View {
             since,
             heartbeat,
             unhealthy: time(Word::Unhealthy),
+            missed_deadline: time(Word::MissedDeadline),
             warn_signal: word(Word::WarnSignal) as i32,
             marked_failed: word(Word::MarkedFailed) != 0,
             starting: word(Word::Condition) == Condition::Starting as u64,
@@ -185,6 +196,7 @@ impl View {
             postponed: time(Word::Postponed),
             late_start_until: time(Word::LateStart),
             exit_report: ExitReport::from_bits(word(Word::ExitReport) as u16),
+            has_forked: word(Word::HasForked) != 0,
             fork_starts_threads: word(Word::ForkStartsThreads) != 0,
             end_is_conditional: word(Word::EndIsConditional) != 0,
             program: pid_from_word(word(Word::Program)),

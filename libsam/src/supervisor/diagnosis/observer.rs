@@ -9,7 +9,7 @@ use super::text;
 use crate::signal::Pid;
 use crate::supervisor::machine::PendingWarning;
 use crate::sys::snapshot::{self, Snapshot};
-use crate::time::{self, MonotonicTime};
+use crate::time::MonotonicTime;
 
 /// The longest time between the last snapshot and the warning. It is much longer than a snapshot
 /// takes, so that a supervisor that has to wait for a CPU still finishes in time.
@@ -30,12 +30,12 @@ pub fn next_snapshot(warning: PendingWarning, now: MonotonicTime) -> Option<Mono
 /// but a second at most. Returns `None` if the interval is too short for a baseline.
 fn baseline_due(warning: PendingWarning) -> Option<MonotonicTime> {
     let age = (warning.limit / 8).min(MAX_BASELINE_AGE);
-    (age >= MIN_BASELINE_AGE).then(|| earlier(warning.due, age))
+    (age >= MIN_BASELINE_AGE).then(|| warning.due.saturating_sub(age))
 }
 
 /// Returns the time at which to take the last snapshot.
 fn last_due(warning: PendingWarning) -> MonotonicTime {
-    earlier(warning.due, lead(warning))
+    warning.due.saturating_sub(lead(warning))
 }
 
 fn lead(warning: PendingWarning) -> Duration {
@@ -45,11 +45,7 @@ fn lead(warning: PendingWarning) -> Duration {
 /// Returns the time at which a snapshot has to stop. The last quarter of the lead is left for the
 /// state machine's inspection, so that the warning is sent on time.
 fn snapshot_deadline(warning: PendingWarning) -> MonotonicTime {
-    earlier(warning.due, lead(warning) / 4)
-}
-
-fn earlier(point: MonotonicTime, by: Duration) -> MonotonicTime {
-    MonotonicTime::from_ns(point.as_ns().saturating_sub(time::ns(by)))
+    warning.due.saturating_sub(lead(warning) / 4)
 }
 
 #[derive(Debug)]
@@ -217,7 +213,7 @@ mod tests {
         for (total, expected) in [(3, completed.as_str()), (1, starved)] {
             let observations = Observations {
                 warning: warning(1000),
-                baseline: runnable(3, 3, earlier(DUE, MIN_BASELINE_AGE)),
+                baseline: runnable(3, 3, DUE.saturating_sub(MIN_BASELINE_AGE)),
                 last: runnable(1, total, DUE),
             };
 

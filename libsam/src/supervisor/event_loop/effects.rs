@@ -13,6 +13,7 @@ use crate::supervisor::log_event::{LogEvent, LogKind};
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, SignOfLife};
 use crate::supervisor::orphans;
 use crate::supervisor::outcome::RegisterOutcome;
+use crate::sys::tie::Tie;
 use crate::sys::{clock, listeners, proc, process, signals, terminal, thread, wait};
 use crate::wrapper::LeftoverPolicy;
 
@@ -36,7 +37,7 @@ impl Supervisor {
                 }
                 Err(errno) => events.push_front(self.launch_failure(errno)),
             },
-            Effect::MakeSpare => match self.children.fork_spare() {
+            Effect::MakeSpare => match self.fork_spare() {
                 Ok(ForkResult::Child(page)) => return Some(self.child_outcome(None, page)),
                 Ok(ForkResult::Parent(_)) => events.push_front(Event::SpareMade),
                 Err(_) => events.push_front(Event::SpareLost),
@@ -52,6 +53,7 @@ impl Supervisor {
                     events.push_front(Event::SpareLost);
                 }
             }
+            Effect::FindWorkers => events.push_front(Event::FoundWorkers(self.has_workers())),
             Effect::Adopt(pid) => self.children.adopt(pid),
             Effect::Send(signal) => self.send(signal, events),
             Effect::Forward(received) => self.forward(received, events),
@@ -59,10 +61,14 @@ impl Supervisor {
             Effect::CleanUp(id) => {
                 self.make_room_for_wrapped_program();
                 self.clean_up(id);
+                self.leave_socket_to_workers();
             }
             Effect::GrantStart(since) => self.control_page()?.grant_start(since),
             Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
+            Effect::AllowShutdown(until) => self.control_page()?.allow_shutdown_until(until),
+            Effect::Tie(pid) => self.tie(pid),
+            Effect::Untie => self.tie = None,
             Effect::NoteStopSignal(note) => self.notify_wrapper(|page| page.note_stop_signal(note)),
             Effect::RequestRestart(request) => {
                 self.notify_wrapper(|page| page.request_restart(request))
@@ -142,6 +148,18 @@ impl Supervisor {
         match self.children.forward(received) {
             Ok(()) => self.reporter.note_signal(received),
             Err(errno) => events.push_front(Event::Refused(received.signal, errno as i32)),
+        }
+    }
+
+    /// Has the kernel kill the instance `pid` if the supervisor dies, or logs why it cannot.
+    fn tie(&mut self, pid: Pid) {
+        match Tie::new(pid) {
+            Ok(tie) => self.tie = Some(tie),
+            Err(errno) => {
+                let errno = errno as i32;
+                let kind = LogKind::TieFailed { errno };
+                self.log(LogEvent::of(self.machine.id, Some(pid), kind));
+            }
         }
     }
 

@@ -126,6 +126,7 @@ impl Supervisor {
                 let sender = received.sender;
                 events.push_back(Event::RestartRequested { sender });
             } else {
+                let received = self.witness.merge_with_systemd(received, &self.signals);
                 let shared = self.witness.confirms(received, self.program_pid());
                 events.push_back(if shared {
                     Event::Signal { received, shared }
@@ -193,7 +194,7 @@ impl Supervisor {
         if !self.terminal.is_gone() {
             return None;
         }
-        let received = self.signals.take_sighup()?;
+        let received = self.signals.take(Signal::HUP)?;
         Some(self.signal_event(received))
     }
 

@@ -78,6 +78,10 @@ impl Machine {
             // The watchdog service fails a program after one and a half intervals of silence, but
             // an instance may recover later than that. So the warning counts as a heartbeat.
             Health::Warned { at, .. } | Health::QuorumLost { at } => Some(last_activity.max(at)),
+            // Nor must a silent shutdown reset the node.
+            Health::Healthy => {
+                Some(last_activity).max(self.excused_until(cx.view).min(Some(cx.now)))
+            }
             _ => Some(last_activity),
         }
     }

@@ -48,6 +48,8 @@ struct Exit {
     stopped_after_late_start: bool,
     /// The time for which the instance was healthy.
     healthy_for: Duration,
+    /// The time of its last sign of life.
+    last_activity: MonotonicTime,
 }
 
 impl Exit {
@@ -207,6 +209,7 @@ impl Machine {
             ended_after_warning: matches!(self.watch.health, Health::ShuttingDown { .. }),
             stopped_after_late_start: self.has_stopped_after_late_start(status, report),
             healthy_for: healthy_until.saturating_since(self.watch.born),
+            last_activity: self.watch.last_activity,
         }
     }
 
@@ -253,7 +256,7 @@ impl Machine {
         }
     }
 
-    /// Launches the next instance, now or after the restart delay.
+    /// Launches the next instance, now or after the restart delay and the wait for workers.
     fn begin_restart(&mut self, exit: &Exit, is_requested: bool, cx: &mut EventContext) {
         let stopped = CmapRecord {
             state: CmapState::Stopped,
@@ -265,16 +268,16 @@ impl Machine {
         self.forget_quit();
         self.id = next_id(self.id);
 
-        let pause = if is_requested {
+        let delay = if is_requested {
             self.restart_pacer.reset();
             Duration::ZERO
         } else {
             self.restart_delay(exit)
         };
-        if pause.is_zero() {
-            self.launch(cx);
+        if exit.has_failed() {
+            self.launch_after_workers(delay, exit.last_activity, cx);
         } else {
-            self.pause(pause, LogKind::Delayed { pause }, cx);
+            self.launch_after(delay, cx);
         }
     }
 

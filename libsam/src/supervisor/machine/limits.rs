@@ -58,9 +58,10 @@ impl Machine {
             .rules
             .interval
             .map(|interval| next_check(interval_start, interval, now));
+        let silence_start = self.silence_start(self.watch.last_activity, view);
         let for_silence = self
             .silence_limit(view)
-            .map(|limit| next_check(self.watch.last_activity, limit, now));
+            .map(|limit| next_check(silence_start, limit, now));
 
         for_interval.into_iter().chain(for_silence).min()
     }
@@ -71,7 +72,7 @@ impl Machine {
     /// health checking is off.
     pub(super) fn interval_start(&self, view: &View, now: MonotonicTime) -> MonotonicTime {
         if view.phase == Phase::Started {
-            self.watch.last_activity
+            self.silence_start(self.watch.last_activity, view)
         } else {
             now
         }

@@ -73,7 +73,7 @@ impl Machine {
         match self.state {
             State::Closing(_) | State::Finished => RestartOutcome::Stopping,
             State::Launching => RestartOutcome::NotStartedYet,
-            State::Pausing => RestartOutcome::EndsDelay,
+            State::Pausing | State::AwaitingWorkers(_) => RestartOutcome::EndsDelay,
             State::Watching | State::Searching(_) => self.restart_outcome_for_instance(view),
         }
     }

@@ -52,6 +52,7 @@ impl Machine {
         };
         self.note_fatal_signal(received, cx.now);
         if self.end_is_final() {
+            self.adjust_shutdown_time(received, is_new_stop_request, cx);
             self.release_listeners(cx);
         }
 
@@ -76,7 +77,9 @@ impl Machine {
                     self.watch.logged_refusals.remove(received.signal);
                 }
             }
-            State::Pausing => self.signal_between_instances(received, cx),
+            State::Pausing | State::AwaitingWorkers(_) => {
+                self.signal_between_instances(received, cx)
+            }
             // The search for a daemonized child deals with the signal when it is over.
             _ => {}
         }

@@ -29,11 +29,15 @@ mod restarts;
 #[cfg(test)]
 mod search;
 #[cfg(test)]
+mod shutdown;
+#[cfg(test)]
 mod signal_forwarding;
 #[cfg(test)]
 mod spare;
 #[cfg(test)]
 mod warned_end;
+#[cfg(test)]
+mod workers;
 pub mod world;
 #[cfg(test)]
 mod wrapper;

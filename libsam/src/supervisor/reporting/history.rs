@@ -40,6 +40,7 @@ impl EventHistory {
         match event.kind {
             LogKind::Left { .. }
             | LogKind::Delayed { .. }
+            | LogKind::AwaitingWorkers { .. }
             | LogKind::LaunchFailed { .. }
             | LogKind::LimitReached { .. } => self.waiting_for = Some(event),
             LogKind::Restarted { .. } => {

@@ -52,9 +52,9 @@ pub fn server(scenario: &str) -> Result<()> {
         _ => instance.start()?,
     };
 
-    // Provoke the warning, SIGTERM, and wait for it. In the scenario "idle", the test sends it.
+    // Provoke the warning, SIGTERM, and wait for it. In the "idle" scenarios, the test sends it.
     match scenario {
-        "idle" => println!("{}", process::id()),
+        "idle" | "idle, save" | "idle, fail" => println!("{}", process::id()),
         "worker" => alive.worker("failing").fail(),
         _ => stall_until(&shutdown),
     }
@@ -66,6 +66,15 @@ pub fn server(scenario: &str) -> Result<()> {
 /// Finishes the shutdown in the way that `scenario` names. `drained` is set by SIGUSR2.
 fn shut_down(alive: Instance<Started>, scenario: &str, drained: &AtomicBool) -> Result<()> {
     match scenario {
+        "idle, save" => {
+            thread::sleep(3 * INTERVAL);
+            println!("saved");
+            alive.end()
+        }
+        "idle, fail" => {
+            alive.worker("failing").fail();
+            alive.sleep(Duration::MAX)
+        }
         "stall, stop" => alive.stop()?.end(),
         "stall, without restart" => alive.end_without_restart(),
         "stall, drain" => {

@@ -150,6 +150,14 @@ impl Review<'_> {
             &["SAM_RESTART_EARLY"],
             "under sam-run: --restart and --ready decide whether a failed start is repeated",
         );
+        self.no_effect(
+            &["SAM_SHUTDOWN_TIME"],
+            "under sam-run: --stop-timeout limits a shutdown",
+        );
+        self.no_effect(
+            &["SAM_WORKER_WAIT"],
+            "under sam-run, which terminates or keeps leftover processes itself",
+        );
         if self.settings.notify != Notify::Nothing && !self.is_given("NOTIFY_SOCKET") {
             self.no_effect(
                 &["SAM_NOTIFY"],
@@ -491,6 +499,8 @@ mod tests {
             ("SAM_KILL_GROUP=0", "SAM_KILL_GROUP is ignored"),
             ("SAM_PROCESS_GROUP=0", "SAM_PROCESS_GROUP is ignored"),
             ("SAM_RESTART_EARLY=0", "SAM_RESTART_EARLY has no effect"),
+            ("SAM_SHUTDOWN_TIME=5s", "SAM_SHUTDOWN_TIME has no effect"),
+            ("SAM_WORKER_WAIT=5s", "SAM_WORKER_WAIT has no effect"),
             ("SAM_NOTIFY=ready", "without NOTIFY_SOCKET"),
             ("SAM_NAME=a --name b", "SAM_NAME is ignored, because --name"),
             (

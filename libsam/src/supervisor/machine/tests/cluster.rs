@@ -183,8 +183,11 @@ fn hang_and_restart_limit_are_published_as_failures_but_a_restart_is_not() {
         window: ms(1000),
     });
 
+    let mut no_shutdown_time = clustered(Quit);
+    no_shutdown_time.settings.shutdown_time = Some(ms(0));
+
     for (rules, hangs_in_shutdown, expected) in [
-        (clustered(Quit), true, publish(Failed, Some(1201))),
+        (no_shutdown_time, true, publish(Failed, Some(1201))),
         (no_restarts, false, publish(Failed, Some(1201))),
         (clustered(Restart), false, publish(Stopped, None)),
     ] {

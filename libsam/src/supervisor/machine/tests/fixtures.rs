@@ -96,6 +96,19 @@ pub fn handled_signal(signal: Signal) -> Event {
     }
 }
 
+/// The event for Ctrl-C, which the terminal has sent to the instance too.
+pub const CTRL_C: Event = Event::Signal {
+    received: Received {
+        signal: Signal::INT,
+        value: None,
+        by_kernel: true,
+        sender: None,
+        ends_program: true,
+        is_default: true,
+    },
+    shared: true,
+};
+
 /// The event for the SIGHUP of a terminal that has hung up.
 pub const HANG_UP: Event = Event::HangUp {
     received: Received {
@@ -218,11 +231,16 @@ impl Machine {
         effects
     }
 
-    /// Handles `event`, and returns its effects except for the release of sockets, which has tests
-    /// of its own.
+    /// Handles `event`, and returns its effects except for the release of sockets and the note about
+    /// the time to shut down, which have tests of their own.
     pub fn step(&mut self, now: u64, event: Event, view: &View) -> Vec<Effect> {
         let mut effects = self.step_unfiltered(now, event, view);
-        effects.retain(|effect| !matches!(effect, Effect::ReleaseListeners | Effect::ReleaseAll));
+        effects.retain(|effect| {
+            !matches!(
+                effect,
+                Effect::ReleaseListeners | Effect::ReleaseAll | Effect::AllowShutdown(_)
+            )
+        });
         effects
     }
 

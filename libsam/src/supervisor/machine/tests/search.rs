@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use super::fixtures::{HANG_UP, RESTART, WRAPPER};
+use super::fixtures::{CTRL_C, HANG_UP, RESTART, WRAPPER};
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
@@ -109,6 +109,19 @@ const REQUESTS: &[Act] = &[
     Act::Enter(Phase::Stopped, NOW),
     exit(ExitStatus::Exited(1)),
 ];
+const SHUTDOWN: &[Act] = &[
+    Act::Wait(Duration::from_millis(600)),
+    Act::Event(CTRL_C),
+    Act::Unhealthy(NOW),
+    Act::MissDeadline,
+    Act::Enter(Phase::Stopped, NOW),
+];
+const WORKERS: &[Act] = &[
+    Act::Wait(Duration::from_millis(600)),
+    Act::ForkWorker,
+    Act::ExitWorkers,
+    EXIT,
+];
 const FORKS: &[Act] = &[
     Act::Fork(false),
     Act::Fork(true),
@@ -131,6 +144,18 @@ fn plain_rules() -> Rules {
     rules.policy.recovery = Recovery::Restart;
     rules.interval = Some(INTERVAL);
     rules.settings.standby = Some(false);
+    // With the default, no sequence would be long enough to reach a warning after a stop request.
+    rules.settings.shutdown_time = Some(Duration::ZERO);
+    rules
+}
+
+fn with_shutdown_time(mut rules: Rules) -> Rules {
+    rules.settings.shutdown_time = Some(Duration::from_millis(1300));
+    rules
+}
+
+fn in_c(mut rules: Rules) -> Rules {
+    rules.settings.uses_c_api = true;
     rules
 }
 
@@ -150,7 +175,7 @@ fn with_restart_delay(standby: Option<bool>) -> Rules {
     let settings = Settings {
         standby,
         restart_delay,
-        ..Settings::default()
+        ..plain_rules().settings
     };
     Rules {
         settings,
@@ -168,7 +193,7 @@ fn wrapped(mut rules: Rules) -> Rules {
     rules
 }
 
-fn themes() -> [Theme; 11] {
+fn themes() -> [Theme; 14] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -181,6 +206,8 @@ fn themes() -> [Theme; 11] {
         restarts: 1,
         window: FAR,
     });
+    let mut short_worker_wait = with_restart_delay(Some(true));
+    short_worker_wait.settings.worker_wait = Some(Duration::from_millis(400));
 
     [
         Theme {
@@ -238,6 +265,26 @@ fn themes() -> [Theme; 11] {
             acts: &[STOPS, FORKS],
             rules: vec![with_restart_delay(Some(true)), with_restart_delay(None)],
             depth: 8,
+        },
+        Theme {
+            name: "time to shut down",
+            acts: &[SHUTDOWN],
+            rules: [plain, with_start_timeout(plain), wrapped(plain)]
+                .map(with_shutdown_time)
+                .to_vec(),
+            depth: 7,
+        },
+        Theme {
+            name: "shutdown, clustered",
+            acts: &[SHUTDOWN, CLUSTER],
+            rules: vec![with_shutdown_time(clustered(quit))],
+            depth: 7,
+        },
+        Theme {
+            name: "workers",
+            acts: &[WORKERS],
+            rules: vec![in_c(plain), in_c(no_interval), short_worker_wait, plain],
+            depth: 7,
         },
         Theme {
             name: "planned restarts",

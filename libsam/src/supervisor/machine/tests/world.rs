@@ -4,9 +4,14 @@
 //! The world answers effects as the event loop does. It keeps its own account of what the state
 //! machine is allowed to do, and panics if one of the library's promises is broken.
 
+mod shutdown;
+mod workers;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use self::shutdown::Shutdown;
+use self::workers::Workers;
 use crate::cluster::mailbox::{ClusterReport, QuorumState};
 use crate::cluster::record::{CmapRecord, CmapState};
 use crate::policy::Recovery;
@@ -60,9 +65,17 @@ pub enum Act {
     Pass(Duration),
     /// The supervisor sleeps until its next deadline, and wakes up this much too late.
     Sleep(Duration),
+    /// This much time passes, in which the supervisor wakes up whenever it has planned to.
+    Wait(Duration),
     Enter(Phase, Duration),
     Heartbeat(Duration),
     Unhealthy(Duration),
+    /// A Python program withholds a heartbeat because of an overdue deadline.
+    MissDeadline,
+    /// The instance forks a worker.
+    ForkWorker,
+    /// All workers exit, which wakes the supervisor.
+    ExitWorkers,
     MarkFailed,
     /// A forked process calls `sam_mark_failed`, which also wakes the supervisor.
     MarkFailedInFork,
@@ -116,6 +129,8 @@ pub struct World {
     is_dying: bool,
     /// `true` once the supervisor has acted on `sam_finalize`.
     has_finalized: bool,
+    shutdown: Shutdown,
+    workers: Workers,
 
     // The rest of the system.
     has_spare: bool,
@@ -188,6 +203,7 @@ impl World {
         match act {
             Act::Pass(duration) => self.pass(duration),
             Act::Sleep(lateness) => self.sleep(lateness),
+            Act::Wait(duration) => self.wait(duration),
             Act::Event(event) => self.wake_up(Some(event)),
             Act::Leave(child) => self.daemonized_child = child,
             Act::Fork(succeeds) => self.fork_succeeds = succeeds,
@@ -207,6 +223,9 @@ impl World {
             }
             Act::Heartbeat(offset) => self.page.heartbeat = Some(self.now + offset),
             Act::Unhealthy(offset) => self.page.unhealthy = Some(self.now + offset),
+            Act::MissDeadline => self.page.missed_deadline = Some(self.now),
+            Act::ForkWorker => self.fork_worker(),
+            Act::ExitWorkers => self.exit_workers(),
             Act::MarkFailed => self.page.marked_failed = true,
             Act::MarkFailedInFork => {
                 self.page.marked_failed = true;
@@ -225,10 +244,13 @@ impl World {
         match act {
             Act::Event(Event::Died(_) | Event::Stopped(_)) => self.has_instance,
             Act::Event(Event::SpareLost) => self.has_spare,
+            Act::ExitWorkers => self.workers.exist,
             Act::Crash
             | Act::Enter(..)
             | Act::Heartbeat(_)
             | Act::Unhealthy(_)
+            | Act::MissDeadline
+            | Act::ForkWorker
             | Act::MarkFailed
             | Act::MarkFailedInFork
             | Act::ReportExit
@@ -253,6 +275,13 @@ impl World {
                 self.wake_up(None);
             }
             _ => self.now = until,
+        }
+    }
+
+    fn wait(&mut self, duration: Duration) {
+        let until = self.now + duration;
+        while self.now < until && !self.is_over {
+            self.pass(until.saturating_since(self.now));
         }
     }
 
@@ -334,6 +363,7 @@ impl World {
             }
             Event::Searched(DaemonizedChild::Failed(status)) => self.last_status = status,
             Event::Signal { received, .. } => {
+                self.note_stop_request(received);
                 self.stop_requested |= received.ends_program;
                 self.has_lost_terminal &= received.signal != Signal::HUP;
             }
@@ -461,7 +491,8 @@ impl World {
         let wait = match self.stage {
             Stage::Healthy => {
                 let limit = self.start_timeout().or(interval)?;
-                limit.max(self.excused_until.saturating_since(self.stage_since))
+                let excused_until = self.excused_until.max(self.shutdown_end());
+                limit.max(excused_until.saturating_since(self.stage_since))
             }
             Stage::Warned if self.is_late_to_start => interval.unwrap_or(SECOND),
             Stage::Warned => interval?,
@@ -511,18 +542,20 @@ impl World {
             "{WAKE_UP}: {wake:?} is not in the future"
         );
 
-        // Without an instance, no pause in this world is longer than a second.
+        // Without an instance, no pause in this world but the wait for workers exceeds a second.
         if !self.has_instance {
             let is_delayed = self.restart_announced && !self.stop_requested;
             assert!(!(is_delayed && self.restart_requested), "{REQUEST}");
             assert!(
-                wakes_by(self.now + SECOND),
+                wakes_by(self.latest_launch().unwrap_or(self.now + SECOND)),
                 "{WAKE_UP}: {wake:?}, no instance"
             );
             return;
         }
 
         assert!(!self.is_doomed_by_mark(), "{MARK}: it was not killed");
+
+        self.check_tie();
 
         // A running instance must have been warned by now if there is no quorum.
         let watches_silence = matches!(self.stage, Stage::Healthy | Stage::Warned);
@@ -556,7 +589,10 @@ impl World {
             Effect::FindDaemonizedChild(_) => {
                 events.push_front(Event::Searched(self.daemonized_child));
             }
+            Effect::FindWorkers => events.push_front(self.find_workers()),
             Effect::Adopt(_) => self.adopt(),
+            Effect::Tie(_) => self.tie(),
+            Effect::Untie => self.shutdown.is_tied = false,
             Effect::Inspect => events.push_front(Event::Inspected {
                 traced: self.is_traced,
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
@@ -595,6 +631,7 @@ impl World {
         assert!(self.restart_announced, "{RESTART}: none was announced");
         assert!(!self.stop_requested, "{TERMINATION}");
         self.restart_requested = false;
+        self.end_wait_for_workers();
 
         let can_launch = self.has_spare || self.fork_succeeds;
         if !can_launch {
@@ -675,9 +712,12 @@ impl World {
         }
 
         // The published time of a healthy, running instance must not be after its last sign of
-        // life or its last warning, which counts as a heartbeat. Otherwise it may be as late as now.
+        // life or its last warning, which counts as a heartbeat, as does all of its time to shut
+        // down. Otherwise it may be as late as now.
         let latest = if record.state == CmapState::Running && is_healthy {
-            self.last_activity.max(self.warned_at)
+            self.check_cmap_during_shutdown(record);
+            let shutdown = self.shutdown.until.unwrap_or_default().min(self.now);
+            self.last_activity.max(self.warned_at).max(shutdown)
         } else {
             self.now
         };
@@ -772,6 +812,8 @@ impl World {
                     self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
                 assert_eq!(restarts, self.expects_restart(), "{RESTART}: {event}");
                 self.restart_announced = restarts;
+                let has_failed = self.last_status != ExitStatus::Exited(0) || reason.is_some();
+                self.begin_wait_for_workers(restarts && has_failed);
                 if restarts && self.limit_for_exit().is_some() {
                     self.counted_restarts += 1;
                 }

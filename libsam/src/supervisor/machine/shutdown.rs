@@ -1,0 +1,143 @@
+//! The time to shut down, in which an instance that was asked to stop is not warned for its silence.
+//!
+//! Many daemons leave their loop at SIGTERM, and save their data without heartbeats. That works with
+//! corosync's libsam, whose supervisor dies of the signal.
+//!
+//! A stop script may kill the supervisor before the time is up, and a hung instance would then stay
+//! behind with its port. So an instance that would otherwise have been killed is *tied* to the
+//! supervisor: the kernel kills it if the supervisor dies.
+
+use std::time::Duration;
+
+use super::health::Health;
+use super::{Effect, EventContext, Machine};
+use crate::shared::control_page::{Phase, View};
+use crate::signal::{Pid, Received, Signal};
+use crate::supervisor::log_event::LogKind;
+use crate::time::MonotonicTime;
+
+/// How often to read the control page during a shutdown. Neither a heartbeat, which unties the
+/// instance, nor a reported failure wakes the supervisor.
+const SHUTDOWN_POLL: Duration = Duration::from_millis(50);
+
+/// The time that is left after a second Ctrl-C. It is enough for the diagnosis before the warning.
+const TIME_AFTER_SECOND_CTRL_C: Duration = Duration::from_millis(50);
+
+/// The time to shut down that an instance was given.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct Shutdown {
+    until: MonotonicTime,
+    has_had_ctrl_c: bool,
+    /// The process that the kernel kills if the supervisor dies.
+    tied: Option<Pid>,
+}
+
+impl Machine {
+    /// Begins the time to shut down at the first final termination signal, and cuts it short at a
+    /// second Ctrl-C. Any other signal leaves it as it is.
+    pub(super) fn adjust_shutdown_time(
+        &mut self,
+        received: Received,
+        is_first_request: bool,
+        cx: &mut EventContext,
+    ) {
+        let is_ctrl_c =
+            received.signal == Signal::INT && received.by_kernel && received.ends_program;
+        if is_first_request {
+            return self.begin_shutdown(is_ctrl_c, cx);
+        }
+        let Some(shutdown) = self.watch.shutdown.as_mut().filter(|_| is_ctrl_c) else {
+            return;
+        };
+
+        if shutdown.has_had_ctrl_c {
+            shutdown.until = shutdown.until.min(cx.now + TIME_AFTER_SECOND_CTRL_C);
+            cx.effects.push(Effect::AllowShutdown(shutdown.until));
+        }
+        shutdown.has_had_ctrl_c = true;
+    }
+
+    fn begin_shutdown(&mut self, by_ctrl_c: bool, cx: &mut EventContext) {
+        let Some(time) = self.rules.settings.shutdown_time() else {
+            return;
+        };
+        if self.watch.pid.is_none() || self.rules.interval.is_none() {
+            return;
+        }
+
+        let until = cx.now + time;
+        self.watch.shutdown = Some(Shutdown {
+            until,
+            has_had_ctrl_c: by_ctrl_c,
+            tied: None,
+        });
+        cx.effects.push(Effect::AllowShutdown(until));
+    }
+
+    /// Returns the end of the time to shut down, which may be past. Returns `None` if the instance
+    /// has no such time: it was not asked to stop, is not started, or has reported a failure.
+    pub(super) fn excused_until(&self, view: &View) -> Option<MonotonicTime> {
+        let shutdown = self.watch.shutdown?;
+        let has_failed = view.unhealthy.max(view.missed_deadline) > view.heartbeat;
+        (view.phase == Phase::Started && !has_failed).then_some(shutdown.until)
+    }
+
+    /// Returns the time from which a silence counts. That is `last_activity`, but no earlier than
+    /// an interval before the end of the time to shut down.
+    pub(super) fn silence_start(&self, last_activity: MonotonicTime, view: &View) -> MonotonicTime {
+        match self.excused_until(view).zip(self.rules.interval) {
+            Some((until, interval)) => last_activity.max(until.saturating_sub(interval)),
+            None => last_activity,
+        }
+    }
+
+    /// Ties or unties an instance that is shutting down, and schedules the next look at it.
+    pub(super) fn watch_shutdown(&mut self, cx: &mut EventContext) {
+        let Some(shutdown) = self.watch.shutdown else {
+            return;
+        };
+
+        let tied = self.watch.pid.filter(|_| self.needs_tie(shutdown, cx));
+        self.watch.shutdown = Some(Shutdown { tied, ..shutdown });
+        match tied {
+            _ if tied == shutdown.tied => {}
+            Some(pid) => {
+                let kind = LogKind::SilentShutdown {
+                    silent: cx.now.saturating_since(self.watch.last_activity),
+                    left: shutdown.until.saturating_since(cx.now),
+                };
+                self.log(kind, cx);
+                cx.effects.push(Effect::Tie(pid));
+            }
+            None => cx.effects.push(Effect::Untie),
+        }
+
+        let is_excused = cx.now < shutdown.until || self.is_warning_postponed(cx.view);
+        if is_excused && cx.view.phase == Phase::Started {
+            self.wake_by(cx.now + SHUTDOWN_POLL);
+        }
+    }
+
+    /// Returns `true` if the instance has been silent for two intervals, and is alive only because
+    /// of its time to shut down.
+    fn needs_tie(&self, shutdown: Shutdown, cx: &EventContext) -> bool {
+        let usual_kill = self.watch.last_activity + 2 * self.warning_grace();
+        if cx.now < usual_kill || self.watch.phase(cx.view) != Phase::Started {
+            return false;
+        }
+
+        // A warning from before the request to stop leads to the usual kill.
+        let is_spared = match self.watch.health {
+            Health::Healthy => true,
+            Health::Warned { at, .. } => at >= shutdown.until,
+            _ => false,
+        };
+        shutdown.tied.is_some() || (is_spared && self.is_warning_postponed(cx.view))
+    }
+
+    /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the
+    /// present silence.
+    fn is_warning_postponed(&self, view: &View) -> bool {
+        self.silence_start(self.watch.last_activity, view) > self.watch.last_activity
+    }
+}

@@ -1,0 +1,215 @@
+//! The time to shut down, and the tie of a silent instance to its supervisor.
+
+use super::fixtures::*;
+use crate::cluster::mailbox::QuorumState;
+use crate::cluster::record::CmapState;
+use crate::policy::Recovery;
+use crate::settings::Settings;
+use crate::shared::control_page::{Phase, View};
+use crate::signal::{Pid, Signal};
+use crate::supervisor::log_event::LogKind;
+use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
+
+const WARNING: Effect = Effect::Send(Signal::TERM);
+const KILL: Effect = Effect::Send(Signal::KILL);
+const TIE: Effect = Effect::Tie(PID);
+
+fn with_time(time_ms: u64) -> Machine {
+    machine_with(Settings {
+        shutdown_time: Some(ms(time_ms)),
+        ..Settings::default()
+    })
+}
+
+/// Returns `machine` after SIGTERM at 1010 ms. Its instance has been silent since 1000 ms.
+fn stopping(mut machine: Machine) -> Machine {
+    machine.step(1010, TERM, &started(1000));
+    machine.tick(1010, &started(1000));
+    machine
+}
+
+/// Wakes `machine` up on time until `end`, and returns its actions with their times.
+fn run_until(machine: &mut Machine, end: u64, view: &View) -> Vec<(u64, Effect)> {
+    let mut timeline = vec![];
+    while let Some(now) = machine.wake_at_ms().filter(|&now| now <= end) {
+        let effects = actions(machine.tick(now, view));
+        timeline.extend(effects.into_iter().map(|effect| (now, effect)));
+    }
+    timeline
+}
+
+#[test]
+fn silent_instance_is_warned_80_seconds_after_the_request() {
+    let mut machine = stopping(machine());
+
+    let timeline = run_until(&mut machine, 100_000, &started(1000));
+
+    assert_eq!(timeline, [(1210, TIE), (81_010, WARNING), (81_110, KILL)]);
+}
+
+#[test]
+fn instance_learns_of_its_time_before_it_gets_the_signal() {
+    let effects = with_time(700).step_unfiltered(1010, TERM, &started(1000));
+
+    assert_eq!(effects[0], Effect::AllowShutdown(at(1710)));
+}
+
+#[test]
+fn request_at_the_moment_of_the_warning_prevents_it() {
+    let mut machine = machine();
+    machine.tick(1099, &started(1000));
+
+    machine.step(1100, TERM, &started(1000));
+
+    assert_eq!(machine.tick(1100, &started(1000)), []);
+}
+
+#[test]
+fn usual_rule_applies_without_a_time_under_a_wrapper_and_after_sigquit() {
+    let usual = [(1100, WARNING), (1200, KILL)];
+    for mut machine in [with_time(0), wrapped(Recovery::Restart)].map(stopping) {
+        assert_eq!(run_until(&mut machine, 9000, &started(1000)), usual);
+    }
+
+    let mut machine = machine();
+    machine.step(1010, QUIT, &started(1000));
+    assert_eq!(run_until(&mut machine, 9000, &started(1000)), usual);
+}
+
+#[test]
+fn usual_rule_applies_to_a_silence_that_begins_after_the_time() {
+    let mut machine = stopping(with_time(50));
+    let view = view(Phase::Started, 1000, 1060);
+
+    let timeline = run_until(&mut machine, 9000, &view);
+
+    assert_eq!(timeline, [(1160, WARNING), (1260, KILL)]);
+}
+
+#[test]
+fn warned_instance_keeps_its_deadline() {
+    let mut machine = machine();
+    run_until(&mut machine, 1100, &started(1000));
+
+    machine.step(1150, TERM, &started(1000));
+
+    assert_eq!(
+        run_until(&mut machine, 9000, &started(1000)),
+        [(1200, KILL)]
+    );
+}
+
+#[test]
+fn start_timeout_is_not_extended() {
+    let mut machine = machine_with(Settings {
+        start_timeout: Some(ms(300)),
+        ..Settings::default()
+    });
+    machine.step(1010, TERM, &View::NO_INSTANCE);
+
+    let timeline = run_until(&mut machine, 9000, &View::NO_INSTANCE);
+
+    assert_eq!(timeline, [(1300, WARNING), (1400, KILL)]);
+}
+
+#[test]
+fn reported_failure_or_missed_deadline_ends_the_time() {
+    let failed = View {
+        unhealthy: Some(at(1020)),
+        ..started(1000)
+    };
+    let overdue = View {
+        missed_deadline: Some(at(1020)),
+        ..started(1000)
+    };
+
+    for view in [failed, overdue] {
+        let timeline = run_until(&mut stopping(machine()), 9000, &view);
+
+        assert_eq!(timeline, [(1100, WARNING), (1200, KILL)]);
+    }
+    assert_eq!(stopping(machine()).tick(1060, &overdue), []);
+}
+
+#[test]
+fn only_a_second_ctrl_c_changes_the_time() {
+    let sigint = termination(Signal::INT);
+    for (signals, warned_at) in [
+        ([TERM, TERM, sigint], 3010),
+        ([TERM, sigint, CTRL_C], 3010),
+        ([CTRL_C, sigint, TERM], 3010),
+        ([CTRL_C, sigint, CTRL_C], 1560),
+        ([TERM, CTRL_C, CTRL_C], 1560),
+    ] {
+        let mut machine = with_time(2000);
+        for (now, signal) in [1010, 1020, 1510].into_iter().zip(signals) {
+            run_until(&mut machine, now, &started(1000));
+            machine.step(now, signal, &started(1000));
+            machine.tick(now, &started(1000));
+        }
+
+        let timeline = run_until(&mut machine, 9000, &started(1000));
+
+        let expected = [(warned_at, WARNING), (warned_at + 100, KILL)];
+        assert_eq!(timeline, expected, "{signals:?}");
+    }
+}
+
+#[test]
+fn tie_is_logged_and_undone_by_any_sign_of_life() {
+    let silence = LogKind::SilentShutdown {
+        silent: ms(210),
+        left: ms(79_800),
+    };
+
+    for alive in [
+        view(Phase::Started, 1000, 1220),
+        view(Phase::Stopped, 1220, 1000),
+        view(Phase::Finalized, 1220, 1000),
+    ] {
+        let mut machine = stopping(machine());
+        run_until(&mut machine, 1200, &started(1000));
+
+        assert_eq!(machine.tick(1210, &started(1000)), [log(silence), TIE]);
+        assert_eq!(machine.wake_at_ms(), Some(1260));
+        assert_eq!(machine.tick(1260, &alive)[0], Effect::Untie);
+    }
+}
+
+#[test]
+fn instance_is_tied_after_a_postponed_warning() {
+    let mut machine = stopping(with_time(170));
+
+    let timeline = run_until(&mut machine, 9000, &started(1000));
+
+    assert_eq!(timeline, [(1180, WARNING), (1230, TIE), (1280, KILL)]);
+}
+
+#[test]
+fn tie_follows_a_daemonized_child() {
+    let daemon = Pid::from_raw(72);
+    let mut machine = stopping(machine());
+    run_until(&mut machine, 1300, &started(1000));
+
+    machine.step(1310, Event::Died(SUCCESS), &started(1000));
+    let found = Event::Searched(DaemonizedChild::Caller(daemon));
+    let effects = machine.step(1310, found, &started(1000));
+
+    assert_eq!(effects.last(), Some(&Effect::Tie(daemon)));
+}
+
+#[test]
+fn cmap_stays_fresh_and_a_loss_of_quorum_ends_the_time() {
+    let mut machine = machine_of(clustered(Recovery::Quit));
+    let report = |quorum| cluster_report(quorum, Some(CmapState::Running));
+    machine.step(1000, report(QuorumState::Yes), &started(1000));
+    let mut machine = stopping(machine);
+
+    let timeline = run_until(&mut machine, 1500, &started(1000));
+    let fresh = (1500, publish(CmapState::Running, Some(1500)));
+    assert_eq!(timeline.last(), Some(&fresh));
+
+    let effects = machine.step(1510, report(QuorumState::No), &started(1000));
+    assert!(effects.contains(&WARNING));
+    assert!(run_until(&mut machine, 1610, &started(1000)).contains(&(1610, KILL)));
+}

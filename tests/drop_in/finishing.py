@@ -1,0 +1,22 @@
+"""Runs c-tests/finishing.c with either library."""
+
+from pathlib import Path
+
+from harness.run import Run
+
+INTERVAL = 1
+BOTH_LIBRARIES = ["ours", "theirs"]
+
+
+class Finishing(Run):
+    """The program, whose first instance is ready."""
+
+    def __init__(self, build: Path, *words: str, library: str = "ours", env: dict[str, str] | None = None) -> None:
+        super().__init__(None, [str(build / "finishing"), *words], {"LD_LIBRARY_PATH": str(build / library), **(env or {})})
+        self.instance = self.wait_for_instance(1)
+
+    def wait_for_instance(self, number: int) -> int:
+        """Waits until this instance is ready, and returns its pid."""
+        line = self.line()
+        assert line.startswith(f"ready {number} "), line
+        return int(line.split()[-1])

@@ -1,0 +1,128 @@
+"""A daemon that saves without heartbeats at a stop keeps its data, as it does with corosync's libsam."""
+
+import os
+import time
+from pathlib import Path
+from signal import SIGINT, SIGKILL, SIGTERM
+
+import pytest
+from harness.basics import capture, require, wait_for
+from harness.processes import is_alive, wait_for_end
+from harness.terminal import Terminal
+
+from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, Finishing
+from drop_in.requirements import PRIVILEGE_CHECKS, succeeds
+
+SILENT = "of its shutdown, which may take"
+
+
+def stopped(build, *words, **more):
+    """Returns the daemon, which has had SIGTERM through its supervisor, and is saving."""
+    daemon = Finishing(build, *words, **more)
+    os.kill(daemon.pid, SIGTERM)
+    daemon.says("saving")
+    return daemon
+
+
+def sockets_of(pid):
+    return {link for fd in Path(f"/proc/{pid}/fd").iterdir() if (link := os.path.realpath(fd)).count("socket:")}
+
+
+@pytest.mark.parametrize("library", BOTH_LIBRARIES)
+@pytest.mark.parametrize("words", [[], ["callback"]], ids=["heartbeats", "callback"])
+def test_silent_save_outlasts_two_intervals(build, library, words):
+    daemon = Finishing(build, *words, library=library)
+
+    # corosync's supervisor dies of the signal without forwarding it, so there both processes get it.
+    os.kill(daemon.pid, SIGTERM)
+    if library == "theirs":
+        daemon.ends(-SIGTERM)
+        os.kill(daemon.instance, SIGTERM)
+    time.sleep(3.2 * INTERVAL)
+    Path("finish").touch()
+
+    said = daemon.output().split()
+    assert [word for word in said if word != "unhealthy"] == ["saving", "saved"]
+    if library == "ours":
+        assert said.count("unhealthy") == len(words)
+        daemon.ends(0, SILENT)
+        assert "health check" not in daemon.log()
+
+
+@pytest.mark.parametrize(("setting", "earliest"), [("0", 0), ("2500ms", 2.5)])
+def test_hung_shutdown_is_warned_once_its_time_is_up(build, setting, earliest):
+    began = time.monotonic()
+    daemon = stopped(build, env={"SAM_SHUTDOWN_TIME": setting})
+
+    daemon.ends(-SIGTERM, "(limit 1000), sent SIGTERM")
+
+    assert time.monotonic() >= began + earliest
+    assert (SILENT in daemon.log()) == (setting != "0")
+
+
+def test_callback_warns_again_once_the_time_is_up(build):
+    daemon = stopped(build, "callback", env={"SAM_SHUTDOWN_TIME": "1ms"})
+
+    daemon.ends(-SIGTERM, "failed its health check")
+
+
+def test_second_ctrl_c_ends_the_time(build):
+    terminal = Terminal(["env", "--default-signal", "SAM_SHUTDOWN_TIME=1h", str(build / "finishing")])
+    terminal.see("ready")
+    terminal.type("\x03", "saving")
+    terminal.see(SILENT)
+
+    terminal.type("\x03", "sent SIGTERM")
+
+
+def test_repeated_signal_from_a_process_does_not_end_the_time(build):
+    daemon = Finishing(build)
+
+    os.kill(daemon.pid, SIGINT)
+    daemon.says("saving")
+    os.kill(daemon.pid, SIGINT)
+    daemon.logged(SILENT)
+
+    Path("finish").touch()
+    daemon.says("saved")
+
+
+@pytest.mark.parametrize("words", [[], ["no-root"]], ids=["plain", "no root"])
+def test_silent_instance_dies_with_a_killed_supervisor(build, words):
+    require(not words or succeeds(PRIVILEGE_CHECKS["setuid"]), "no privilege for becoming another user")
+    # After SIGINT, the handler is still there for the SIGTERM that reports the death of the supervisor.
+    daemon = Finishing(build, *words)
+    os.kill(daemon.pid, SIGINT)
+    daemon.logged(SILENT)
+
+    daemon.end_by(SIGKILL)
+
+    wait_for_end(daemon.instance)
+
+
+def test_instance_that_sends_heartbeats_again_survives_a_killed_supervisor(build):
+    daemon = Finishing(build)
+    os.kill(daemon.pid, SIGINT)
+    daemon.says("saving")
+    daemon.logged(SILENT)
+    while_tied = sockets_of(daemon.pid)
+
+    Path("resume").touch()
+    wait_for("the supervisor to close the tie", lambda: len(while_tied - sockets_of(daemon.pid)) == 2)
+    daemon.end_by(SIGKILL)
+
+    assert is_alive(daemon.instance)
+    Path("finish").touch()
+    daemon.says("saved")
+
+
+def test_supervisor_without_free_descriptors_says_that_the_instance_would_survive_it(build):
+    daemon = Finishing(build)
+    daemon.logged("instance 1")
+    assert capture("prlimit", f"--pid={daemon.pid}", "--nofile=8:").returncode == 0
+
+    os.kill(daemon.pid, SIGTERM)
+
+    daemon.logged(SILENT, "would survive the supervisor after all")
+    Path("finish").touch()
+    daemon.says("saving", "saved")
