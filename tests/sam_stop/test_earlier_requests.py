@@ -74,7 +74,8 @@ def test_request_to_the_last_of_three_supervisors_is_not_repeated():
 
 
 def test_request_is_not_repeated_although_a_warning_hides_it():
-    run = Run(None, [PROGRAM, "silent"], {"SAM_WARN_SIGNAL": "URG", "SAM_HANG_SIGNAL": "URG", "SAM_HANG_GRACE": "1h"})
+    harmless_signals = {"SAM_WARN_SIGNAL": "URG", "SAM_HANG_SIGNAL": "URG", "SAM_HANG_GRACE": "1h"}
+    run = Run(None, [PROGRAM, "silent"], {**harmless_signals, "SAM_SHUTDOWN_TIME": "0"})
     run.line()
     os.kill(run.pid, SIGTERM)
     run.says("TERM")

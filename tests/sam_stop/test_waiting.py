@@ -122,7 +122,8 @@ def test_crash_or_kill_during_the_stop_causes_a_warning(kind, number, event):
     assert command.log().count("before it had shut down") == 1
 
 
-def test_death_by_the_warning_for_a_hang_causes_a_warning():
+def test_death_by_the_warning_for_a_hang_causes_a_warning(monkeypatch):
+    monkeypatch.setenv("SAM_SHUTDOWN_TIME", "0")
     Saver("silent")
 
     result = capture(SAM_STOP, NAME, timeout=PATIENCE)
