@@ -118,17 +118,17 @@ fn new_mailbox() -> Result<Mailbox> {
 }
 
 /// What a process that talks to corosync is for.
-enum Task {
+enum Task<'a> {
     Probe,
-    Serve(Rules),
+    Serve(&'a Rules),
 }
 
 /// Runs `task` in a new process that holds none of the application's descriptors.
-fn start(mailbox: &Mailbox, task: Task) -> nix::Result<Pid> {
+fn start(mailbox: &Mailbox, task: Task<'_>) -> nix::Result<Pid> {
     let supervisor = process::own_pid();
     let body = || match task {
         Task::Probe => helper::probe(mailbox),
-        Task::Serve(rules) => helper::serve(mailbox, supervisor, rules),
+        Task::Serve(rules) => helper::serve(mailbox, supervisor, *rules),
     };
     let kept_fds =
         [&mailbox.supervisor_waker, &mailbox.helper_waker].map(|waker| waker.0.as_raw_fd());
@@ -168,7 +168,7 @@ impl ClusterHelper {
             state: CmapState::Stopped,
             last_updated: None,
         });
-        let pid = start(&mailbox, Task::Serve(rules))?;
+        let pid = start(&mailbox, Task::Serve(&rules))?;
         let wake_at = Some(clock::now() + STALL_TIMEOUT);
 
         if rules.policy.cmap {
@@ -239,7 +239,7 @@ impl ClusterHelper {
     /// A new helper has the program's sockets open for a moment, and the program may be started
     /// again as soon as the supervisor has exited. So this waits for the helper.
     fn start_last_helper(&mut self) {
-        let Ok(pid) = start(&self.mailbox, Task::Serve(self.rules)) else {
+        let Ok(pid) = start(&self.mailbox, Task::Serve(&self.rules)) else {
             return;
         };
         self.pid = Some(pid);
@@ -367,7 +367,7 @@ impl ClusterHelper {
 
     /// Starts a new helper, and schedules the next check, which retries if the fork has failed.
     fn restart(&mut self, now: MonotonicTime) {
-        let pause = match start(&self.mailbox, Task::Serve(self.rules)) {
+        let pause = match start(&self.mailbox, Task::Serve(&self.rules)) {
             Ok(pid) => {
                 self.pid = Some(pid);
                 STALL_TIMEOUT
