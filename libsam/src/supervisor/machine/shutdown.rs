@@ -118,10 +118,19 @@ impl Machine {
         }
     }
 
-    /// Returns `true` if the instance has been silent for two intervals, and is alive only because
-    /// of its time to shut down.
+    /// Returns the silence that an instance survives without a time to shut down: two intervals,
+    /// and the grace after a hang signal that is harmless, such as SIGCONT.
+    fn usual_time_to_kill(&self) -> Duration {
+        let grace = match self.rules.settings.hang_signal {
+            Some(hang) if !hang.signal.terminates_by_default() => hang.timeout,
+            _ => Duration::ZERO,
+        };
+        2 * self.warning_grace() + grace
+    }
+
+    /// Returns `true` if a silent instance is alive only because of its time to shut down.
     fn needs_tie(&self, shutdown: Shutdown, cx: &EventContext) -> bool {
-        let usual_kill = self.watch.last_activity + 2 * self.warning_grace();
+        let usual_kill = self.watch.last_activity + self.usual_time_to_kill();
         if cx.now < usual_kill || self.watch.phase(cx.view) != Phase::Started {
             return false;
         }

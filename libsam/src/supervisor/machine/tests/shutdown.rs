@@ -4,7 +4,7 @@ use super::fixtures::*;
 use crate::cluster::mailbox::QuorumState;
 use crate::cluster::record::CmapState;
 use crate::policy::Recovery;
-use crate::settings::Settings;
+use crate::settings::{HangSignal, Settings};
 use crate::shared::control_page::{Phase, View};
 use crate::signal::{Pid, Signal};
 use crate::supervisor::log_event::LogKind;
@@ -183,6 +183,21 @@ fn instance_is_tied_after_a_postponed_warning() {
     let timeline = run_until(&mut machine, 9000, &started(1000));
 
     assert_eq!(timeline, [(1180, WARNING), (1230, TIE), (1280, KILL)]);
+}
+
+#[test]
+fn only_a_harmless_hang_signal_postpones_the_tie() {
+    for (signal, tied_at) in [(Signal::CONT, 1910), (Signal::ABRT, 1210)] {
+        let timeout = ms(700);
+        let mut machine = stopping(machine_with(Settings {
+            hang_signal: Some(HangSignal { signal, timeout }),
+            ..Settings::default()
+        }));
+
+        let timeline = run_until(&mut machine, 9000, &started(1000));
+
+        assert_eq!(timeline, [(tied_at, TIE)], "{signal}");
+    }
 }
 
 #[test]
