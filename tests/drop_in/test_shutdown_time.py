@@ -87,17 +87,31 @@ def test_repeated_signal_from_a_process_does_not_end_the_time(build):
     daemon.says("saved")
 
 
-@pytest.mark.parametrize("words", [[], ["no-root"]], ids=["plain", "no root"])
-def test_silent_instance_dies_with_a_killed_supervisor(build, words):
+@pytest.mark.parametrize(("words", "env"), [([], {}), (["no-root"], {}), ([], {"SAM_HANG_SIGNAL": "ALRM"})],
+                         ids=["plain", "no root", "hang signal"])
+def test_silent_instance_dies_with_a_killed_supervisor(build, words, env):
     require(not words or succeeds(PRIVILEGE_CHECKS["setuid"]), "no privilege for becoming another user")
     # After SIGINT, the handler is still there for the SIGTERM that reports the death of the supervisor.
-    daemon = Finishing(build, *words)
+    daemon = Finishing(build, *words, env=env)
     os.kill(daemon.pid, SIGINT)
     daemon.logged(SILENT)
 
     daemon.end_by(SIGKILL)
 
     wait_for_end(daemon.instance)
+
+
+@pytest.mark.parametrize("hang_signal", ["CONT", "USR2"], ids=["harmless", "handled"])
+def test_save_survives_a_killed_supervisor_within_the_grace_of_a_hang_signal(build, hang_signal):
+    daemon = Finishing(build, env={"SAM_HANG_SIGNAL": hang_signal, "SAM_HANG_GRACE": "1h"})
+    os.kill(daemon.pid, SIGINT)
+    daemon.says("saving")
+    daemon.logged(f"SIG{hang_signal} follows if the supervisor dies")
+
+    daemon.end_by(SIGKILL)
+
+    Path("finish").touch()
+    daemon.says("saved")
 
 
 def test_instance_that_sends_heartbeats_again_survives_a_killed_supervisor(build):

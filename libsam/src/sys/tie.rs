@@ -1,4 +1,4 @@
-//! Has the kernel kill another process when this one exits, even if that is by SIGKILL.
+//! Has the kernel signal another process when this one exits, even if that is by SIGKILL.
 //!
 //! A parent-death signal cannot do this, because only the child can set it, and the child may hang.
 
@@ -7,23 +7,23 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
-use crate::signal::Pid;
+use crate::signal::{Pid, Signal};
 
 /// The libc crate lacks this command of fcntl(2) for glibc. All architectures of Rust share its value.
 const F_SETSIG: libc::c_int = 10;
 
-/// A socket pair with signal-driven I/O, whose signal is SIGKILL (`F_SETSIG` in fcntl(2)).
+/// A socket pair with signal-driven I/O, see `F_SETSIG` in fcntl(2).
 ///
 /// The exit of this process closes both ends, and the first to go raises the signal of the other.
-/// Dropping the tie kills nothing.
+/// Dropping the tie sends no signal.
 pub struct Tie([OwnedFd; 2]);
 
 impl Tie {
-    /// Ties `process` to this one. The kernel remembers the process, so its pid may be reused.
+    /// Arranges `signal` for `process`. The kernel remembers the process, so its pid may be reused.
     ///
     /// # Errors
     /// The errors of socketpair(2) and fcntl(2).
-    pub fn new(process: Pid) -> nix::Result<Tie> {
+    pub fn new(process: Pid, signal: Signal) -> nix::Result<Tie> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (first, second) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         let tie = Tie([
@@ -33,7 +33,7 @@ impl Tie {
 
         for end in &tie.0 {
             set(end, libc::F_SETOWN, process.as_raw())?;
-            set(end, F_SETSIG, libc::SIGKILL)?;
+            set(end, F_SETSIG, signal.number())?;
             set(end, libc::F_SETFL, libc::O_ASYNC)?;
         }
         Ok(tie)

@@ -67,7 +67,7 @@ impl Supervisor {
             Effect::RefuseStart(since) => self.control_page()?.refuse_start(since),
             Effect::Acknowledge(since) => self.control_page()?.acknowledge(since),
             Effect::AllowShutdown(until) => self.control_page()?.allow_shutdown_until(until),
-            Effect::Tie(pid) => self.tie(pid),
+            Effect::Tie(pid, signal) => self.tie(pid, signal),
             Effect::Untie => self.tie = None,
             Effect::NoteStopSignal(note) => self.notify_wrapper(|page| page.note_stop_signal(note)),
             Effect::RequestRestart(request) => {
@@ -151,9 +151,9 @@ impl Supervisor {
         }
     }
 
-    /// Has the kernel kill the instance `pid` if the supervisor dies, or logs why it cannot.
-    fn tie(&mut self, pid: Pid) {
-        match Tie::new(pid) {
+    /// Has the kernel send `signal` to the instance `pid` if the supervisor dies, or logs why it cannot.
+    fn tie(&mut self, pid: Pid, signal: Signal) {
+        match Tie::new(pid, signal) {
             Ok(tie) => self.tie = Some(tie),
             Err(errno) => {
                 let errno = errno as i32;

@@ -5,7 +5,7 @@
 //!
 //! A stop script may kill the supervisor before the time is up, and a hung instance would then stay
 //! behind with its port. So an instance that would otherwise have been killed is *tied* to the
-//! supervisor: the kernel kills it if the supervisor dies.
+//! supervisor: if that dies, the kernel sends the instance the signal that it was spared.
 
 use std::time::Duration;
 
@@ -28,8 +28,14 @@ const TIME_AFTER_SECOND_CTRL_C: Duration = Duration::from_millis(50);
 pub(super) struct Shutdown {
     until: MonotonicTime,
     has_had_ctrl_c: bool,
-    /// The process that the kernel kills if the supervisor dies.
-    tied: Option<Pid>,
+    tie: Option<Tie>,
+}
+
+/// The signal that the kernel sends to the instance if the supervisor dies.
+#[derive(Debug, Clone, Copy, PartialEq, Hash)]
+struct Tie {
+    pid: Pid,
+    signal: Signal,
 }
 
 impl Machine {
@@ -46,15 +52,15 @@ impl Machine {
         if is_first_request {
             return self.begin_shutdown(is_ctrl_c, cx);
         }
-        let Some(shutdown) = self.watch.shutdown.as_mut().filter(|_| is_ctrl_c) else {
+        let Some(shutdown) = &mut self.watch.shutdown else {
             return;
         };
 
-        if shutdown.has_had_ctrl_c {
+        if is_ctrl_c && shutdown.has_had_ctrl_c {
             shutdown.until = shutdown.until.min(cx.now + TIME_AFTER_SECOND_CTRL_C);
             cx.effects.push(Effect::AllowShutdown(shutdown.until));
         }
-        shutdown.has_had_ctrl_c = true;
+        shutdown.has_had_ctrl_c |= is_ctrl_c;
     }
 
     fn begin_shutdown(&mut self, by_ctrl_c: bool, cx: &mut EventContext) {
@@ -69,7 +75,7 @@ impl Machine {
         self.watch.shutdown = Some(Shutdown {
             until,
             has_had_ctrl_c: by_ctrl_c,
-            tied: None,
+            tie: None,
         });
         cx.effects.push(Effect::AllowShutdown(until));
     }
@@ -97,19 +103,10 @@ impl Machine {
             return;
         };
 
-        let tied = self.watch.pid.filter(|_| self.needs_tie(shutdown, cx));
-        self.watch.shutdown = Some(Shutdown { tied, ..shutdown });
-        match tied {
-            _ if tied == shutdown.tied => {}
-            Some(pid) => {
-                let kind = LogKind::SilentShutdown {
-                    silent: cx.now.saturating_since(self.watch.last_activity),
-                    left: shutdown.until.saturating_since(cx.now),
-                };
-                self.log(kind, cx);
-                cx.effects.push(Effect::Tie(pid));
-            }
-            None => cx.effects.push(Effect::Untie),
+        let tie = self.needed_tie(shutdown, cx);
+        if tie != shutdown.tie {
+            self.watch.shutdown = Some(Shutdown { tie, ..shutdown });
+            self.request_tie(tie, shutdown.until, cx);
         }
 
         let is_excused = cx.now < shutdown.until || self.is_warning_postponed(cx.view);
@@ -118,30 +115,51 @@ impl Machine {
         }
     }
 
-    /// Returns the silence that an instance survives without a time to shut down: two intervals,
-    /// and the grace after a hang signal that is harmless, such as SIGCONT.
-    fn usual_time_to_kill(&self) -> Duration {
-        let grace = match self.rules.settings.hang_signal {
-            Some(hang) if !hang.signal.terminates_by_default() => hang.timeout,
-            _ => Duration::ZERO,
-        };
-        2 * self.warning_grace() + grace
-    }
-
-    /// Returns `true` if a silent instance is alive only because of its time to shut down.
-    fn needs_tie(&self, shutdown: Shutdown, cx: &EventContext) -> bool {
-        let usual_kill = self.watch.last_activity + self.usual_time_to_kill();
-        if cx.now < usual_kill || self.watch.phase(cx.view) != Phase::Started {
-            return false;
+    /// Returns the tie for a silent instance that only its time to shut down has spared so far.
+    fn needed_tie(&self, shutdown: Shutdown, cx: &EventContext) -> Option<Tie> {
+        let pid = self.watch.pid?;
+        let signal = self.usual_signal_after(cx.now.saturating_since(self.watch.last_activity))?;
+        if self.watch.phase(cx.view) != Phase::Started {
+            return None;
         }
 
         // A warning from before the request to stop leads to the usual kill.
+        let warned_at = self.watch.last_warning.map(|warning| warning.at);
         let is_spared = match self.watch.health {
             Health::Healthy => true,
-            Health::Warned { at, .. } => at >= shutdown.until,
+            Health::Warned { .. } | Health::HangSignalSent { .. } => {
+                warned_at >= Some(shutdown.until)
+            }
             _ => false,
         };
-        shutdown.tied.is_some() || (is_spared && self.is_warning_postponed(cx.view))
+        if is_spared && self.is_warning_postponed(cx.view) {
+            Some(Tie { pid, signal })
+        } else {
+            shutdown.tie
+        }
+    }
+
+    /// Returns the signal with which an instance is usually being killed after this `silence`, if any.
+    fn usual_signal_after(&self, silence: Duration) -> Option<Signal> {
+        let overdue = silence.checked_sub(2 * self.warning_grace())?;
+        match self.rules.settings.hang_signal {
+            Some(hang) if overdue < hang.timeout => Some(hang.signal),
+            _ => Some(Signal::KILL),
+        }
+    }
+
+    fn request_tie(&self, tie: Option<Tie>, until: MonotonicTime, cx: &mut EventContext) {
+        let Some(Tie { pid, signal }) = tie else {
+            return cx.effects.push(Effect::Untie);
+        };
+
+        let kind = LogKind::SilentShutdown {
+            silent: cx.now.saturating_since(self.watch.last_activity),
+            left: until.saturating_since(cx.now),
+            then: signal,
+        };
+        self.log(kind, cx);
+        cx.effects.push(Effect::Tie(pid, signal));
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

@@ -61,13 +61,13 @@ impl Witness {
         let is_first_sigterm = received.signal == Signal::TERM
             && received.ends_program
             && !self.spent.contains(Signal::TERM);
-        let sender = received.sender.filter(|_| is_first_sigterm);
-        let Some(timeout) = sender.and_then(|pid| Sender::of(pid, systemd).time_to_hold()) else {
-            return received;
-        };
-        if !wait::is_alive(witness) {
+        if !is_first_sigterm || !wait::is_alive(witness) {
             return received;
         }
+        let sender = received.sender.map(|pid| Sender::of(pid, systemd));
+        let Some(timeout) = sender.and_then(Sender::time_to_hold) else {
+            return received;
+        };
         // A real-time program could otherwise keep the witness off the CPU.
         priority::share_with(witness);
 

@@ -12,7 +12,7 @@ use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
 
 const WARNING: Effect = Effect::Send(Signal::TERM);
 const KILL: Effect = Effect::Send(Signal::KILL);
-const TIE: Effect = Effect::Tie(PID);
+const TIE: Effect = Effect::Tie(PID, Signal::KILL);
 
 fn with_time(time_ms: u64) -> Machine {
     machine_with(Settings {
@@ -160,6 +160,7 @@ fn tie_is_logged_and_undone_by_any_sign_of_life() {
     let silence = LogKind::SilentShutdown {
         silent: ms(210),
         left: ms(79_800),
+        then: Signal::KILL,
     };
 
     for alive in [
@@ -186,17 +187,24 @@ fn instance_is_tied_after_a_postponed_warning() {
 }
 
 #[test]
-fn only_a_harmless_hang_signal_postpones_the_tie() {
-    for (signal, tied_at) in [(Signal::CONT, 1910), (Signal::ABRT, 1210)] {
-        let timeout = ms(700);
+fn tie_has_the_hang_signal_until_its_grace_is_over_also_after_a_short_time() {
+    for shutdown_time in [None, Some(ms(300))] {
         let mut machine = stopping(machine_with(Settings {
-            hang_signal: Some(HangSignal { signal, timeout }),
+            hang_signal: Some(HangSignal {
+                signal: Signal::ABRT,
+                timeout: ms(700),
+            }),
+            shutdown_time,
             ..Settings::default()
         }));
 
-        let timeline = run_until(&mut machine, 9000, &started(1000));
+        let mut timeline = run_until(&mut machine, 9000, &started(1000));
 
-        assert_eq!(timeline, [(tied_at, TIE)], "{signal}");
+        timeline.retain(|(_, effect)| !matches!(effect, Effect::Send(_)));
+        assert_eq!(
+            timeline,
+            [(1210, Effect::Tie(PID, Signal::ABRT)), (1910, TIE)]
+        );
     }
 }
 
@@ -210,7 +218,7 @@ fn tie_follows_a_daemonized_child() {
     let found = Event::Searched(DaemonizedChild::Caller(daemon));
     let effects = machine.step(1310, found, &started(1000));
 
-    assert_eq!(effects.last(), Some(&Effect::Tie(daemon)));
+    assert_eq!(effects.last(), Some(&Effect::Tie(daemon, Signal::KILL)));
 }
 
 #[test]

@@ -591,7 +591,7 @@ impl World {
             }
             Effect::FindWorkers => events.push_front(self.find_workers()),
             Effect::Adopt(_) => self.adopt(),
-            Effect::Tie(_) => self.tie(),
+            Effect::Tie(..) => self.tie(),
             Effect::Untie => self.shutdown.is_tied = false,
             Effect::Inspect => events.push_front(Event::Inspected {
                 traced: self.is_traced,
