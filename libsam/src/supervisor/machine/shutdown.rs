@@ -123,6 +123,13 @@ impl Machine {
             return None;
         }
 
+        // A second hang signal would kill a program with a one-shot handler, and no SIGCONT would
+        // follow a SIGSTOP.
+        let has_had_hang_signal = matches!(self.watch.health, Health::HangSignalSent { .. });
+        if (has_had_hang_signal && signal != Signal::KILL) || signal == Signal::STOP {
+            return None;
+        }
+
         // A warning from before the request to stop leads to the usual kill.
         let warned_at = self.watch.last_warning.map(|warning| warning.at);
         let is_spared = match self.watch.health {

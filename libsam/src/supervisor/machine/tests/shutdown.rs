@@ -187,13 +187,23 @@ fn instance_is_tied_after_a_postponed_warning() {
 }
 
 #[test]
-fn tie_has_the_hang_signal_until_its_grace_is_over_also_after_a_short_time() {
-    for shutdown_time in [None, Some(ms(300))] {
+fn tie_has_the_hang_signal_until_that_is_sent_and_sigkill_after_its_grace() {
+    let abort = (1210, Effect::Tie(PID, Signal::ABRT));
+    let untie = (1410, Effect::Untie);
+    let kill = (1910, TIE);
+
+    for (signal, shutdown_time, expected) in [
+        (Signal::ABRT, None, vec![abort.clone(), kill.clone()]),
+        (
+            Signal::ABRT,
+            Some(ms(300)),
+            vec![abort, untie, kill.clone()],
+        ),
+        (Signal::STOP, None, vec![kill]),
+    ] {
+        let timeout = ms(700);
         let mut machine = stopping(machine_with(Settings {
-            hang_signal: Some(HangSignal {
-                signal: Signal::ABRT,
-                timeout: ms(700),
-            }),
+            hang_signal: Some(HangSignal { signal, timeout }),
             shutdown_time,
             ..Settings::default()
         }));
@@ -201,10 +211,7 @@ fn tie_has_the_hang_signal_until_its_grace_is_over_also_after_a_short_time() {
         let mut timeline = run_until(&mut machine, 9000, &started(1000));
 
         timeline.retain(|(_, effect)| !matches!(effect, Effect::Send(_)));
-        assert_eq!(
-            timeline,
-            [(1210, Effect::Tie(PID, Signal::ABRT)), (1910, TIE)]
-        );
+        assert_eq!(timeline, expected);
     }
 }
 
