@@ -95,8 +95,12 @@ impl Signal {
     /// Returns `true` if the default action terminates the process, see signal(7).
     pub(crate) fn terminates_by_default(self) -> bool {
         let harmless = [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH];
-        let stops = self == Signal::STOP || Signal::JOB_CONTROL.contains(&self);
-        !harmless.contains(&self.0) && !stops
+        !harmless.contains(&self.0) && !self.stops_by_default()
+    }
+
+    /// Returns `true` if the default action stops the process until SIGCONT, see signal(7).
+    pub(crate) fn stops_by_default(self) -> bool {
+        self == Signal::STOP || Signal::JOB_CONTROL.contains(&self)
     }
 
     /// Returns the number of the signal, as kill(2) takes it.

@@ -124,9 +124,9 @@ impl Machine {
         }
 
         // A second hang signal would kill a program with a one-shot handler, and no SIGCONT would
-        // follow a SIGSTOP.
+        // follow one that stops it.
         let has_had_hang_signal = matches!(self.watch.health, Health::HangSignalSent { .. });
-        if (has_had_hang_signal && signal != Signal::KILL) || signal == Signal::STOP {
+        if (has_had_hang_signal && signal != Signal::KILL) || signal.stops_by_default() {
             return None;
         }
 

@@ -199,7 +199,8 @@ fn tie_has_the_hang_signal_until_that_is_sent_and_sigkill_after_its_grace() {
             Some(ms(300)),
             vec![abort, untie, kill.clone()],
         ),
-        (Signal::STOP, None, vec![kill]),
+        (Signal::STOP, None, vec![kill.clone()]),
+        (Signal::TSTP, None, vec![kill]),
     ] {
         let timeout = ms(700);
         let mut machine = stopping(machine_with(Settings {
