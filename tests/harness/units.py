@@ -9,7 +9,7 @@ from pathlib import Path
 from signal import SIGKILL, SIGTERM, SIGUSR1, SIGWINCH
 from typing import Any
 
-from harness.basics import capture, read, require, sh, wait_for
+from harness.basics import cleanup, read, require, sh, wait_for
 from harness.paths import PREFIX, REPOSITORY, SAM_RUN
 from harness.preload import build_preload
 from harness.processes import (
@@ -102,8 +102,13 @@ def signal_whole_unit(supervisor: int, sign: int = SIGTERM) -> None:
 
 
 def signal_from_stranger(pid: int, sign: int = SIGTERM) -> None:
-    """Signals a process from one that is not the service manager."""
-    assert capture(*sh(f"kill -{sign:d} {pid}")).returncode == 0
+    """Signals a process from one that is not the service manager.
+
+    The sender is not reaped before the end of the test, because one that is gone may have been a unit's stop command.
+    """
+    stranger = subprocess.Popen(sh(f"kill -{sign:d} {pid}"))
+    cleanup.callback(stranger.wait)
+    assert os.waitid(os.P_PID, stranger.pid, os.WEXITED | os.WNOWAIT).si_status == 0
 
 
 class Unit(Run):
