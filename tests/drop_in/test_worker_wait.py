@@ -7,7 +7,7 @@ from signal import SIGKILL, SIGTERM, SIGUSR1, SIGUSR2
 
 import pytest
 from harness.basics import require, wait_for
-from harness.processes import children, name_of
+from harness.processes import children, name_of, wait_for_sleep
 from harness.units import holding_forks, manager_variables, request_hold, wait_for_hold
 
 from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, Finishing
@@ -76,6 +76,8 @@ def test_child_without_the_descriptor_is_not_waited_for(build, standby, word):
     daemon = Finishing(build, word, env={**LONG_WAIT, "SAM_STANDBY": standby})
     [child] = children(daemon.instance)
     wait_for("the child to let go", lambda: name_of(child) == "sleep" or len(os.listdir(f"/proc/{child}/fd")) == 3)
+    # The kernel releases the files only when the system call returns.
+    wait_for_sleep(child)
 
     os.kill(daemon.instance, SIGKILL)
 
