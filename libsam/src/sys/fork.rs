@@ -68,8 +68,8 @@ pub fn install_handler() -> Result<()> {
     // SAFETY: the handlers are async-signal-safe, and stay mapped for as long as they are registered.
     // libsam.so is never unloaded (-z nodelete). A plugin that contains this code can be, but glibc
     // removes an object's fork handlers when it unloads the object, and musl unloads nothing.
-    let failed =
-        unsafe { libc::pthread_atfork(Some(before_fork), None, Some(after_fork_in_child)) } != 0;
+    let code = unsafe { libc::pthread_atfork(Some(before_fork), None, Some(after_fork_in_child)) };
+    let failed = code != 0;
     IS_HANDLER_INSTALLED.store(!failed, Relaxed);
     if failed { Err(Error::NoMemory) } else { Ok(()) }
 }
