@@ -39,7 +39,10 @@ def test_next_instance_finds_the_address_free_and_the_last_record_written(build,
     time.sleep(0.2 * INTERVAL)
     Path("finish").touch()
 
-    daemon.says("bound, record")
+    address, record = daemon.line().split(", ")
+    assert record == "record"
+    # corosync's libsam restarts once the worker's exit has closed its pipe, which may be before the socket is closed.
+    assert address == "bound" or library == "theirs"
 
 
 @pytest.mark.parametrize("library", BOTH_LIBRARIES)
