@@ -124,8 +124,9 @@ fn restarts_despite_reapers(victim: &str, setup: &str, crash: &str) -> Row {
     const LAST_INSTANCE: usize = 11;
 
     let mut row = row(format!("a thread in the supervisor reaps {victim}"))
-        .script(format!("{setup}; initialize 0; register; mark"));
-    for id in 1..LAST_INSTANCE {
+        .script(format!("{setup}; initialize 0; register"))
+        .instance(1, format!("mark; start; {crash}"));
+    for id in 2..LAST_INSTANCE {
         row = row.instance(id, format!("start; {crash}"));
     }
     // The last instance prints whether the supervisor was idle, and then kills the supervisor.
