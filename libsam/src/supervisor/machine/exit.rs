@@ -97,6 +97,7 @@ impl Machine {
         cx.effects.push(Effect::CleanUp(self.id));
         let is_restart_requested = self.watch.pending_restart.is_some();
         self.watch = WatchedInstance::default();
+        self.shutdown = None;
         self.retry = Backoff::default();
 
         match decision {

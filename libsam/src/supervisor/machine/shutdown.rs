@@ -52,7 +52,7 @@ impl Machine {
         if is_first_request {
             return self.begin_shutdown(is_ctrl_c, cx);
         }
-        let Some(shutdown) = &mut self.watch.shutdown else {
+        let Some(shutdown) = &mut self.shutdown else {
             return;
         };
 
@@ -72,7 +72,7 @@ impl Machine {
         }
 
         let until = cx.now + time;
-        self.watch.shutdown = Some(Shutdown {
+        self.shutdown = Some(Shutdown {
             until,
             has_had_ctrl_c: by_ctrl_c,
             tie: None,
@@ -83,7 +83,7 @@ impl Machine {
     /// Returns the end of the time to shut down, which may be past. Returns `None` if the instance
     /// has no such time: it was not asked to stop, is not started, or has reported a failure.
     pub(super) fn excused_until(&self, view: &View) -> Option<MonotonicTime> {
-        let shutdown = self.watch.shutdown?;
+        let shutdown = self.shutdown?;
         let has_failed = view.unhealthy.max(view.missed_deadline) > view.heartbeat;
         (view.phase == Phase::Started && !has_failed).then_some(shutdown.until)
     }
@@ -99,13 +99,13 @@ impl Machine {
 
     /// Ties or unties an instance that is shutting down, and schedules the next look at it.
     pub(super) fn watch_shutdown(&mut self, cx: &mut EventContext) {
-        let Some(shutdown) = self.watch.shutdown else {
+        let Some(shutdown) = self.shutdown else {
             return;
         };
 
         let tie = self.needed_tie(shutdown, cx);
         if tie != shutdown.tie {
-            self.watch.shutdown = Some(Shutdown { tie, ..shutdown });
+            self.shutdown = Some(Shutdown { tie, ..shutdown });
             self.request_tie(tie, shutdown.until, cx);
         }
 
