@@ -49,9 +49,9 @@ pub fn is_answer_to_quit(status: ExitStatus, elapsed: Duration) -> bool {
     }
 }
 
-/// The time that a program is given to shut down. It is the default of systemd's
-/// `DefaultTimeoutStopSec=`.
-pub const SHUTDOWN_TIME: Duration = Duration::from_secs(90);
+/// The longest that a program is assumed to take to exit where no setting says so. It is the default
+/// of systemd's `DefaultTimeoutStopSec=`.
+pub const USUAL_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The time between a warning and the kill if there is no interval.
 pub const DEFAULT_WARNING_GRACE: Duration = Duration::from_secs(1);

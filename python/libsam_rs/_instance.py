@@ -42,7 +42,7 @@ EXCEPTION_GROUPS = {"builtins": "BaseExceptionGroup", "exceptiongroup": "BaseExc
 
 # A program that is warned with one of these signals may answer with a graceful shutdown, which may take this long.
 SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
-SHUTDOWN_TIME_S = 90
+USUAL_STOP_TIMEOUT_S = 90
 
 HEALTH_CHECKING_ERRORS = {LIBRARY: SUPERVISOR_LOST, BAD_HANDLE: "supervision has ended"}
 STORE_ERRORS = {
@@ -329,7 +329,7 @@ class Instance:
         if self._warn_signal not in SHUTDOWN_SIGNALS:
             return False
         last_delay = max(self._last_late_heartbeat, _deadline.last_overdue)
-        return self._needs_quorum or monotonic() < last_delay + SHUTDOWN_TIME_S
+        return self._needs_quorum or monotonic() < last_delay + USUAL_STOP_TIMEOUT_S
 
     def _start(self) -> None:
         with default_sigint() if self._needs_quorum else contextlib.nullcontext():

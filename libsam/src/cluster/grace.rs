@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use super::record::{CmapRecord, CmapState};
 use crate::time::MonotonicTime;
-use crate::wrapper::SHUTDOWN_TIME;
+use crate::wrapper::USUAL_STOP_TIMEOUT;
 
 const BASE_LENGTH: Duration = Duration::from_secs(120);
 
 // A Rust program that answers its warning with `Instance::end` may take that long to exit.
-const _: () = assert!(BASE_LENGTH.as_secs() > SHUTDOWN_TIME.as_secs());
+const _: () = assert!(BASE_LENGTH.as_secs() > USUAL_STOP_TIMEOUT.as_secs());
 
 /// Returns the length of the period, which includes the time to warn and kill a silent instance.
 pub fn length(interval: Option<Duration>) -> Duration {

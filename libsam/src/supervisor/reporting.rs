@@ -360,7 +360,7 @@ impl Reporter {
             checks_health: wrapper.map(|wrapper| wrapper.checks_health()),
             restart_requests: wrapper.map(|_| machine.restart_requests.count),
             requested_instance: machine.restart_requests.instance,
-            shutdown_until_ns: machine.shutdown_deadline().map(MonotonicTime::as_ns),
+            shutdown_until_ns: machine.restart_kill_deadline().map(MonotonicTime::as_ns),
             restarts: Some(machine.restarted),
             recent_restarts: Some(self.history.recent_restarts),
             recent_failures: Some(self.history.recent_failures),

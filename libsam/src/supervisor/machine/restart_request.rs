@@ -29,7 +29,7 @@ impl Machine {
     }
 
     /// Returns when the wrapper kills a program that is shutting down for a restart, if ever.
-    pub fn shutdown_deadline(&self) -> Option<MonotonicTime> {
+    pub fn restart_kill_deadline(&self) -> Option<MonotonicTime> {
         Some(self.watch.pending_restart?.at + self.rules.settings.wrapper?.stop_timeout?)
     }
 

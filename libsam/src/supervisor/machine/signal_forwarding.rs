@@ -11,7 +11,7 @@ use crate::shared::control_page::{Phase, View};
 use crate::signal::{ExitStatus, Received, Signal};
 use crate::supervisor::log_event::{ForwardOutcome, LogKind};
 use crate::time::MonotonicTime;
-use crate::wrapper::{NEW_INSTANCE_AGE, QUIT_ANSWER_TIME, SHUTDOWN_TIME, StopSignal};
+use crate::wrapper::{NEW_INSTANCE_AGE, QUIT_ANSWER_TIME, StopSignal, USUAL_STOP_TIMEOUT};
 
 /// For this long after a job-control signal such as SIGTSTP, a SIGSTOP of the instance counts as
 /// its response. Some programs handle the signal by saving the terminal state, and then stop
@@ -251,7 +251,7 @@ impl Machine {
     pub(super) fn forget_old_quit(&mut self) {
         let is_old = self
             .quit_at
-            .is_some_and(|at| self.watch.last_activity > at + SHUTDOWN_TIME);
+            .is_some_and(|at| self.watch.last_activity > at + USUAL_STOP_TIMEOUT);
         // The heartbeats of a wrapper may be its own, for a program that is still draining.
         if is_old && self.rules.settings.wrapper.is_none() {
             self.forget_quit();

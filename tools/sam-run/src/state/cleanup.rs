@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::SHUTDOWN_TIME;
+use libsam::engine::wrapper::USUAL_STOP_TIMEOUT;
 
 use super::{Phase, State, Time};
 
@@ -88,7 +88,7 @@ impl State {
     /// Returns the cleanup after a request to stop or restart. A leftover may be the real server, so
     /// it gets all the time that the program was granted.
     fn cleanup_after_request(&self, now: Time) -> Cleanup {
-        let default = self.end_of_extension().max(now + SHUTDOWN_TIME);
+        let default = self.end_of_extension().max(now + USUAL_STOP_TIMEOUT);
         Cleanup {
             until: self.stop_deadline.unwrap_or(default),
             until_if_dead: self.stop_deadline.unwrap_or(now + DEAD_TIME_AFTER_REQUEST),

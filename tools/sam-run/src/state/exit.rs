@@ -1,7 +1,7 @@
 //! What follows the exit of the program's main process.
 
 use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::{ExitReport, Lapse, NEW_INSTANCE_AGE, SHUTDOWN_TIME};
+use libsam::engine::wrapper::{ExitReport, Lapse, NEW_INSTANCE_AGE, USUAL_STOP_TIMEOUT};
 
 use super::silence::Warning;
 use super::{Effect, Fault, Phase, State, Time};
@@ -101,7 +101,7 @@ impl State {
         let looks_final = code == 0 || self.rules.is_final_code(code);
         let was_terminated = self
             .terminated_at
-            .is_some_and(|at| now <= at + SHUTDOWN_TIME);
+            .is_some_and(|at| now <= at + USUAL_STOP_TIMEOUT);
         looks_final && was_terminated
     }
 }

@@ -5,7 +5,7 @@
 //! stop signal and time to save its data, unless the user has chosen a hang signal.
 
 use libsam::engine::process::ExitStatus;
-use libsam::engine::wrapper::{Lapse, SHUTDOWN_TIME};
+use libsam::engine::wrapper::{Lapse, USUAL_STOP_TIMEOUT};
 
 use super::{Effect, Fault, Phase, State, Time};
 
@@ -22,7 +22,11 @@ impl State {
         // The exit that follows is no answer to an earlier SIGQUIT, such as one for a thread dump.
         self.quit.note_warning();
 
-        let time = self.rules.wrapper.stop_timeout.unwrap_or(SHUTDOWN_TIME);
+        let time = self
+            .rules
+            .wrapper
+            .stop_timeout
+            .unwrap_or(USUAL_STOP_TIMEOUT);
         let deadline = self.within_stop_timeout(now + time);
         self.schedule_late_kill(deadline);
         self.effects.extend([

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{QUIT_ANSWER_TIME, SHUTDOWN_TIME, is_answer_to_quit};
+use libsam::engine::wrapper::{QUIT_ANSWER_TIME, USUAL_STOP_TIMEOUT, is_answer_to_quit};
 
 use super::silence::{Excuse, NEVER, Reason, Warning};
 use super::{Effect, Phase, State, Time};
@@ -142,7 +142,7 @@ impl State {
     fn excuse_after_quit(&mut self, now: Time, probe: Probe) {
         let (reason, default_time) = match probe {
             Probe::Passed => (Reason::Draining, NEVER),
-            Probe::NoAnswer => (Reason::Quit, SHUTDOWN_TIME),
+            Probe::NoAnswer => (Reason::Quit, USUAL_STOP_TIMEOUT),
             Probe::Failed => return,
         };
         if self.phase != Phase::Running || !self.may_grant_shutdown_excuse() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libsam::engine::settings::Settings;
 use libsam::engine::signal::Signal;
-use libsam::engine::wrapper::{SHUTDOWN_TIME, Wrapper};
+use libsam::engine::wrapper::{USUAL_STOP_TIMEOUT, Wrapper};
 
 use crate::cli::options::{DEFAULT_START_TIMEOUT, Options, Restart};
 
@@ -136,6 +136,6 @@ impl Rules {
     /// Returns the time for which STOPPING=1 excuses silence. A user who has set a longer limit
     /// expects the program to get all of it.
     pub(super) fn stopping_time(&self) -> Duration {
-        SHUTDOWN_TIME.max(self.stopping_limit().unwrap_or_default())
+        USUAL_STOP_TIMEOUT.max(self.stopping_limit().unwrap_or_default())
     }
 }

@@ -23,7 +23,7 @@ use crate::supervisor::machine::{
     DaemonizedChild, Effect, Event, EventContext, MAX_EFFECTS, Machine,
 };
 use crate::time::MonotonicTime;
-use crate::wrapper::{EXIT_AFTER_HANG, SHUTDOWN_TIME};
+use crate::wrapper::{EXIT_AFTER_HANG, USUAL_STOP_TIMEOUT};
 
 // The promises of sam_overview(3) and docs/migrating.md. A panic message begins with the promise
 // that was broken.
@@ -498,7 +498,7 @@ impl World {
             Stage::Warned => interval?,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
             Stage::Dying => CORE_GRACE,
-            Stage::ShuttingDown => SHUTDOWN_TIME,
+            Stage::ShuttingDown => USUAL_STOP_TIMEOUT,
             Stage::Aborted => ABORT_GRACE,
             Stage::Marked => Duration::ZERO,
             Stage::Killed => return None,

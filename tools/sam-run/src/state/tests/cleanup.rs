@@ -4,7 +4,7 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::RestartRequest;
 
-use super::fixtures::{CRASH, ONE_DAY_MS, Program, SHUTDOWN_MS, SUCCESS, TERM};
+use super::fixtures::{CRASH, ONE_DAY_MS, Program, SUCCESS, TERM, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Trigger, Watchdog};
 use crate::state::Effect::{Heartbeat, Stop};
@@ -160,7 +160,7 @@ fn leftovers_of_a_requested_stop_or_restart_get_ninety_seconds() {
 
         let cleanup = cleanup_after(program, 1000, SUCCESS);
 
-        assert_eq!(cleanup.until, ms(SHUTDOWN_MS), "{request:?}");
+        assert_eq!(cleanup.until, ms(USUAL_STOP_TIMEOUT_MS), "{request:?}");
         assert!(cleanup.follows_stop_timeout, "{request:?}");
     }
 }
@@ -181,7 +181,7 @@ fn leftovers_of_a_requested_stop_get_the_rest_of_the_stop_timeout() {
 
 #[test]
 fn stop_request_just_after_the_exit_gives_leftovers_the_time_for_a_stop() {
-    for (arguments, time_ms) in [("", SHUTDOWN_MS), ("--stop-timeout 30s", 30_000)] {
+    for (arguments, time_ms) in [("", USUAL_STOP_TIMEOUT_MS), ("--stop-timeout 30s", 30_000)] {
         let mut program = Program::first(arguments);
         program.exits(0, CRASH);
         assert_eq!(program.state.cleanup_deadline(), Some(ms(1000)));

@@ -3,7 +3,7 @@
 use libsam::engine::process::ExitStatus;
 use libsam::engine::wrapper::Lapse;
 
-use super::fixtures::{CRASH, Program, SHUTDOWN_MS, SUCCESS};
+use super::fixtures::{CRASH, Program, SUCCESS, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{Interval, Stopping, Trigger, Watchdog};
 use crate::state::Effect::{ExplainHowToStop, Stop};
@@ -88,8 +88,8 @@ fn report_tells_a_lapse_from_a_silence() {
 fn clean_exit_soon_after_a_sigterm_warning_is_a_failure_despite_heartbeats() {
     for (arguments, exit_ms, is_final) in [
         // SIGTERM, the default warning signal, explains an exit within the time for a shutdown.
-        ("", SHUTDOWN_MS, false),
-        ("", SHUTDOWN_MS + 1, true),
+        ("", USUAL_STOP_TIMEOUT_MS, false),
+        ("", USUAL_STOP_TIMEOUT_MS + 1, true),
         // SIGUSR1 does not ask for a shutdown, so even a prompt exit is the program's own choice.
         ("--warn-signal USR1", 1000, true),
     ] {

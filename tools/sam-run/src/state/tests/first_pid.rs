@@ -3,7 +3,7 @@
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::{HUP, ONE_DAY_MS, Program, SHUTDOWN_MS, TERM};
+use super::fixtures::{HUP, ONE_DAY_MS, Program, TERM, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Ready, Watchdog};
 use crate::state::Effect::{ExplainPidFile, Send};
@@ -59,7 +59,7 @@ fn start_timeout_stops_the_first_process_and_can_be_extended() {
         assert_eq!(program.tick(deadline_ms - 1), []);
         assert!(program.tick(deadline_ms).contains(&Send(Signal::TERM)));
 
-        let kill_ms = deadline_ms + SHUTDOWN_MS;
+        let kill_ms = deadline_ms + USUAL_STOP_TIMEOUT_MS;
         assert_eq!(program.tick(kill_ms - 1), []);
         assert!(program.tick(kill_ms).contains(&Send(Signal::KILL)));
     }

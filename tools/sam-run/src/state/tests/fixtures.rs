@@ -27,7 +27,7 @@ pub const ONE_DAY_MS: u64 = 86_400_000;
 pub const DEFAULT_INTERVAL_MS: u64 = 30_000;
 
 /// The time for which STOPPING=1 or SIGQUIT normally excuses silence.
-pub const SHUTDOWN_MS: u64 = 90_000;
+pub const USUAL_STOP_TIMEOUT_MS: u64 = 90_000;
 
 /// One instance of a program under sam-run. The methods take the time of the event in ms, and
 /// return the effects.

@@ -3,14 +3,14 @@
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::{Condition, Lapse, RestartRequest};
 
-use super::fixtures::{CRASH, ONE_DAY_MS, Program, QUIT, SHUTDOWN_MS, SUCCESS, TERM};
+use super::fixtures::{CRASH, ONE_DAY_MS, Program, QUIT, SUCCESS, TERM, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{Extend, Ready};
 use crate::state::Effect::{Continue, ExplainLateStart, Log, Send, ShowLateStart, Start, Stop};
 use crate::state::Event;
 
 const TIMEOUT_MS: u64 = 10_000;
-const KILL_MS: u64 = TIMEOUT_MS + SHUTDOWN_MS;
+const KILL_MS: u64 = TIMEOUT_MS + USUAL_STOP_TIMEOUT_MS;
 
 /// Returns a restarted program whose start has just timed out.
 fn timed_out(arguments: &str) -> Program {
@@ -22,7 +22,7 @@ fn timed_out(arguments: &str) -> Program {
 #[test]
 fn program_gets_the_stop_signal_and_sigkill_only_after_the_time_for_a_stop() {
     for (arguments, signal, time_ms) in [
-        ("", Signal::TERM, SHUTDOWN_MS),
+        ("", Signal::TERM, USUAL_STOP_TIMEOUT_MS),
         (
             "--stop-signal INT --stop-timeout 1h",
             Signal::INT,

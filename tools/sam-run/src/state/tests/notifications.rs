@@ -3,7 +3,7 @@
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::{DEFAULT_INTERVAL_MS, ONE_DAY_MS, Program, SHUTDOWN_MS};
+use super::fixtures::{DEFAULT_INTERVAL_MS, ONE_DAY_MS, Program, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{
     Extend, Interval, Ready, Stopping, Watchdog, WatchdogOff,
@@ -59,13 +59,13 @@ fn stopping_excuses_silence_for_90_s_and_is_then_warned_with_the_stop_signal() {
     program.passes_check(2000);
     assert_eq!(
         program.excuse(2000),
-        Some((Reason::Stopping, ms(1000 + SHUTDOWN_MS)))
+        Some((Reason::Stopping, ms(1000 + USUAL_STOP_TIMEOUT_MS)))
     );
     assert_eq!(program.shown(), Condition::Stopping);
     assert!(program.state.wants_checks());
 
     // The supervisor warns the program after the excuse has expired.
-    let effects = program.handle(SHUTDOWN_MS + DEFAULT_INTERVAL_MS, Event::Warned);
+    let effects = program.handle(USUAL_STOP_TIMEOUT_MS + DEFAULT_INTERVAL_MS, Event::Warned);
     assert_eq!(effects, [Send(Signal::INT)]);
 }
 
@@ -76,7 +76,7 @@ fn stopping_is_excused_once_per_sign_of_health() {
     // A second STOPPING=1 does not renew the excuse of the first.
     program.notifies(0, Stopping);
     program.notifies(80_000, Stopping);
-    assert!(!program.is_excused(SHUTDOWN_MS));
+    assert!(!program.is_excused(USUAL_STOP_TIMEOUT_MS));
 
     // READY=1 is not a sign of health, so the next STOPPING=1 excuses nothing.
     program.notifies(81_000, Ready);
@@ -88,7 +88,7 @@ fn stopping_is_excused_once_per_sign_of_health() {
     program.notifies(84_000, Stopping);
     assert_eq!(
         program.excuse(84_000),
-        Some((Reason::Stopping, ms(84_000 + SHUTDOWN_MS)))
+        Some((Reason::Stopping, ms(84_000 + USUAL_STOP_TIMEOUT_MS)))
     );
 }
 

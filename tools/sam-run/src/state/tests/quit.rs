@@ -4,7 +4,7 @@ use libsam::engine::process::ExitStatus;
 use libsam::engine::signal::Signal;
 use libsam::engine::wrapper::Condition;
 
-use super::fixtures::{CRASH, DEFAULT_INTERVAL_MS, Program, QUIT, SHUTDOWN_MS, SUCCESS};
+use super::fixtures::{CRASH, DEFAULT_INTERVAL_MS, Program, QUIT, SUCCESS, USUAL_STOP_TIMEOUT_MS};
 use super::ms;
 use crate::notify::message::Notification::{Stopping, Watchdog};
 use crate::state::Effect::{CheckAt, Continue, ExplainHowToStop, Heartbeat, Send, Stop};
@@ -67,7 +67,7 @@ fn sigquit_waits_one_second_for_a_slow_probe_and_then_excuses_90_s() {
     program.handle(passed_ms, Event::CheckPassed { started });
     assert_eq!(
         program.excuse(passed_ms),
-        Some((Reason::Quit, ms(forwarded_ms + SHUTDOWN_MS)))
+        Some((Reason::Quit, ms(forwarded_ms + USUAL_STOP_TIMEOUT_MS)))
     );
 }
 
@@ -118,7 +118,10 @@ fn check_that_passes_after_sigquit_withdraws_the_excuse() {
 fn program_after_sigquit() -> Program {
     let mut program = Program::first("--watchdog");
     program.handle(0, QUIT);
-    assert_eq!(program.excuse(0), Some((Reason::Quit, ms(SHUTDOWN_MS))));
+    assert_eq!(
+        program.excuse(0),
+        Some((Reason::Quit, ms(USUAL_STOP_TIMEOUT_MS)))
+    );
 
     // This heartbeat may have been sent before the program reacted, so the excuse remains.
     let heartbeat_ms = REACTION_MS / 2;
@@ -156,7 +159,7 @@ fn exit_after_sigquit_is_final_if_it_is_clean_or_prompt() {
 #[test]
 fn exit_after_sigquit_and_a_warning_is_a_failure() {
     let mut program = program_after_sigquit();
-    let warned_ms = SHUTDOWN_MS + DEFAULT_INTERVAL_MS;
+    let warned_ms = USUAL_STOP_TIMEOUT_MS + DEFAULT_INTERVAL_MS;
     program.handle(warned_ms, Event::Warned);
 
     // There is no `Stop`, so the supervisor restarts the program.
