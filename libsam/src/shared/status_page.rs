@@ -67,6 +67,9 @@ status! {
     activity: Activity,
     /// When the supervisor will kill the instance or launch the next one, on `CLOCK_MONOTONIC`.
     until_ns: u64,
+    /// The end of the instance's time to shut down, on `CLOCK_MONOTONIC`. No warning for silence
+    /// comes earlier. It may be past.
+    excused_until_ns: u64,
     /// The id of the current instance. While there is none, the id of the next one if a restart is
     /// planned, and of the last one otherwise.
     instance: u32,

@@ -40,6 +40,7 @@ const MAX_PENDING_LOG: usize = 4;
 struct StatusPageFingerprint {
     activity: Activity,
     until: Option<MonotonicTime>,
+    excused_until: Option<MonotonicTime>,
     end_is_final: bool,
     pid: Option<i32>,
     spare_pid: Option<i32>,
@@ -52,6 +53,7 @@ impl StatusPageFingerprint {
         StatusPageFingerprint {
             activity,
             until,
+            excused_until: machine.excused_until(&children.view()),
             end_is_final: machine.end_is_final(),
             pid: children.living().map(pid_of),
             spare_pid: children.spare.as_ref().map(pid_of),
@@ -347,6 +349,7 @@ impl Reporter {
             interval_ms: interval.map(|interval| interval.as_millis() as u64),
             activity: Some(current.activity),
             until_ns: current.until.map(MonotonicTime::as_ns),
+            excused_until_ns: current.excused_until.map(MonotonicTime::as_ns),
             instance: Some(machine.id),
             pid: current.pid,
             born_ns: instance.map(|instance| time::ns(instance.born)),

@@ -21,7 +21,8 @@ pub enum State {
     WaitingForQuorum,
     /// The instance has crashed or exited, and the kernel is still cleaning up.
     Dying,
-    /// The program under sam-run is shutting down, although no stop was requested.
+    /// The program under sam-run is shutting down, although no stop was requested. Also a C program
+    /// that has fallen silent after SIGQUIT.
     Stopping,
     /// The supervisor was asked to stop, and will not restart the instance.
     ToldToEnd,

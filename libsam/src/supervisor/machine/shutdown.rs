@@ -82,7 +82,7 @@ impl Machine {
 
     /// Returns the end of the time to shut down, which may be past. Returns `None` if the instance
     /// has no such time: it was not asked to stop, is not started, or has reported a failure.
-    pub(super) fn excused_until(&self, view: &View) -> Option<MonotonicTime> {
+    pub fn excused_until(&self, view: &View) -> Option<MonotonicTime> {
         let shutdown = self.shutdown?;
         let has_failed = view.unhealthy.max(view.missed_deadline) > view.heartbeat;
         (view.phase == Phase::Started && !has_failed).then_some(shutdown.until)

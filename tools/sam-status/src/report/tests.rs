@@ -227,6 +227,51 @@ fn program_whose_supervisor_misses_its_next_step_is_not_watched() {
     }
 }
 
+/// Returns a supervisor whose instance has time to shut down until `until_ms`, and has been silent
+/// for `silent_ms`.
+fn with_time_to_shut_down(until_ms: u64, silent_ms: u64) -> Found {
+    let heartbeat = NOW.monotonic - silent_ms * MS;
+    let mut found = supervisor(Activity::Watched, view(Phase::Started, heartbeat));
+    found.status.excused_until_ns = Some(until_ms * MS);
+    found
+}
+
+#[test]
+fn silent_save_is_told_to_end_until_its_supervisor_misses_the_end_of_the_time() {
+    // It is 10,000 ms, and the warning may be late by the interval and one second.
+    for (until_ms, silent_ms, state, time_left_ms) in [
+        (80_000, 9000, State::ToldToEnd, 70_000),
+        (7100, 9000, State::ToldToEnd, 0),
+        (6900, 9000, State::Unwatched, 0),
+        (6900, 300, State::ToldToEnd, 1700),
+    ] {
+        let mut found = with_time_to_shut_down(until_ms, silent_ms);
+        found.status.end_is_final = Some(true);
+
+        let report = Report::new(&found);
+
+        assert_eq!(report.state, state, "{until_ms} {silent_ms}");
+        assert_eq!(report.time_left_ms, Some(time_left_ms));
+    }
+}
+
+#[test]
+fn instance_that_is_silent_for_an_interval_after_sigquit_is_stopping() {
+    for (until_ms, silent_ms, state, time_left_ms) in [
+        (80_000, 1900, State::Running, 70_000),
+        (80_000, 2000, State::Stopping, 70_000),
+        (7100, 9000, State::Stopping, 0),
+        (6900, 9000, State::Unwatched, 0),
+        (6900, 300, State::Running, 1700),
+    ] {
+        let report = Report::new(&with_time_to_shut_down(until_ms, silent_ms));
+
+        assert_eq!(report.state, state, "{until_ms} {silent_ms}");
+        assert_eq!(report.time_left_ms, Some(time_left_ms));
+        assert_eq!(report.heartbeat_age_ms, Some(silent_ms));
+    }
+}
+
 #[test]
 fn running_program_is_failing_from_the_third_recent_restart() {
     for (restarts, is_failing) in [(2, false), (3, true)] {
