@@ -4,8 +4,9 @@
 //! corosync's libsam, whose supervisor dies of the signal.
 //!
 //! A stop script may kill the supervisor before the time is up, and a hung instance would then stay
-//! behind with its port. So an instance that would otherwise have been killed is *tied* to the
-//! supervisor: if that dies, the kernel sends the instance the signal that it was spared.
+//! behind with its port. So an instance that would otherwise have been killed, or have had a fatal
+//! warning, is *tied* to the supervisor: if that dies, the kernel sends the instance the signal that
+//! it was spared.
 
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(super) struct Shutdown {
 struct Tie {
     pid: Pid,
     signal: Signal,
+    /// `true` if the signal stands for the warning, and `false` if it stands for the kill.
+    is_warning: bool,
 }
 
 impl Machine {
@@ -103,6 +106,7 @@ impl Machine {
             return;
         };
 
+        self.update_warn_signal(cx.view);
         let tie = self.needed_tie(shutdown, cx);
         if tie != shutdown.tie {
             self.shutdown = Some(Shutdown { tie, ..shutdown });
@@ -112,13 +116,18 @@ impl Machine {
         let is_excused = cx.now < shutdown.until || self.is_warning_postponed(cx.view);
         if is_excused && cx.view.phase == Phase::Started {
             self.wake_by(cx.now + SHUTDOWN_POLL);
+
+            // A stop timeout of exactly one interval can end before the next poll.
+            let end_of_interval = self.watch.last_activity + self.warning_grace();
+            if self.fatal_warning().is_some() && end_of_interval > cx.now {
+                self.wake_by(end_of_interval);
+            }
         }
     }
 
     /// Returns the tie for a silent instance that only its time to shut down has spared so far.
     fn needed_tie(&self, shutdown: Shutdown, cx: &EventContext) -> Option<Tie> {
-        let pid = self.watch.pid?;
-        let signal = self.usual_signal_after(cx.now.saturating_since(self.watch.last_activity))?;
+        let tie = self.tie_after(cx.now.saturating_since(self.watch.last_activity))?;
         if self.watch.phase(cx.view) != Phase::Started {
             return None;
         }
@@ -126,7 +135,7 @@ impl Machine {
         // A second hang signal would kill a program with a one-shot handler, and no SIGCONT would
         // follow one that stops it.
         let has_had_hang_signal = matches!(self.watch.health, Health::HangSignalSent { .. });
-        if (has_had_hang_signal && signal != Signal::KILL) || signal.stops_by_default() {
+        if (has_had_hang_signal && tie.signal != Signal::KILL) || tie.signal.stops_by_default() {
             return None;
         }
 
@@ -140,33 +149,60 @@ impl Machine {
             _ => false,
         };
         if is_spared && self.is_warning_postponed(cx.view) {
-            Some(Tie { pid, signal })
+            Some(tie)
         } else {
             shutdown.tie
         }
     }
 
-    /// Returns the signal with which an instance is usually being killed after this `silence`, if any.
-    fn usual_signal_after(&self, silence: Duration) -> Option<Signal> {
-        let overdue = silence.checked_sub(2 * self.warning_grace())?;
+    /// Returns a tie with the signal that usually ends an instance after this `silence`, if any.
+    fn tie_after(&self, silence: Duration) -> Option<Tie> {
+        let interval = self.warning_grace();
+        let signal = match silence.checked_sub(2 * interval) {
+            Some(overdue) => self.usual_kill_signal(overdue),
+            // An instance that has had its warning must not get it again.
+            None if silence >= interval && self.watch.health == Health::Healthy => {
+                self.fatal_warning()?
+            }
+            None => return None,
+        };
+
+        Some(Tie {
+            pid: self.watch.pid?,
+            signal,
+            is_warning: silence < 2 * interval,
+        })
+    }
+
+    /// Returns the warning signal if it terminates a process by default. SIGTERM does not count,
+    /// because the death of the supervisor brings that anyway.
+    fn fatal_warning(&self) -> Option<Signal> {
+        self.warn_signal
+            .filter(|&signal| signal != Signal::TERM && signal.terminates_by_default())
+    }
+
+    /// Returns the signal with which an instance is usually being killed when the kill is this much
+    /// `overdue`.
+    fn usual_kill_signal(&self, overdue: Duration) -> Signal {
         match self.rules.settings.hang_signal {
-            Some(hang) if overdue < hang.timeout => Some(hang.signal),
-            _ => Some(Signal::KILL),
+            Some(hang) if overdue < hang.timeout => hang.signal,
+            _ => Signal::KILL,
         }
     }
 
     fn request_tie(&self, tie: Option<Tie>, until: MonotonicTime, cx: &mut EventContext) {
-        let Some(Tie { pid, signal }) = tie else {
+        let Some(tie) = tie else {
             return cx.effects.push(Effect::Untie);
         };
 
         let kind = LogKind::SilentShutdown {
             silent: cx.now.saturating_since(self.watch.last_activity),
             left: until.saturating_since(cx.now),
-            then: signal,
+            then: tie.signal,
+            is_first_step: tie.is_warning,
         };
         self.log(kind, cx);
-        cx.effects.push(Effect::Tie(pid, signal));
+        cx.effects.push(Effect::Tie(tie.pid, tie.signal));
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

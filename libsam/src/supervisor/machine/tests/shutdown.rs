@@ -161,6 +161,7 @@ fn tie_is_logged_and_undone_by_any_sign_of_life() {
         silent: ms(210),
         left: ms(79_800),
         then: Signal::KILL,
+        is_first_step: false,
     };
 
     for alive in [
@@ -214,6 +215,71 @@ fn tie_has_the_hang_signal_until_that_is_sent_and_sigkill_after_its_grace() {
         timeline.retain(|(_, effect)| !matches!(effect, Effect::Send(_)));
         assert_eq!(timeline, expected);
     }
+}
+
+/// Returns the control page of an instance that has been silent since 1000 ms, and whose warning
+/// signal has this number.
+fn warned_by(warn_signal: i32) -> View {
+    View {
+        warn_signal,
+        ..started(1000)
+    }
+}
+
+#[test]
+fn fatal_warning_ties_after_exactly_one_interval() {
+    for number in [libc::SIGUSR1, libc::SIGKILL, libc::SIGRTMIN()] {
+        let signal = Signal::from_number(number).unwrap();
+        let mut machine = stopping(machine());
+
+        let timeline = run_until(&mut machine, 9000, &warned_by(number));
+
+        assert_eq!(timeline, [(1100, Effect::Tie(PID, signal)), (1200, TIE)]);
+    }
+}
+
+#[test]
+fn other_warnings_do_not_tie() {
+    for number in [0, libc::SIGTERM, libc::SIGWINCH, libc::SIGTSTP] {
+        let timeline = run_until(&mut stopping(machine()), 9000, &warned_by(number));
+
+        assert_eq!(timeline, [(1210, TIE)], "signal {number}");
+    }
+}
+
+#[test]
+fn tie_with_the_warning_is_logged_and_undone_by_a_heartbeat() {
+    let mut view = warned_by(libc::SIGABRT);
+    let mut machine = stopping(machine());
+    run_until(&mut machine, 1099, &view);
+    let silence = LogKind::SilentShutdown {
+        silent: ms(100),
+        left: ms(79_910),
+        then: Signal::ABRT,
+        is_first_step: true,
+    };
+
+    let effects = machine.tick(1100, &view);
+    assert_eq!(effects, [log(silence), Effect::Tie(PID, Signal::ABRT)]);
+
+    view.heartbeat = Some(at(1120));
+    assert_eq!(machine.tick(1150, &view), [Effect::Untie]);
+}
+
+#[test]
+fn warning_that_was_sent_is_not_repeated_by_the_tie() {
+    let mut machine = stopping(with_time(140));
+
+    let timeline = run_until(&mut machine, 9000, &warned_by(libc::SIGABRT));
+
+    let expected = [
+        (1100, Effect::Tie(PID, Signal::ABRT)),
+        (1150, Effect::Send(Signal::ABRT)),
+        (1150, Effect::Untie),
+        (1200, TIE),
+        (1250, KILL),
+    ];
+    assert_eq!(timeline, expected);
 }
 
 #[test]
