@@ -3,11 +3,13 @@
  * A daemon with an interval of a second that has work to finish when it is stopped or has crashed. It builds against either
  * library, and a test controls it through files in the working directory. Each instance prints "ready ID PID".
  *
- * At SIGTERM or SIGINT, it leaves its loop and prints "saving". Without heartbeats, it then waits for the file "finish", and
+ * At SIGTERM, SIGINT or SIGQUIT, it leaves its loop and prints "saving". Without heartbeats, it then waits for the file "finish", and
  * prints "saved". A second SIGTERM kills it. If the file "resume" appears meanwhile, it sends heartbeats again.
  *
  *   callback   a callback checks the progress of the loop, and prints "unhealthy" when that fails
  *   no-root    it changes to another user after sam_register
+ *   early      it installs its handler for SIGQUIT before sam_register
+ *   failing    it exits with 1 after its save
  *
  * With the following words, the first instance binds a socket after sam_register, and forks a child. A later
  * instance begins by printing whether it can bind that socket, and whether the file "record" exists.
@@ -119,6 +121,8 @@ int main(int argc, char **argv)
 
     (void)argc;
     words = argv + 1;
+    /* The background jobs of a script ignore SIGQUIT. */
+    signal(SIGQUIT, has("early") ? note : SIG_DFL);
     if (sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_register(&id) != CS_OK)
         return 1;
     if (has("no-root") && setuid(NOBODY) != 0)
@@ -135,6 +139,7 @@ int main(int argc, char **argv)
 
     sigaction(SIGTERM, &(struct sigaction){.sa_handler = note, .sa_flags = (int)SA_RESETHAND}, NULL);
     sigaction(SIGINT, &(struct sigaction){.sa_handler = note}, NULL);
+    sigaction(SIGQUIT, &(struct sigaction){.sa_handler = note}, NULL);
     sigaction(SIGUSR1, &(struct sigaction){.sa_handler = note}, NULL);
     sigaction(SIGUSR2, &(struct sigaction){.sa_handler = note}, NULL);
     /* corosync's libsam raises this signal once its supervisor is gone. */
@@ -151,5 +156,5 @@ int main(int argc, char **argv)
         poll(NULL, 0, PAUSE_MS);
     }
     save();
-    return 0;
+    return has("failing");
 }

@@ -107,10 +107,7 @@ pub extern "C-unwind" fn sam_initialize(
         }
 
         let mut settings = log::read_settings()?;
-        if cfg!(feature = "python") {
-            // No Python program comes from corosync's libsam, and the workers of a pool outlive a crash.
-            settings.worker_wait.get_or_insert_default();
-        }
+        settings.is_python = cfg!(feature = "python");
 
         if let Err(error) = session::initialize(time_interval, policy, settings) {
             log::explain(Log::of_program(settings.log), "sam_initialize", error);

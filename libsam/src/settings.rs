@@ -160,6 +160,8 @@ pub struct Settings {
     pub withhold_signals: bool,
     /// Set by `sam_initialize`, not by a variable.
     pub uses_c_api: bool,
+    /// Set by the library of the Python package, which uses the C API too.
+    pub is_python: bool,
     /// Set by sam-run, not by a variable.
     pub wrapper: Option<&'static Wrapper>,
 }
@@ -206,12 +208,18 @@ impl Settings {
         (self.wrapper.is_none() && !time.is_zero()).then_some(time)
     }
 
+    /// Returns `true` for a program that may have been written for corosync's libsam.
+    pub fn is_c_program(&self) -> bool {
+        self.uses_c_api && !self.is_python
+    }
+
     /// Returns `true` if the restart after a failure waits for the forks of the failed instance.
-    /// That is the default only for C programs, which may rely on it from corosync's libsam.
+    /// That is the default only for C programs, which may rely on it from corosync's libsam. The
+    /// workers of a Python pool outlive a crash.
     pub fn waits_for_workers(&self) -> bool {
         let is_wanted = match self.worker_wait {
             Some(time) => !time.is_zero(),
-            None => self.uses_c_api,
+            None => self.is_c_program(),
         };
         is_wanted && self.wrapper.is_none() && !self.kill_group
     }

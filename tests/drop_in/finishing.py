@@ -6,6 +6,8 @@ from harness.run import Run
 
 INTERVAL = 1
 BOTH_LIBRARIES = ["ours", "theirs"]
+# Part of the log line that announces a tie.
+SILENT = "of its shutdown, which may take"
 
 
 class Finishing(Run):

@@ -7,13 +7,11 @@ from signal import SIGINT, SIGKILL, SIGTERM
 
 import pytest
 from harness.basics import capture, require, wait_for
-from harness.processes import is_alive, wait_for_end
+from harness.processes import is_alive, stop, wait_for_end
 from harness.terminal import Terminal
 
-from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, Finishing
+from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, SILENT, Finishing
 from drop_in.requirements import PRIVILEGE_CHECKS, succeeds
-
-SILENT = "of its shutdown, which may take"
 
 
 def stopped(build, *words, **more):
@@ -47,6 +45,26 @@ def test_silent_save_outlasts_two_intervals(build, library, words):
         assert said.count("unhealthy") == len(words)
         daemon.ends(0, SILENT)
         assert "health check" not in daemon.log()
+
+
+def test_status_shows_the_time_that_a_silent_save_has_left(build):
+    daemon = stopped(build, env={"SAM_SHUTDOWN_TIME": "1h"})
+
+    # Without that time, the supervisor would be overdue after two intervals and a second.
+    wait_for("a long silence", lambda: daemon.status()["heartbeat_age_ms"] > (2 * INTERVAL + 1.2) * 1000)
+
+    status = daemon.status()
+    assert status["state"] == "told to end"
+    assert 3_000_000 < status["time_left_ms"] < 3_600_000
+
+
+def test_supervisor_that_is_stopped_past_the_time_is_not_watched(build):
+    daemon = stopped(build, env={"SAM_SHUTDOWN_TIME": "4s"})
+    wait_for("the time in sam-status", lambda: daemon.status()["time_left_ms"] > INTERVAL * 1000)
+
+    stop(daemon.pid)
+
+    daemon.shown(state="not watched", time_left_ms=0)
 
 
 @pytest.mark.parametrize(("setting", "earliest"), [("0", 0), ("2500ms", 2.5)])
@@ -95,6 +113,16 @@ def test_silent_instance_dies_with_a_killed_supervisor(build, words, env):
     daemon = Finishing(build, *words, env=env)
     os.kill(daemon.pid, SIGINT)
     daemon.logged(SILENT)
+
+    daemon.end_by(SIGKILL)
+
+    wait_for_end(daemon.instance)
+
+
+def test_hung_instance_dies_of_its_warning_signal_if_the_supervisor_is_killed_in_the_second_interval(build):
+    daemon = Finishing(build, env={"SAM_WARN_SIGNAL": "RTMIN"})
+    os.kill(daemon.pid, SIGINT)
+    daemon.logged("SIGRTMIN follows if the supervisor dies")
 
     daemon.end_by(SIGKILL)
 

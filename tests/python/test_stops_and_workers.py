@@ -3,9 +3,11 @@
 import os
 import textwrap
 from pathlib import Path
-from signal import SIGKILL, SIGTERM
+from signal import SIGKILL, SIGQUIT, SIGTERM
 
 import pytest
+from harness.basics import wait_for
+from harness.processes import wait_for_end
 from harness.python_package import run_python
 
 
@@ -37,6 +39,45 @@ def test_save_needs_no_heartbeats():
 
     run.says("saved")
     run.ends(0)
+
+
+def test_status_shows_the_time_that_a_silent_save_has_left():
+    run = stopped_during("time.sleep(1000)", "shutdown_time=3600")
+
+    # Without that time, the supervisor would be overdue after two intervals and a second.
+    wait_for("a long silence", lambda: run.status()["heartbeat_age_ms"] > 3200)
+
+    status = run.status()
+    assert status["state"] == "told to end"
+    assert 3_000_000 < status["time_left_ms"] < 3_600_000
+
+
+def test_hung_instance_dies_of_its_warning_signal_if_the_supervisor_is_killed_in_the_second_interval():
+    run = stopped_during("time.sleep(1000)")
+    instance = run.status()["pid"]
+    run.logged("SIGUSR1 follows if the supervisor dies")
+
+    run.end_by(SIGKILL)
+
+    wait_for_end(instance)
+
+
+def test_sigquit_gives_no_time():
+    run = run_python("""
+        signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+        with sam.register(1, shutdown_time=3600) as instance:
+            if instance.id == 1:
+                signal.signal(signal.SIGQUIT, lambda *_: time.sleep(1000))
+                say("ready")
+                while True:
+                    instance.heartbeat()
+                    time.sleep(0.05)
+    """)
+    run.says("ready")
+
+    os.kill(run.pid, SIGQUIT)
+
+    run.ends(0, "(limit 1000), sent SIGUSR1", "restarted as instance 2")
 
 
 @pytest.mark.parametrize("time", [0, 1.5])

@@ -15,8 +15,12 @@ const F_SETSIG: libc::c_int = 10;
 /// A socket pair with signal-driven I/O, see `F_SETSIG` in fcntl(2).
 ///
 /// The exit of this process closes both ends, and the first to go raises the signal of the other.
-/// Dropping the tie sends no signal.
-pub struct Tie([OwnedFd; 2]);
+/// Dropping the tie sends no signal. In a forked process, it leaves the parent's tie in force.
+pub struct Tie {
+    ends: [OwnedFd; 2],
+    /// The generation of the process that created the tie.
+    generation: u32,
+}
 
 impl Tie {
     /// Arranges `signal` for `process`. The kernel remembers the process, so its pid may be reused.
@@ -26,12 +30,15 @@ impl Tie {
     pub fn new(process: Pid, signal: Signal) -> nix::Result<Tie> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (first, second) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
-        let tie = Tie([
-            super::above_standard(first)?,
-            super::above_standard(second)?,
-        ]);
+        let tie = Tie {
+            ends: [
+                super::above_standard(first)?,
+                super::above_standard(second)?,
+            ],
+            generation: super::fork::generation(),
+        };
 
-        for end in &tie.0 {
+        for end in &tie.ends {
             set(end, libc::F_SETOWN, process.as_raw())?;
             set(end, F_SETSIG, signal.number())?;
             set(end, libc::F_SETFL, libc::O_ASYNC)?;
@@ -42,7 +49,12 @@ impl Tie {
 
 impl Drop for Tie {
     fn drop(&mut self) {
-        for end in &self.0 {
+        // A fork shares the flag with its parent, see open(2).
+        if self.generation != super::fork::generation() {
+            return;
+        }
+
+        for end in &self.ends {
             // Clearing the flag cannot fail if setting it has worked.
             let _ = set(end, libc::F_SETFL, 0);
         }

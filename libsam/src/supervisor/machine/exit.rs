@@ -94,10 +94,10 @@ impl Machine {
         };
         self.log(lost, cx);
 
+        self.end_shutdown(cx);
         cx.effects.push(Effect::CleanUp(self.id));
         let is_restart_requested = self.watch.pending_restart.is_some();
         self.watch = WatchedInstance::default();
-        self.shutdown = None;
         self.retry = Backoff::default();
 
         match decision {
@@ -186,7 +186,7 @@ impl Machine {
             // The wrapper enters the phase Stopped if it considers the exit an answer to SIGQUIT.
             self.quit_at.is_some() && phase == Phase::Stopped
         } else {
-            reason.is_none() && self.answers_quit(status, cx.now)
+            reason.is_none() && self.answers_quit(status, cx)
         };
 
         let has_lost_terminal =
@@ -228,9 +228,15 @@ impl Machine {
     /// Returns `true` if an exit with `status` is the answer to a SIGQUIT that is still in force.
     ///
     /// Many servers shut down on SIGQUIT, but Java prints its threads and keeps running.
-    fn answers_quit(&self, status: ExitStatus, now: MonotonicTime) -> bool {
+    fn answers_quit(&self, status: ExitStatus, cx: &EventContext) -> bool {
+        // A program that stalls after a dump and then gives up must not stay down.
+        let may_be_error = matches!(status, ExitStatus::Exited(1..) | ExitStatus::Unknown);
+        if may_be_error && self.is_spared_a_warning(cx) {
+            return false;
+        }
+
         self.quit_at
-            .is_some_and(|at| is_answer_to_quit(status, now.saturating_since(at)))
+            .is_some_and(|at| is_answer_to_quit(status, cx.now.saturating_since(at)))
     }
 
     /// Returns `true` if the policy calls for a restart. The caller applies the restart limit.

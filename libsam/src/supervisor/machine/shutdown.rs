@@ -42,8 +42,17 @@ struct Tie {
 }
 
 impl Machine {
-    /// Begins the time to shut down at the first final termination signal, and cuts it short at a
-    /// second Ctrl-C. Any other signal leaves it as it is.
+    /// Returns `true` for a SIGQUIT that gives the instance time to shut down, although it is not
+    /// final.
+    ///
+    /// The signal may ask for a dump, after which a hang should be recovered as usual. So it counts
+    /// only where a program can rely on it to kill the supervisor of corosync's libsam.
+    pub(super) fn may_be_stop_by_sigquit(&self, received: Received) -> bool {
+        received.signal == Signal::QUIT && received.is_default && self.rules.settings.is_c_program()
+    }
+
+    /// Begins the time to shut down at the first SIGQUIT and at the first final termination signal,
+    /// and cuts it short at a second Ctrl-C. Any other signal leaves it as it is.
     pub(super) fn adjust_shutdown_time(
         &mut self,
         received: Received,
@@ -78,9 +87,18 @@ impl Machine {
         self.shutdown = Some(Shutdown {
             until,
             has_had_ctrl_c: by_ctrl_c,
-            tie: None,
+            tie: self.shutdown.and_then(|after_sigquit| after_sigquit.tie),
         });
         cx.effects.push(Effect::AllowShutdown(until));
+    }
+
+    /// Forgets the time and the tie of an instance that has exited. After SIGQUIT, it may have a
+    /// successor.
+    pub(super) fn end_shutdown(&mut self, cx: &mut EventContext) {
+        let shutdown = self.shutdown.take();
+        if shutdown.is_some_and(|shutdown| shutdown.tie.is_some()) {
+            cx.effects.push(Effect::Untie);
+        }
     }
 
     /// Returns the end of the time to shut down, which may be past. Returns `None` if the instance
@@ -203,6 +221,12 @@ impl Machine {
         };
         self.log(kind, cx);
         cx.effects.push(Effect::Tie(tie.pid, tie.signal));
+    }
+
+    /// Returns `true` if the instance would have been warned by now without its time to shut down.
+    pub(super) fn is_spared_a_warning(&self, cx: &EventContext) -> bool {
+        let end_of_interval = self.watch.last_activity_in(cx) + self.warning_grace();
+        cx.now >= end_of_interval && self.is_warning_postponed(cx.view)
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

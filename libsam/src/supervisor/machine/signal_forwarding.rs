@@ -51,8 +51,10 @@ impl Machine {
             false
         };
         self.note_fatal_signal(received, cx.now);
-        if self.end_is_final() {
+        if self.end_is_final() || self.may_be_stop_by_sigquit(received) {
             self.adjust_shutdown_time(received, is_new_stop_request, cx);
+        }
+        if self.end_is_final() {
             self.release_listeners(cx);
         }
 

@@ -109,6 +109,19 @@ pub const CTRL_C: Event = Event::Signal {
     shared: true,
 };
 
+/// The event for a SIGQUIT for which the program had no handler at `sam_register`.
+pub const DEFAULT_QUIT: Event = Event::Signal {
+    received: Received {
+        signal: Signal::QUIT,
+        value: None,
+        by_kernel: false,
+        sender: None,
+        ends_program: true,
+        is_default: true,
+    },
+    shared: false,
+};
+
 /// The event for the SIGHUP of a terminal that has hung up.
 pub const HANG_UP: Event = Event::HangUp {
     received: Received {

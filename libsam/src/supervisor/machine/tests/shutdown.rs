@@ -6,7 +6,7 @@ use crate::cluster::record::CmapState;
 use crate::policy::Recovery;
 use crate::settings::{HangSignal, Settings};
 use crate::shared::control_page::{Phase, View};
-use crate::signal::{Pid, Signal};
+use crate::signal::{ExitStatus, Pid, Signal};
 use crate::supervisor::log_event::LogKind;
 use crate::supervisor::machine::{DaemonizedChild, Effect, Event, Machine};
 
@@ -65,15 +65,11 @@ fn request_at_the_moment_of_the_warning_prevents_it() {
 }
 
 #[test]
-fn usual_rule_applies_without_a_time_under_a_wrapper_and_after_sigquit() {
+fn usual_rule_applies_without_a_time_and_under_a_wrapper() {
     let usual = [(1100, WARNING), (1200, KILL)];
     for mut machine in [with_time(0), wrapped(Recovery::Restart)].map(stopping) {
         assert_eq!(run_until(&mut machine, 9000, &started(1000)), usual);
     }
-
-    let mut machine = machine();
-    machine.step(1010, QUIT, &started(1000));
-    assert_eq!(run_until(&mut machine, 9000, &started(1000)), usual);
 }
 
 #[test]
@@ -309,4 +305,88 @@ fn cmap_stays_fresh_and_a_loss_of_quorum_ends_the_time() {
     let effects = machine.step(1510, report(QuorumState::No), &started(1000));
     assert!(effects.contains(&WARNING));
     assert!(run_until(&mut machine, 1610, &started(1000)).contains(&(1610, KILL)));
+}
+
+/// Returns the settings of a C program that has 2 s to shut down.
+fn in_c() -> Settings {
+    Settings {
+        uses_c_api: true,
+        shutdown_time: Some(ms(2000)),
+        ..Settings::default()
+    }
+}
+
+/// Returns the machine of that program after SIGQUIT at 1010 ms. Its instance has been silent since
+/// 1000 ms.
+fn quitting() -> Machine {
+    let mut machine = machine_with(in_c());
+    machine.step(1010, DEFAULT_QUIT, &started(1000));
+    machine.tick(1010, &started(1000));
+    machine
+}
+
+#[test]
+fn sigquit_gives_no_time_to_rust_or_python_or_with_an_early_handler() {
+    let rust = Settings {
+        uses_c_api: false,
+        ..in_c()
+    };
+    let python = Settings {
+        is_python: true,
+        ..in_c()
+    };
+
+    for (settings, sigquit) in [(rust, DEFAULT_QUIT), (python, DEFAULT_QUIT), (in_c(), QUIT)] {
+        let mut machine = machine_with(settings);
+        machine.step(1010, sigquit, &started(1000));
+
+        let timeline = run_until(&mut machine, 9000, &started(1000));
+
+        assert_eq!(timeline, [(1100, WARNING), (1200, KILL)]);
+    }
+}
+
+#[test]
+fn hang_after_sigquit_is_restarted_without_the_time_and_the_tie() {
+    let mut machine = quitting();
+
+    let timeline = run_until(&mut machine, 9000, &started(1000));
+    assert_eq!(timeline, [(1210, TIE), (3010, WARNING), (3110, KILL)]);
+
+    let effects = machine.report_exit(3120, killed_by(Signal::KILL), &started(1000));
+    assert_eq!(effects, [Effect::Untie, launch(2)]);
+
+    machine.report_launch(3120);
+    assert_eq!(machine.excused_until(&started(3120)), None);
+}
+
+#[test]
+fn second_sigquit_does_not_prolong_the_time_but_a_final_signal_does() {
+    for (signal, warned_at) in [(DEFAULT_QUIT, 3010), (TERM, 4010)] {
+        let mut machine = quitting();
+        run_until(&mut machine, 2010, &started(1000));
+
+        machine.step(2010, signal, &started(1000));
+
+        let timeline = run_until(&mut machine, 9000, &started(1000));
+        assert_eq!(timeline, [(warned_at, WARNING), (warned_at + 100, KILL)]);
+    }
+}
+
+#[test]
+fn only_an_error_after_a_silent_interval_is_no_answer_to_sigquit() {
+    for (status, now, restarts) in [
+        (SUCCESS, 2000, false),
+        (killed_by(Signal::QUIT), 2000, false),
+        (FAILURE, 1099, false),
+        (FAILURE, 1100, true),
+        (ExitStatus::Unknown, 1100, true),
+    ] {
+        let mut machine = quitting();
+        run_until(&mut machine, now - 1, &started(1000));
+
+        let effects = machine.report_exit(now, status, &started(1000));
+
+        assert_eq!(effects.contains(&launch(2)), restarts, "{status} at {now}");
+    }
 }
