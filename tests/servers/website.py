@@ -24,6 +24,7 @@ CREATE_LINK, START, DEPLOY = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 SERVER_COMMANDS = dict(re.findall(r"^\| (\S+), such as .* \| `(.*)` \|$", GUIDE, re.MULTILINE))
 APPLICATIONS = REPOSITORY / "tests/servers/web"
 DRAIN_LIMIT_S = 30
+TIMES = "--interval 35s --stop-timeout 35s"
 DEPLOYED, ROLLED_BACK, UNCHANGED, ROLLBACK_FAILED = range(4)
 
 
@@ -115,8 +116,9 @@ class Site:
         require(self.paste("node --version").process.wait(PATIENCE) == 0, "the user nobody cannot run node")
         return self
 
-    def start(self, times="--stop-timeout 35s", server=None):
-        command = START.replace("node server.mjs", server or SERVER_COMMANDS[self.kind]).replace("--stop-timeout 35s", times)
+    def start(self, times=TIMES, server=None):
+        assert TIMES in START
+        command = START.replace("node server.mjs", server or SERVER_COMMANDS[self.kind]).replace(TIMES, times)
         self.service = self.paste(command)
         self.service.shown(state="running")
         assert self.version() == "1"
