@@ -121,6 +121,9 @@ def stay_in_foreground(habits: Combination) -> Combination:
 DIFFERENCES = [
     Difference("The exit status is that of the last instance", exit_status, "scenario=crash recovery=quit"),
     Difference("Signals to the main pid reach the instance", equivalent=signal_everything),
+    Difference("A restart undoes a reload"),
+    Difference("A command can outlive its instance"),
+    Difference("A pid file that names the instance can be stale"),
     Difference("An instance that sends SIGTERM or SIGINT to its process group is not restarted"),
     Difference("Ports are free after `sam_finalize`", ports_are_free, "scenario=upgrade tcp=yes udp=yes"),
     Difference("A released listener is no longer a socket", released_listener, "recovery=quit tcp=yes exit_handler=yes"),

@@ -101,6 +101,28 @@ def test_check_waits_for_a_program_that_loads_slowly_and_has_a_long_interval(bui
     assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
 
 
+def test_check_waits_for_the_restart_of_a_program_with_a_living_fork(build):
+    source = Path(f"{NAME}.c")
+    before, announcement, after = source.read_text().partition('printf("instance %u works')
+    assert announcement
+    fork = "if (instance == 1 && fork() == 0) { pause(); _exit(0); }"
+    source.write_text(f"#include <unistd.h>\n{before}{fork}\n{announcement}{after}")
+    compile_for_corosync(build, "--enable-new-dtags")
+
+    # The wait for workers lasts as long as with an interval of 7 s.
+    printed = paste("export SAM_WORKER_WAIT=14s\n" + block(PRELOAD) + block("Check the result"))
+
+    assert re.findall(r"^instance (\d+) works$", printed, re.MULTILINE) == ["1", "2", "3"]
+
+
+def test_check_ends_with_an_error_if_a_restart_fails():
+    check = re.sub(r"--wait \d+min", "--wait 1s", block("Check the result"))
+
+    printed = paste(f"export SAM_RESTART_DELAY=1min\n{block(PRELOAD)}{check}echo status $?")
+
+    assert printed.endswith("status 1\n")
+
+
 def test_check_fails_if_the_loader_has_fallen_back_to_corosyncs_libsam():
     os.remove("libsam/lib/libsam.so.4")
 
