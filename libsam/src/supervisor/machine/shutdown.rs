@@ -166,11 +166,9 @@ impl Machine {
             }
             _ => false,
         };
-        if is_spared && self.is_warning_postponed(cx.view) {
-            Some(tie)
-        } else {
-            shutdown.tie
-        }
+        // A failure ends the time to shut down, but not a tie that exists by then.
+        let is_needed = (is_spared && self.is_warning_postponed(cx.view)) || shutdown.tie.is_some();
+        is_needed.then_some(tie)
     }
 
     /// Returns a tie with the signal that usually ends an instance after this `silence`, if any.

@@ -279,6 +279,28 @@ fn warning_that_was_sent_is_not_repeated_by_the_tie() {
 }
 
 #[test]
+fn tie_does_not_keep_a_signal_that_a_late_failure_has_brought() {
+    let hang_signal = Some(HangSignal {
+        signal: Signal::ABRT,
+        timeout: ms(200),
+    });
+    let mut machine = stopping(machine_with(Settings {
+        hang_signal,
+        ..Settings::default()
+    }));
+    run_until(&mut machine, 1300, &started(1000));
+    let overdue = View {
+        missed_deadline: Some(at(1300)),
+        ..started(1000)
+    };
+
+    let timeline = run_until(&mut machine, 1410, &overdue);
+
+    assert!(timeline.contains(&(1410, Effect::Send(Signal::ABRT))));
+    assert_eq!(timeline.last(), Some(&(1410, TIE)));
+}
+
+#[test]
 fn tie_follows_a_daemonized_child() {
     let daemon = Pid::from_raw(72);
     let mut machine = stopping(machine());
