@@ -11,7 +11,7 @@ use super::fixtures::{CTRL_C, HANG_UP, RESTART, WRAPPER};
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
-use crate::settings::{RestartDelay, RestartLimit, Rules, Settings};
+use crate::settings::{HangSignal, RestartDelay, RestartLimit, Rules, Settings};
 use crate::shared::control_page::Phase;
 use crate::signal::{ExitStatus, Pid, Received, Signal};
 use crate::supervisor::machine::{DaemonizedChild, Event};
@@ -116,6 +116,14 @@ const SHUTDOWN: &[Act] = &[
     Act::MissDeadline,
     Act::Enter(Phase::Stopped, NOW),
 ];
+const FATAL_WARNING: &[Act] = &[Act::WarnWith(Signal::ABRT)];
+const SIGQUIT: &[Act] = &[
+    Act::Wait(Duration::from_millis(600)),
+    Act::Unhealthy(NOW),
+    signal(Signal::QUIT, true),
+    EXIT,
+    exit(ExitStatus::Exited(1)),
+];
 const WORKERS: &[Act] = &[
     Act::Wait(Duration::from_millis(600)),
     Act::ForkWorker,
@@ -151,6 +159,14 @@ fn plain_rules() -> Rules {
 
 fn with_shutdown_time(mut rules: Rules) -> Rules {
     rules.settings.shutdown_time = Some(Duration::from_millis(1300));
+    rules
+}
+
+fn with_hang_signal(mut rules: Rules) -> Rules {
+    rules.settings.hang_signal = Some(HangSignal {
+        signal: Signal::HUP,
+        timeout: Duration::from_millis(400),
+    });
     rules
 }
 
@@ -193,7 +209,7 @@ fn wrapped(mut rules: Rules) -> Rules {
     rules
 }
 
-fn themes() -> [Theme; 14] {
+fn themes() -> [Theme; 16] {
     let plain = plain_rules();
     let mut no_interval = plain;
     no_interval.interval = None;
@@ -206,6 +222,8 @@ fn themes() -> [Theme; 14] {
         restarts: 1,
         window: FAR,
     });
+    let mut python = in_c(plain);
+    python.settings.is_python = true;
     let mut short_worker_wait = with_restart_delay(Some(true));
     short_worker_wait.settings.worker_wait = Some(Duration::from_millis(400));
 
@@ -270,6 +288,22 @@ fn themes() -> [Theme; 14] {
             name: "time to shut down",
             acts: &[SHUTDOWN],
             rules: [plain, with_start_timeout(plain), wrapped(plain)]
+                .map(with_shutdown_time)
+                .to_vec(),
+            depth: 7,
+        },
+        Theme {
+            name: "signals of the tie",
+            acts: &[SHUTDOWN, FATAL_WARNING],
+            rules: [plain, with_hang_signal(plain)]
+                .map(with_shutdown_time)
+                .to_vec(),
+            depth: 7,
+        },
+        Theme {
+            name: "SIGQUIT",
+            acts: &[SIGQUIT, FATAL_WARNING],
+            rules: [in_c(plain), with_hang_signal(in_c(plain)), python, plain]
                 .map(with_shutdown_time)
                 .to_vec(),
             depth: 7,

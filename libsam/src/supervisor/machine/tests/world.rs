@@ -72,6 +72,8 @@ pub enum Act {
     Unhealthy(Duration),
     /// A Python program withholds a heartbeat because of an overdue deadline.
     MissDeadline,
+    /// The instance chooses this warning signal.
+    WarnWith(Signal),
     /// The instance forks a worker.
     ForkWorker,
     /// All workers exit, which wakes the supervisor.
@@ -104,6 +106,7 @@ enum Stage {
     #[default]
     Healthy,
     Warned,
+    HangSignalSent,
     LostQuorum,
     Dying,
     /// The instance has called `Instance::end` after a warning.
@@ -224,6 +227,7 @@ impl World {
             Act::Heartbeat(offset) => self.page.heartbeat = Some(self.now + offset),
             Act::Unhealthy(offset) => self.page.unhealthy = Some(self.now + offset),
             Act::MissDeadline => self.page.missed_deadline = Some(self.now),
+            Act::WarnWith(signal) => self.page.warn_signal = signal.number(),
             Act::ForkWorker => self.fork_worker(),
             Act::ExitWorkers => self.exit_workers(),
             Act::MarkFailed => self.page.marked_failed = true,
@@ -250,6 +254,7 @@ impl World {
             | Act::Heartbeat(_)
             | Act::Unhealthy(_)
             | Act::MissDeadline
+            | Act::WarnWith(_)
             | Act::ForkWorker
             | Act::MarkFailed
             | Act::MarkFailedInFork
@@ -262,7 +267,11 @@ impl World {
     /// Returns `true` if the instance, or a process that may be its daemonized child, is running.
     fn program_can_act(&self) -> bool {
         let exists = self.has_instance || self.daemonized_child != DaemonizedChild::None;
-        let is_exiting = self.is_dying || matches!(self.stage, Stage::Killed | Stage::ShuttingDown);
+        let is_exiting = self.is_dying
+            || matches!(
+                self.stage,
+                Stage::HangSignalSent | Stage::Killed | Stage::ShuttingDown
+            );
         exists && !is_exiting
     }
 
@@ -364,7 +373,6 @@ impl World {
             Event::Searched(DaemonizedChild::Failed(status)) => self.last_status = status,
             Event::Signal { received, .. } => {
                 self.note_stop_request(received);
-                self.stop_requested |= received.ends_program;
                 self.has_lost_terminal &= received.signal != Signal::HUP;
             }
             Event::HangUp { .. } => self.has_lost_terminal = true,
@@ -409,6 +417,7 @@ impl World {
         self.is_dying = false;
         self.is_held = false;
         self.has_lost_terminal = false;
+        self.forget_shutdown();
         self.last_activity = self.now;
         self.enter(Stage::Healthy, self.now);
     }
@@ -453,9 +462,12 @@ impl World {
             Stage::Healthy => has_new_sign || since != self.stage_since,
             Stage::Warned => has_new_sign || found_debugger || !silence_counts,
             Stage::LostQuorum => !is_started,
-            Stage::Dying | Stage::ShuttingDown | Stage::Aborted | Stage::Marked | Stage::Killed => {
-                false
-            }
+            Stage::HangSignalSent
+            | Stage::Dying
+            | Stage::ShuttingDown
+            | Stage::Aborted
+            | Stage::Marked
+            | Stage::Killed => false,
         };
         if resets_deadline {
             self.enter(Stage::Healthy, since);
@@ -496,6 +508,7 @@ impl World {
             }
             Stage::Warned if self.is_late_to_start => interval.unwrap_or(SECOND),
             Stage::Warned => interval?,
+            Stage::HangSignalSent => self.machine.rules.settings.hang_signal?.timeout,
             Stage::LostQuorum => interval.unwrap_or(SECOND),
             Stage::Dying => CORE_GRACE,
             Stage::ShuttingDown => USUAL_STOP_TIMEOUT,
@@ -591,8 +604,8 @@ impl World {
             }
             Effect::FindWorkers => events.push_front(self.find_workers()),
             Effect::Adopt(_) => self.adopt(),
-            Effect::Tie(..) => self.tie(),
-            Effect::Untie => self.shutdown.is_tied = false,
+            Effect::Tie(_, signal) => self.tie(signal),
+            Effect::Untie => self.shutdown.tie = None,
             Effect::Inspect => events.push_front(Event::Inspected {
                 traced: self.is_traced,
                 dying: self.is_dying.then_some(ExitStatus::Unknown),
@@ -782,6 +795,12 @@ impl World {
             LogKind::Unhealthy { .. } => {
                 let failed_at = self.page.unhealthy.filter(|&at| at <= self.now);
                 self.enter(Stage::Warned, failed_at.expect("a failed health check"));
+                self.shutdown.quit_at = None;
+            }
+            LogKind::Killed { grace: Some(_), .. } => {
+                assert_eq!(self.stage, Stage::Warned, "{WARNING}: it was not warned");
+                assert!(self.is_due(), "{WARNING}: the hang signal is early");
+                self.enter(Stage::HangSignalSent, self.now);
             }
             LogKind::QuorumWarning { .. } => {
                 assert!(self.lacks_quorum(), "{QUORUM}: warned despite quorum");
@@ -810,6 +829,7 @@ impl World {
                 // `tests/warned_end.rs` checks which warnings count.
                 self.ended_after_warning =
                     self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
+                self.stop_requested |= reason.is_none() && self.has_obeyed_sigquit();
                 assert_eq!(restarts, self.expects_restart(), "{RESTART}: {event}");
                 self.restart_announced = restarts;
                 let has_failed = self.last_status != ExitStatus::Exited(0) || reason.is_some();
@@ -831,6 +851,7 @@ impl World {
         assert!(self.is_due(), "{promise}: warned early");
 
         self.warned_at = self.now;
+        self.shutdown.quit_at = None;
         self.enter(Stage::Warned, self.now);
     }
 

@@ -6,26 +6,30 @@ use super::{Stage, World};
 use crate::cluster::record::CmapRecord;
 use crate::shared::control_page::Phase;
 use crate::shared::status_page::Activity;
-use crate::signal::{Received, Signal};
+use crate::signal::{ExitStatus, Received, Signal};
 use crate::time::MonotonicTime;
 
 const FRESH: &str = "cmap shows a fresh heartbeat during the time to shut down";
 const TIE: &str =
-    "a shutdown dies with the supervisor exactly if it has been silent for two intervals";
+    "a silent shutdown is tied to the supervisor with the fatal signal that it was spared, if any";
 
 const DEFAULT_TIME: Duration = Duration::from_secs(80);
 /// The longest time that the supervisor takes to react during a shutdown.
 const REACTION_TIME: Duration = Duration::from_millis(50);
+/// The time after SIGQUIT in which an exit with an error code can be its answer.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, Hash, Default)]
 pub struct Shutdown {
     pub until: Option<MonotonicTime>,
-    pub is_tied: bool,
+    pub tie: Option<Signal>,
+    /// The time of the last SIGQUIT, unless a warning has followed it.
+    pub quit_at: Option<MonotonicTime>,
     has_had_ctrl_c: bool,
 }
 
 impl World {
-    /// Begins or ends the time to shut down. Call this before `stop_requested` is updated.
+    /// Notes a termination signal, which may begin or end the time to shut down.
     pub(super) fn note_stop_request(&mut self, received: Received) {
         if !received.ends_program {
             return;
@@ -33,8 +37,18 @@ impl World {
 
         let settings = &self.machine.rules.settings;
         let time = settings.shutdown_time.unwrap_or(DEFAULT_TIME);
-        if !self.stop_requested && settings.wrapper.is_none() && !time.is_zero() {
+        let is_revocable = received.signal == Signal::QUIT && self.has_instance;
+        let is_c_program = settings.uses_c_api && !settings.is_python;
+        let gives_time = !is_revocable
+            || (is_c_program && received.is_default && self.shutdown.quit_at.is_none());
+        if gives_time && !self.stop_requested && settings.wrapper.is_none() && !time.is_zero() {
             self.shutdown.until = Some(self.now + time);
+        }
+
+        if is_revocable {
+            self.shutdown.quit_at = Some(self.now);
+        } else {
+            self.stop_requested = true;
         }
 
         let is_ctrl_c = received.signal == Signal::INT && received.by_kernel;
@@ -54,34 +68,84 @@ impl World {
         }
     }
 
-    fn is_silent_for_two_intervals(&self) -> bool {
-        let interval = self.machine.rules.interval;
-        interval.is_some_and(|interval| self.now >= self.last_activity + 2 * interval)
+    /// Returns `true` if the exit of an instance that was not being recovered has obeyed a SIGQUIT.
+    pub(super) fn has_obeyed_sigquit(&self) -> bool {
+        let Some(quit_at) = self.shutdown.quit_at else {
+            return false;
+        };
+
+        match self.last_status {
+            ExitStatus::Exited(0) => true,
+            ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
+            _ => self.now <= quit_at + ANSWER_TIME && !self.was_spared_a_warning(),
+        }
     }
 
-    pub(super) fn tie(&mut self) {
+    fn was_spared_a_warning(&self) -> bool {
+        let interval = self.machine.rules.interval;
+        interval.is_some_and(|interval| {
+            let usual_warning = self.last_activity + interval;
+            usual_warning <= self.now && usual_warning < self.shutdown_end()
+        })
+    }
+
+    /// Returns the signal that would be ending the instance by now without its time to shut down.
+    fn spared_signal(&self) -> Option<Signal> {
+        let interval = self.machine.rules.interval?;
+        let silence = self.now.saturating_since(self.last_activity);
+        let warning = self.machine.warn_signal;
+
+        match self.machine.rules.settings.hang_signal {
+            _ if silence < interval => None,
+            _ if silence < 2 * interval => {
+                warning.filter(|&signal| signal != Signal::TERM && signal.terminates_by_default())
+            }
+            Some(hang) if silence < 2 * interval + hang.timeout => Some(hang.signal),
+            _ => Some(Signal::KILL),
+        }
+    }
+
+    pub(super) fn tie(&mut self, signal: Signal) {
         assert!(self.has_instance, "{TIE}: there is no instance");
         assert!(self.shutdown.until.is_some(), "{TIE}: there is no shutdown");
-        self.shutdown.is_tied = true;
+        self.shutdown.tie = Some(signal);
+    }
+
+    /// Checks that a new instance inherits no tie, and forgets the shutdown of its predecessor.
+    pub(super) fn forget_shutdown(&mut self) {
+        assert_eq!(self.shutdown.tie, None, "{TIE}: the successor is tied");
+        self.shutdown = Shutdown::default();
     }
 
     /// Checks the tie of the running instance before the supervisor goes to sleep.
     pub(super) fn check_tie(&self) {
-        let is_healthy = self.stage == Stage::Healthy;
-        if self.shutdown.is_tied && is_healthy {
-            assert_eq!(self.page.phase, Phase::Started, "{TIE}");
-            assert!(self.is_silent_for_two_intervals(), "{TIE}: it is not");
+        if let Some(signal) = self.shutdown.tie {
+            self.check_tie_is_allowed(signal);
         }
 
         let is_excused = self.now < self.shutdown_end() && self.machine.rules.interval.is_some();
-        if is_excused && is_healthy {
+        if is_excused && self.stage == Stage::Healthy {
             let wake = self.machine.wake_at().expect(TIE);
             assert!(wake <= self.now + REACTION_TIME, "{TIE}: wakes up late");
-            assert_eq!(
-                self.shutdown.is_tied,
-                self.is_silent_for_two_intervals(),
-                "{TIE}"
-            );
+            assert_eq!(self.shutdown.tie, self.spared_signal(), "{TIE}");
+        }
+    }
+
+    fn check_tie_is_allowed(&self, signal: Signal) {
+        match self.stage {
+            Stage::Healthy => {
+                assert_eq!(self.page.phase, Phase::Started, "{TIE}");
+                assert!(self.spared_signal().is_some(), "{TIE}: none was spared");
+            }
+            Stage::Warned if signal != Signal::KILL => {
+                let hang = self.machine.rules.settings.hang_signal;
+                let hang_signal = hang.map(|hang| hang.signal);
+                assert_eq!(Some(signal), hang_signal, "{TIE}: it has had the warning");
+            }
+            Stage::HangSignalSent => {
+                assert_eq!(signal, Signal::KILL, "{TIE}: it has had the hang signal");
+            }
+            _ => {}
         }
     }
 

@@ -41,7 +41,7 @@ impl World {
             _ if rules.settings.kill_group || rules.settings.wrapper.is_some() => None,
             Some(Duration::ZERO) => None,
             Some(time) => Some(self.now + time),
-            None if !rules.settings.uses_c_api => None,
+            None if !rules.settings.is_c_program() => None,
             None => Some((self.last_activity + two_intervals).max(self.now + SECOND)),
         };
         self.workers.awaited_until = until.filter(|_| is_recovery);
