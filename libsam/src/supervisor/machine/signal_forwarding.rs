@@ -249,7 +249,7 @@ impl Machine {
     }
 
     /// Forgets a SIGQUIT if the instance still sends heartbeats when a shutdown would be over. An
-    /// earlier heartbeat proves nothing, because an instance has to send them while it shuts down.
+    /// earlier heartbeat proves nothing, because an instance may send them while it shuts down.
     pub(super) fn forget_old_quit(&mut self) {
         let is_old = self
             .quit_at
