@@ -458,7 +458,7 @@ impl SupervisorSide {
         store(&self.0, Word::NoRestart, 1);
     }
 
-    /// Tells the instance that the program was asked to stop, and need not be healthy before `until`.
+    /// Tells the instance that it may be shutting down, and need not be healthy before `until`.
     pub fn allow_shutdown_until(&self, until: MonotonicTime) {
         store(&self.0, Word::ShutdownUntil, until.as_ns());
     }

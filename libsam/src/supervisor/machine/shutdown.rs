@@ -38,7 +38,7 @@ struct Tie {
     pid: Pid,
     signal: Signal,
     /// `true` if the signal stands for the warning, and `false` if it stands for the kill.
-    is_warning: bool,
+    is_first_step: bool,
 }
 
 impl Machine {
@@ -51,8 +51,8 @@ impl Machine {
         received.signal == Signal::QUIT && received.is_default && self.rules.settings.is_c_program()
     }
 
-    /// Begins the time to shut down at the first SIGQUIT and at the first final termination signal,
-    /// and cuts it short at a second Ctrl-C. Any other signal leaves it as it is.
+    /// Begins the time to shut down at a signal that changes what follows the next exit, and cuts it
+    /// short at a second Ctrl-C. Any other signal leaves it as it is.
     pub(super) fn adjust_shutdown_time(
         &mut self,
         received: Received,
@@ -186,7 +186,7 @@ impl Machine {
         Some(Tie {
             pid: self.watch.pid?,
             signal,
-            is_warning: silence < 2 * interval,
+            is_first_step: silence < 2 * interval,
         })
     }
 
@@ -215,7 +215,7 @@ impl Machine {
             silent: cx.now.saturating_since(self.watch.last_activity),
             left: until.saturating_since(cx.now),
             then: tie.signal,
-            is_first_step: tie.is_warning,
+            is_first_step: tie.is_first_step,
         };
         self.log(kind, cx);
         cx.effects.push(Effect::Tie(tie.pid, tie.signal));
@@ -224,7 +224,8 @@ impl Machine {
     /// Returns `true` if the instance would have been warned by now without its time to shut down.
     pub(super) fn is_spared_a_warning(&self, cx: &EventContext) -> bool {
         let end_of_interval = self.watch.last_activity_in(cx) + self.warning_grace();
-        cx.now >= end_of_interval && self.is_warning_postponed(cx.view)
+        let usual_warning = Some(end_of_interval).max(self.watch.not_before);
+        Some(cx.now) >= usual_warning && self.is_warning_postponed(cx.view)
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

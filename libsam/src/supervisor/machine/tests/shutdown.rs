@@ -412,3 +412,16 @@ fn only_an_error_after_a_silent_interval_is_no_answer_to_sigquit() {
         assert_eq!(effects.contains(&launch(2)), restarts, "{status} at {now}");
     }
 }
+
+#[test]
+fn sigcont_postpones_the_silence_after_which_an_error_is_no_answer() {
+    for (now, restarts) in [(1149, false), (1150, true)] {
+        let mut machine = quitting();
+        machine.step(1050, handled_signal(Signal::CONT), &started(1000));
+        run_until(&mut machine, now - 1, &started(1000));
+
+        let effects = machine.report_exit(now, FAILURE, &started(1000));
+
+        assert_eq!(effects.contains(&launch(2)), restarts, "at {now}");
+    }
+}

@@ -829,7 +829,7 @@ impl World {
                 // `tests/warned_end.rs` checks which warnings count.
                 self.ended_after_warning =
                     self.has_ended_conditionally() && reason.is_some() && phase == Phase::Started;
-                self.stop_requested |= reason.is_none() && self.has_obeyed_sigquit();
+                self.stop_requested |= reason.is_none() && self.has_obeyed_sigquit(restarts);
                 assert_eq!(restarts, self.expects_restart(), "{RESTART}: {event}");
                 self.restart_announced = restarts;
                 let has_failed = self.last_status != ExitStatus::Exited(0) || reason.is_some();

@@ -69,7 +69,8 @@ impl World {
     }
 
     /// Returns `true` if the exit of an instance that was not being recovered has obeyed a SIGQUIT.
-    pub(super) fn has_obeyed_sigquit(&self) -> bool {
+    /// Whether it `restarts` decides where the supervisor was free to postpone the warning.
+    pub(super) fn has_obeyed_sigquit(&self, restarts: bool) -> bool {
         let Some(quit_at) = self.shutdown.quit_at else {
             return false;
         };
@@ -77,7 +78,9 @@ impl World {
         match self.last_status {
             ExitStatus::Exited(0) => true,
             ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
-            _ => self.now <= quit_at + ANSWER_TIME && !self.was_spared_a_warning(),
+            _ if self.now > quit_at + ANSWER_TIME => false,
+            _ if self.was_spared_a_warning() => self.now < self.extended_until && !restarts,
+            _ => true,
         }
     }
 
