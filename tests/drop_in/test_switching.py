@@ -123,6 +123,12 @@ def test_check_ends_with_an_error_if_a_restart_fails():
     assert printed.endswith("status 1\n")
 
 
+def test_check_does_not_wait_for_a_service_that_has_ended():
+    printed = paste(f"export SAM_RESTART_LIMIT=1/1h\n{block(PRELOAD)}{block('Check the result')}echo status $?")
+
+    assert printed.endswith("status 3\n")
+
+
 def test_check_fails_if_the_loader_has_fallen_back_to_corosyncs_libsam():
     os.remove("libsam/lib/libsam.so.4")
 
