@@ -221,11 +221,15 @@ impl Machine {
         cx.effects.push(Effect::Tie(tie.pid, tie.signal));
     }
 
-    /// Returns `true` if the instance would have been warned by now without its time to shut down.
+    /// Returns `true` if the instance would have been warned before its exit without its time to
+    /// shut down.
     pub(super) fn is_spared_a_warning(&self, cx: &EventContext) -> bool {
         let end_of_interval = self.watch.last_activity_in(cx) + self.warning_grace();
         let usual_warning = Some(end_of_interval).max(self.watch.not_before);
-        Some(cx.now) >= usual_warning && self.is_warning_postponed(cx.view)
+
+        // A supervisor that wakes up late does not know when the instance has exited.
+        let watched_until = self.wake.map_or(cx.now, |wake| wake.min(cx.now));
+        Some(watched_until) >= usual_warning && self.is_warning_postponed(cx.view)
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

@@ -425,3 +425,15 @@ fn sigcont_postpones_the_silence_after_which_an_error_is_no_answer() {
         assert_eq!(effects.contains(&launch(2)), restarts, "at {now}");
     }
 }
+
+#[test]
+fn error_that_a_stalled_supervisor_sees_late_is_an_answer_to_sigquit() {
+    let mut sigquit_was_pending = machine_with(in_c());
+    sigquit_was_pending.step(1500, DEFAULT_QUIT, &started(1000));
+
+    for mut machine in [quitting(), sigquit_was_pending] {
+        let effects = machine.report_exit(1500, FAILURE, &started(1000));
+
+        assert_eq!(effects, [Effect::Finish(FAILURE)]);
+    }
+}
