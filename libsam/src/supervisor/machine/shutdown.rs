@@ -133,13 +133,21 @@ impl Machine {
 
         let is_excused = cx.now < shutdown.until || self.is_warning_postponed(cx.view);
         if is_excused && cx.view.phase == Phase::Started {
-            self.wake_by(cx.now + SHUTDOWN_POLL);
+            self.schedule_next_look(cx.now);
+        }
+    }
 
-            // A stop timeout of exactly one interval can end before the next poll.
-            let end_of_interval = self.watch.last_activity + self.warning_grace();
-            if self.fatal_warning().is_some() && end_of_interval > cx.now {
-                self.wake_by(end_of_interval);
-            }
+    /// Schedules a poll, and a wake-up exactly when the warning would be due. A stop timeout of one
+    /// interval can end before the next poll, and [`Self::is_spared_a_warning`] needs that wake-up.
+    fn schedule_next_look(&mut self, now: MonotonicTime) {
+        let end_of_interval = self.one_interval_after(self.watch.last_activity);
+        let looks = [
+            Some(now + SHUTDOWN_POLL),
+            end_of_interval,
+            self.watch.not_before,
+        ];
+        for at in looks.into_iter().flatten().filter(|&at| at > now) {
+            self.wake_by(at);
         }
     }
 
@@ -224,12 +232,12 @@ impl Machine {
     /// Returns `true` if the instance would have been warned before its exit without its time to
     /// shut down.
     pub(super) fn is_spared_a_warning(&self, cx: &EventContext) -> bool {
-        let end_of_interval = self.watch.last_activity_in(cx) + self.warning_grace();
-        let usual_warning = Some(end_of_interval).max(self.watch.not_before);
+        let end_of_interval = self.one_interval_after(self.watch.last_activity_in(cx));
+        let usual_warning = end_of_interval.max(self.watch.not_before);
 
-        // A supervisor that wakes up late does not know when the instance has exited.
-        let watched_until = self.wake.map_or(cx.now, |wake| wake.min(cx.now));
-        Some(watched_until) >= usual_warning && self.is_warning_postponed(cx.view)
+        // A supervisor that has stalled before that time does not know when the instance has exited.
+        let has_seen_silence = Some(cx.now) >= usual_warning && self.wake > usual_warning;
+        has_seen_silence && self.is_warning_postponed(cx.view)
     }
 
     /// Returns `true` if the time to shut down postpones, or has postponed, the warning for the

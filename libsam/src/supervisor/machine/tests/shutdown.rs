@@ -44,7 +44,7 @@ fn silent_instance_is_warned_80_seconds_after_the_request() {
 
     let timeline = run_until(&mut machine, 100_000, &started(1000));
 
-    assert_eq!(timeline, [(1210, TIE), (81_010, WARNING), (81_110, KILL)]);
+    assert_eq!(timeline, [(1200, TIE), (81_010, WARNING), (81_110, KILL)]);
 }
 
 #[test]
@@ -154,8 +154,8 @@ fn only_a_second_ctrl_c_changes_the_time() {
 #[test]
 fn tie_is_logged_and_undone_by_any_sign_of_life() {
     let silence = LogKind::SilentShutdown {
-        silent: ms(210),
-        left: ms(79_800),
+        silent: ms(200),
+        left: ms(79_810),
         then: Signal::KILL,
         is_first_step: false,
     };
@@ -166,11 +166,11 @@ fn tie_is_logged_and_undone_by_any_sign_of_life() {
         view(Phase::Finalized, 1220, 1000),
     ] {
         let mut machine = stopping(machine());
-        run_until(&mut machine, 1200, &started(1000));
+        run_until(&mut machine, 1199, &started(1000));
 
-        assert_eq!(machine.tick(1210, &started(1000)), [log(silence), TIE]);
-        assert_eq!(machine.wake_at_ms(), Some(1260));
-        assert_eq!(machine.tick(1260, &alive)[0], Effect::Untie);
+        assert_eq!(machine.tick(1200, &started(1000)), [log(silence), TIE]);
+        assert_eq!(machine.wake_at_ms(), Some(1250));
+        assert_eq!(machine.tick(1250, &alive)[0], Effect::Untie);
     }
 }
 
@@ -185,17 +185,13 @@ fn instance_is_tied_after_a_postponed_warning() {
 
 #[test]
 fn tie_has_the_hang_signal_until_that_is_sent_and_sigkill_after_its_grace() {
-    let abort = (1210, Effect::Tie(PID, Signal::ABRT));
+    let abort = (1200, Effect::Tie(PID, Signal::ABRT));
     let untie = (1410, Effect::Untie);
-    let kill = (1910, TIE);
+    let kill = (1900, TIE);
 
     for (signal, shutdown_time, expected) in [
         (Signal::ABRT, None, vec![abort.clone(), kill.clone()]),
-        (
-            Signal::ABRT,
-            Some(ms(300)),
-            vec![abort, untie, kill.clone()],
-        ),
+        (Signal::ABRT, Some(ms(300)), vec![abort, untie, (1910, TIE)]),
         (Signal::STOP, None, vec![kill.clone()]),
         (Signal::TSTP, None, vec![kill]),
     ] {
@@ -239,7 +235,7 @@ fn other_warnings_do_not_tie() {
     for number in [0, libc::SIGTERM, libc::SIGWINCH, libc::SIGTSTP] {
         let timeline = run_until(&mut stopping(machine()), 9000, &warned_by(number));
 
-        assert_eq!(timeline, [(1210, TIE)], "signal {number}");
+        assert_eq!(timeline, [(1200, TIE)], "signal {number}");
     }
 }
 
@@ -282,7 +278,7 @@ fn warning_that_was_sent_is_not_repeated_by_the_tie() {
 fn tie_does_not_keep_a_signal_that_a_late_failure_has_brought() {
     let hang_signal = Some(HangSignal {
         signal: Signal::ABRT,
-        timeout: ms(200),
+        timeout: ms(250),
     });
     let mut machine = stopping(machine_with(Settings {
         hang_signal,
@@ -294,10 +290,10 @@ fn tie_does_not_keep_a_signal_that_a_late_failure_has_brought() {
         ..started(1000)
     };
 
-    let timeline = run_until(&mut machine, 1410, &overdue);
+    let timeline = run_until(&mut machine, 1450, &overdue);
 
-    assert!(timeline.contains(&(1410, Effect::Send(Signal::ABRT))));
-    assert_eq!(timeline.last(), Some(&(1410, TIE)));
+    assert!(timeline.contains(&(1450, Effect::Send(Signal::ABRT))));
+    assert_eq!(timeline.last(), Some(&(1450, TIE)));
 }
 
 #[test]
@@ -373,7 +369,7 @@ fn hang_after_sigquit_is_restarted_without_the_time_and_the_tie() {
     let mut machine = quitting();
 
     let timeline = run_until(&mut machine, 9000, &started(1000));
-    assert_eq!(timeline, [(1210, TIE), (3010, WARNING), (3110, KILL)]);
+    assert_eq!(timeline, [(1200, TIE), (3010, WARNING), (3110, KILL)]);
 
     let effects = machine.report_exit(3120, killed_by(Signal::KILL), &started(1000));
     assert_eq!(effects, [Effect::Untie, launch(2)]);
@@ -405,7 +401,7 @@ fn only_an_error_after_a_silent_interval_is_no_answer_to_sigquit() {
         (ExitStatus::Unknown, 1100, true),
     ] {
         let mut machine = quitting();
-        run_until(&mut machine, now - 1, &started(1000));
+        run_until(&mut machine, now, &started(1000));
 
         let effects = machine.report_exit(now, status, &started(1000));
 
@@ -418,7 +414,7 @@ fn sigcont_postpones_the_silence_after_which_an_error_is_no_answer() {
     for (now, restarts) in [(1149, false), (1150, true)] {
         let mut machine = quitting();
         machine.step(1050, handled_signal(Signal::CONT), &started(1000));
-        run_until(&mut machine, now - 1, &started(1000));
+        run_until(&mut machine, now, &started(1000));
 
         let effects = machine.report_exit(now, FAILURE, &started(1000));
 
@@ -430,8 +426,10 @@ fn sigcont_postpones_the_silence_after_which_an_error_is_no_answer() {
 fn error_that_a_stalled_supervisor_sees_late_is_an_answer_to_sigquit() {
     let mut sigquit_was_pending = machine_with(in_c());
     sigquit_was_pending.step(1500, DEFAULT_QUIT, &started(1000));
+    let mut stalled_at_the_last_moment = quitting();
+    run_until(&mut stalled_at_the_last_moment, 1099, &started(1000));
 
-    for mut machine in [quitting(), sigquit_was_pending] {
+    for mut machine in [quitting(), sigquit_was_pending, stalled_at_the_last_moment] {
         let effects = machine.report_exit(1500, FAILURE, &started(1000));
 
         assert_eq!(effects, [Effect::Finish(FAILURE)]);
