@@ -15,7 +15,7 @@
 %endif
 
 Name:           libsam-rs
-Version:        0.3.39
+Version:        0.3.40
 Release:        1%{?dist}
 Summary:        Simple Availability Manager, in Rust
 # scripts/release/crates generates the License tag and the bundled(crate(NAME)) provides of each package.
@@ -251,6 +251,9 @@ grep -x 'instance 2 is done' target/daemon.log
 %{_datadir}/zsh/site-functions/_sam-*
 
 %changelog
+* Sun Jan 10 2027 Unknown builder <builder@libsam-rs.invalid> - 0.3.40-1
+- Version 0.3.40, see CHANGELOG.md.
+
 * Sat Jan 09 2027 Unknown builder <builder@libsam-rs.invalid> - 0.3.39-1
 - Version 0.3.39, see CHANGELOG.md.
 
