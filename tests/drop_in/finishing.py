@@ -1,6 +1,8 @@
 """Runs c-tests/finishing.c with either library."""
 
+import os
 from pathlib import Path
+from signal import SIGTERM
 
 from harness.run import Run
 
@@ -22,3 +24,11 @@ class Finishing(Run):
         line = self.line()
         assert line.startswith(f"ready {number} "), line
         return int(line.split()[-1])
+
+
+def stopped(build: Path, *words: str, by: int = SIGTERM, env: dict[str, str] | None = None) -> Finishing:
+    """Returns the daemon, which has had this signal through its supervisor, and is saving."""
+    daemon = Finishing(build, *words, env=env)
+    os.kill(daemon.pid, by)
+    daemon.says("saving")
+    return daemon

@@ -10,16 +10,8 @@ from harness.basics import capture, require, wait_for
 from harness.processes import is_alive, stop, wait_for_end
 from harness.terminal import Terminal
 
-from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, SILENT, Finishing
+from drop_in.finishing import BOTH_LIBRARIES, INTERVAL, SILENT, Finishing, stopped
 from drop_in.requirements import PRIVILEGE_CHECKS, succeeds
-
-
-def stopped(build, *words, **more):
-    """Returns the daemon, which has had SIGTERM through its supervisor, and is saving."""
-    daemon = Finishing(build, *words, **more)
-    os.kill(daemon.pid, SIGTERM)
-    daemon.says("saving")
-    return daemon
 
 
 def sockets_of(pid):

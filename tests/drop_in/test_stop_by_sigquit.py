@@ -11,17 +11,9 @@ import pytest
 from harness.basics import read, wait_for
 from harness.processes import wait_for_end
 
-from drop_in.finishing import INTERVAL, SILENT, Finishing
+from drop_in.finishing import INTERVAL, SILENT, stopped
 
 LONG_TIME = {"SAM_SHUTDOWN_TIME": "1h"}
-
-
-def after_sigquit(build, *words, env):
-    """Returns the daemon, which has had SIGQUIT through its supervisor, and is silent."""
-    daemon = Finishing(build, *words, env=env)
-    os.kill(daemon.pid, SIGQUIT)
-    daemon.says("saving")
-    return daemon
 
 
 def has_tie(pid):
@@ -32,7 +24,7 @@ def has_tie(pid):
 
 @pytest.mark.parametrize("words", [[], ["callback"]], ids=["heartbeats", "callback"])
 def test_silent_save_is_completed_and_not_restarted(build, words):
-    daemon = after_sigquit(build, *words, env=LONG_TIME)
+    daemon = stopped(build, *words, by=SIGQUIT, env=LONG_TIME)
     daemon.logged(SILENT)
 
     Path("finish").touch()
@@ -43,7 +35,7 @@ def test_silent_save_is_completed_and_not_restarted(build, words):
 
 
 def test_silent_instance_is_not_shown_as_healthy(build):
-    daemon = after_sigquit(build, env=LONG_TIME)
+    daemon = stopped(build, by=SIGQUIT, env=LONG_TIME)
 
     assert daemon.shown(state="stopping", well=False) == 1
 
@@ -52,13 +44,13 @@ def test_silent_instance_is_not_shown_as_healthy(build):
 
 
 def test_handler_from_before_sam_register_gets_no_time(build):
-    daemon = after_sigquit(build, "early", env=LONG_TIME)
+    daemon = stopped(build, "early", by=SIGQUIT, env=LONG_TIME)
 
     daemon.logged("(limit 1000), sent SIGTERM")
 
 
 def test_error_after_a_silent_interval_is_restarted(build):
-    daemon = after_sigquit(build, "failing", env=LONG_TIME)
+    daemon = stopped(build, "failing", by=SIGQUIT, env=LONG_TIME)
     daemon.logged(SILENT)
 
     Path("finish").touch()
@@ -70,7 +62,7 @@ def test_error_after_a_silent_interval_is_restarted(build):
 @pytest.mark.parametrize("standby", ["0", "1"], ids=["no spare", "spare"])
 def test_hang_is_restarted_after_the_time_and_the_successor_is_not_tied(build, standby):
     began = time.monotonic()
-    daemon = after_sigquit(build, env={"SAM_SHUTDOWN_TIME": "4s", "SAM_WARN_SIGNAL": "0", "SAM_STANDBY": standby})
+    daemon = stopped(build, by=SIGQUIT, env={"SAM_SHUTDOWN_TIME": "4s", "SAM_WARN_SIGNAL": "0", "SAM_STANDBY": standby})
 
     daemon.wait_for_instance(2)
     assert time.monotonic() >= began + 4 + INTERVAL
@@ -83,7 +75,7 @@ def test_hang_is_restarted_after_the_time_and_the_successor_is_not_tied(build, s
 
 
 def test_new_spare_does_not_undo_the_tie(build):
-    daemon = after_sigquit(build, env={**LONG_TIME, "SAM_STANDBY": "1"})
+    daemon = stopped(build, by=SIGQUIT, env={**LONG_TIME, "SAM_STANDBY": "1"})
     daemon.logged(SILENT)
     first = wait_for("the spare", lambda: daemon.status()["spare"])
     wait_for("the tie", lambda: has_tie(daemon.pid))

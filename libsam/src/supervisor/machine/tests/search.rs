@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use super::fixtures::{CTRL_C, HANG_UP, RESTART, WRAPPER};
+use super::fixtures::{CTRL_C, DEFAULT_QUIT, HANG_UP, RESTART, WRAPPER};
 use super::world::{Act, START, World};
 use crate::cluster::mailbox::QuorumState;
 use crate::policy::Recovery;
@@ -120,7 +120,7 @@ const FATAL_WARNING: &[Act] = &[Act::WarnWith(Signal::ABRT)];
 const SIGQUIT: &[Act] = &[
     Act::Wait(Duration::from_millis(600)),
     Act::Unhealthy(NOW),
-    signal(Signal::QUIT, true),
+    Act::Event(DEFAULT_QUIT),
     EXIT,
     exit(ExitStatus::Exited(1)),
 ];

@@ -69,7 +69,7 @@ impl World {
     }
 
     /// Returns `true` if the exit of an instance that was not being recovered has obeyed a SIGQUIT.
-    /// Whether it `restarts` decides where the supervisor was free to postpone the warning.
+    /// Where either answer is allowed, returns the one that agrees with `restarts`.
     pub(super) fn has_obeyed_sigquit(&self, restarts: bool) -> bool {
         let Some(quit_at) = self.shutdown.quit_at else {
             return false;
@@ -78,9 +78,12 @@ impl World {
         match self.last_status {
             ExitStatus::Exited(0) => true,
             ExitStatus::Killed { signal, .. } => signal == Signal::QUIT,
-            _ if self.now > quit_at + ANSWER_TIME => false,
-            _ if self.was_spared_a_warning() => self.now < self.extended_until && !restarts,
-            _ => true,
+            ExitStatus::Exited(_) | ExitStatus::Unknown => {
+                let is_prompt = self.now <= quit_at + ANSWER_TIME;
+                // After a stall, the supervisor may postpone the warning, but need not.
+                let has_postponed = self.now < self.extended_until && !restarts;
+                is_prompt && (has_postponed || !self.was_spared_a_warning())
+            }
         }
     }
 
