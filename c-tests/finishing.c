@@ -9,6 +9,7 @@
  *   callback   a callback checks the progress of the loop, and prints "unhealthy" when that fails
  *   no-root    it changes to another user after sam_register
  *   early      it installs its handler for SIGQUIT before sam_register
+ *   blocking   it blocks SIGQUIT from before sam_register until the handler is installed
  *   failing    it exits with 1 after its save
  *
  * With the following words, the first instance binds a socket after sam_register, and forks a child. A later
@@ -118,11 +119,16 @@ static void save(void)
 int main(int argc, char **argv)
 {
     unsigned id;
+    sigset_t quit;
 
     (void)argc;
     words = argv + 1;
     /* The background jobs of a script ignore SIGQUIT. */
     signal(SIGQUIT, has("early") ? note : SIG_DFL);
+    sigemptyset(&quit);
+    sigaddset(&quit, SIGQUIT);
+    if (has("blocking"))
+        sigprocmask(SIG_BLOCK, &quit, NULL);
     if (sam_initialize(INTERVAL_MS, SAM_RECOVERY_POLICY_RESTART) != CS_OK || sam_register(&id) != CS_OK)
         return 1;
     if (has("no-root") && setuid(NOBODY) != 0)
@@ -142,6 +148,7 @@ int main(int argc, char **argv)
     sigaction(SIGQUIT, &(struct sigaction){.sa_handler = note}, NULL);
     sigaction(SIGUSR1, &(struct sigaction){.sa_handler = note}, NULL);
     sigaction(SIGUSR2, &(struct sigaction){.sa_handler = note}, NULL);
+    sigprocmask(SIG_UNBLOCK, &quit, NULL);
     /* corosync's libsam raises this signal once its supervisor is gone. */
     signal(SIGPIPE, SIG_IGN);
     if ((has("callback") && sam_hc_callback_register(check_progress) != CS_OK) || sam_start() != CS_OK)

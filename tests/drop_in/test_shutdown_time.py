@@ -121,6 +121,17 @@ def test_hung_instance_dies_of_its_warning_signal_if_the_supervisor_is_killed_in
     wait_for_end(daemon.instance)
 
 
+def test_save_that_handles_its_warning_signal_survives_a_supervisor_that_is_killed_in_the_second_interval(build):
+    # The harmless hang signal keeps the save alive if a busy host delays the kill beyond that interval.
+    daemon = stopped(build, by=SIGINT, env={"SAM_WARN_SIGNAL": "USR2", "SAM_HANG_SIGNAL": "CONT", "SAM_HANG_GRACE": "1h"})
+    daemon.logged("SIGUSR2 follows if the supervisor dies")
+
+    daemon.end_by(SIGKILL)
+
+    Path("finish").touch()
+    daemon.says("saved")
+
+
 @pytest.mark.parametrize("hang_signal", ["CONT", "USR2"], ids=["harmless", "handled"])
 def test_save_survives_a_killed_supervisor_within_the_grace_of_a_hang_signal(build, hang_signal):
     daemon = Finishing(build, env={"SAM_HANG_SIGNAL": hang_signal, "SAM_HANG_GRACE": "1h"})

@@ -43,8 +43,9 @@ def test_silent_instance_is_not_shown_as_healthy(build):
     assert daemon.shown(state="running", well=True) == 0
 
 
-def test_handler_from_before_sam_register_gets_no_time(build):
-    daemon = stopped(build, "early", by=SIGQUIT, env=LONG_TIME)
+@pytest.mark.parametrize("word", ["early", "blocking"])
+def test_signal_that_was_handled_or_blocked_at_sam_register_gives_no_time(build, word):
+    daemon = stopped(build, word, by=SIGQUIT, env=LONG_TIME)
 
     daemon.logged("(limit 1000), sent SIGTERM")
 
